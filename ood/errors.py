@@ -111,6 +111,15 @@ class NoReleaseError(ReleaseError):
     http_status = 409
 
 
+class UnsafeError(ConflictError):
+    """The operation needs a confirmation of its own, because it may lose data; nothing was done."""
+
+    code = "unsafe"
+
+    def __init__(self, message: str) -> None:
+        super().__init__(message, "to do it anyway, add --overwrite")
+
+
 class MissingPackagesError(OodError):
     """Something has to be installed first; nothing was done."""
 

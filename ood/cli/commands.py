@@ -31,6 +31,7 @@ SECTIONS: Mapping[str, Mapping[str, tuple[str, str]]] = {
     },
     "Data": {
         "database": ("database", "Manage the databases of sites"),
+        "copies": ("rollback", "List the copies of an app's data"),
         "backup": ("backup", "Make and manage backups"),
         "restore": ("backup", "Restore sites, also on a new machine"),
         "move": ("move.command", "Move a site to another machine"),

@@ -23,6 +23,7 @@ SHORT_HELP_CHARACTERS = 100
 
 PAGES: Mapping[str, str] = {
     "backup": "backups",
+    "copies": "data",
     "cert": "https",
     "cluster": "clusters",
     "deploy": "deploying",

@@ -44,6 +44,7 @@ from ood.control.parts import Parts as ControlParts
 from ood.control.pushes import PushHooks
 from ood.data.contents.sitedata import SiteData
 from ood.data.databases import Databases
+from ood.data.secrets import SiteSecrets
 from ood.edge.apps import StaticApps
 from ood.edge.counts import EdgeCounts
 from ood.edge.edges import Edges
@@ -65,7 +66,7 @@ from ood.procmon.fdstore.store import FdStore
 from ood.procmon.logs import Logs
 from ood.procmon.monitor import ProcessMonitor
 from ood.procmon.nodes.versions import NodeVersions
-from ood.procmon.releases.store import ReleaseStore
+from ood.procmon.releases.store import KEYS_DIRECTORY, ReleaseStore
 from ood.procmon.system.command import NodeRuntime
 from ood.procmon.system.inheritance import Inheritance, InheritedWorkers
 from ood.procmon.system.runner import Runner
@@ -215,11 +216,12 @@ class Parts:
             run=self.run_hook,
             publish=self.events.publish,
         )
+        self.secrets = SiteSecrets(home / KEYS_DIRECTORY, base.secret("push"))
         self.pushes = PushHooks(
             self.store,
             self.clock,
             lambda *order: self.controller.deploy(*order),  # noqa: PLW0108 - made later
-            base.secret("push"),
+            self.secrets.push,
             self.logs.notice,
         )
         parts = EdgeParts(
@@ -283,6 +285,8 @@ class Parts:
             nodes=self.nodes,
             databases=self.databases,
             certificates=self.certificates,
+            secrets=self.secrets,
+            alert=lambda name, text: self.events.publish("backup", text, name, outcome="failed"),
             merged=lambda name, app, release: on_release(name, app, release)[0],
             workers=self._pids,
             clock=self.clock,
@@ -317,7 +321,7 @@ class Parts:
                 builds=self.builds,
                 databases=self.databases,
                 certificate=self.certificates.app_certificate,
-                push_key=base.secret("push"),
+                push_secret=self.secrets.push,
                 renew=self.renew,
                 sites=self.sites,
             )

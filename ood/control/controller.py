@@ -7,6 +7,7 @@ which apply it. Then the command waits until it has taken effect.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping
+from contextlib import suppress
 from functools import partial
 from shlex import quote
 from typing import Any
@@ -31,11 +32,12 @@ from ood.control.statuses import AppStatuses
 from ood.errors import ConflictError, OodError
 from ood.interfaces import IController, ILogs, Notified
 from ood.model.apptypes import NODE
+from ood.model.copies import KeptCopy
 from ood.model.death import DeathList
 from ood.model.document import App, Document
 from ood.model.nodeversions import NodeUpdate, NodeUse
 from ood.model.pushes import PushHook
-from ood.model.release import KeptCopy, OnStep, Order, Release
+from ood.model.release import OnStep, Order, Release
 from ood.model.rules import Maintenance
 from ood.model.schema import scaled
 from ood.model.status import ACCESS_STREAM, Advice, AppStatus, LogLine
@@ -80,9 +82,11 @@ class Controller:
         return structs.replace(status, trouble=(*status.trouble, *warnings))
 
     async def _start(self, name: str, warnings: list[str] | None = None) -> None:
+        await self._copies.resumed(name)
         again = self._app(name).running  # an explicit start is a reason to retry failed workers
         online = again and self._apps.find(name).status().state == "online"
         await self.settle_node(name)
+        await self._copies.resumed(name)  # a restore may have begun meanwhile
         await self._change(name, running=True)
         await self.machines.settled(name, again=again, now=True)
         app, first_start = self._app(name), self._parts.first_start
@@ -97,6 +101,8 @@ class Controller:
         return await self._with_parts(name, "stop", self._stop, site_first=True)
 
     async def _stop(self, name: str) -> None:
+        with suppress(ConflictError):  # it is paused
+            await self._copies.resumed(name)
         # An app that fills the disk must be stoppable.
         await self._change(name, must_last=False, running=False)
         await self.machines.settled(name)
@@ -237,11 +243,19 @@ class Controller:
         return self._parts.builds.record(name, order, report, work)
 
     def rollback(
-        self, name: str, release: str | None, copy: str | None = None
+        self, name: str, release: str | None, copy: str | None = None, *, overwrite: bool = False
     ) -> Deferred[AppStatus]:
-        here = partial(self._deployments.rollback, name, release, copy)
-        body = {"release": release} if copy is None else {"copy": copy}
-        return self._execute(name, "rollback", here, **body)
+        if copy is None:
+            here = partial(self._deployments.rollback, name, release)
+            return self._execute(name, "rollback", here, release=release)
+
+        async def take_back() -> AppStatus:
+            replaced = await self._deployments.take_back(name, copy, overwrite=overwrite)
+            return structs.replace(self._with_missed(self._statuses.of(name)), replaced=replaced)
+
+        body = {"copy": copy, "overwrite": True} if overwrite else {"copy": copy}
+        ask = RemoteRequest("POST", f"/apps/{name}/rollback", body)
+        return Deferred.fromCoroutine(self.machines.execute(name, take_back, ask, AppStatus))
 
     @deferred
     async def copies(self, name: str) -> list[KeptCopy]:
@@ -256,7 +270,8 @@ class Controller:
         return self._deployments.listed(name)
 
     def push_hook(self, name: str) -> PushHook:
-        return push_hook(self._parts.push_key, name, self._app(name), self._statuses.of(name).urls)
+        secret = self._parts.push_secret(name)
+        return push_hook(secret, name, self._app(name), self._statuses.of(name).urls)
 
     @deferred
     async def delete(self, name: str, *, purge: bool = False) -> None:
@@ -271,6 +286,7 @@ class Controller:
             else:
                 await self._apps.find(name).settled()  # an earlier stop may still be under way
             user = self._app(name).user
+            self._copies.remember(name, self._app(name))
             await self._store.update(lambda document: document.without_app(name))
             if purge:
                 await self._purge(name, user)

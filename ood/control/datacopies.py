@@ -1,60 +1,19 @@
-"""Copies of a site's data taken before updates, which a rollback can restore."""
+"""The copies of a site with its parts: made before updates, listed, and restored."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from contextlib import suppress
 from shlex import quote
 
-import msgspec
+from msgspec.structs import replace
 
-from ood.errors import ConflictError, NotFoundError, OodError
+from ood.data.core.copies import before_failures, before_last_update
+from ood.errors import NotFoundError, OodError
 from ood.interfaces import IStore
 from ood.interfaces.data import ISiteCopies
-from ood.model.release import KeptCopy
-
-
-class UpdateCopy:
-    """The copy of a site's data taken before one update.
-
-    :param copies: None if no copy is wanted.
-    :param note: called with messages for the user.
-    """
-
-    def __init__(self, copies: ISiteCopies | None, app: str, note: Callable[[str], None]) -> None:
-        self._copies = copies
-        self._app = app
-        self._note = note
-        self._copy_name: str | None = None
-        self._migrated = False
-
-    async def keep(self) -> None:
-        """Create the copy, once. Failures are only reported: a full disk must not block updates."""
-        if self._copies is None or self._copy_name is not None:
-            return
-        try:
-            copy = await self._copies.keep(self._app)
-        except OodError as error:
-            self._copy_name = ""
-            self._note(f"no copy of its data from before the update is kept: {error.message}")
-            return
-        self._copy_name = copy.name
-        if copy.outside:
-            self._note(f"these link targets are not in the copy: {', '.join(copy.outside)}")
-
-    async def before_migration(self) -> None:
-        """Create the copy before the data changes."""
-        await self.keep()
-        self._migrated = True
-
-    async def discard(self) -> None:
-        """Remove the copy after a failed update, unless the data may have changed."""
-        if self._copy_name and self._migrated:
-            self._note(
-                "the release command may have changed its data; to restore the "
-                f"previous data: ood rollback {quote(self._app)} --data"
-            )
-        elif self._copy_name and self._copies is not None:
-            await self._copies.forget(self._app, self._copy_name)
+from ood.model.copies import FAILED, UNSTARTED, UPDATE, KeptCopy, Replaced, rollback_command
+from ood.model.document import App
 
 
 class DataCopies:
@@ -62,36 +21,163 @@ class DataCopies:
 
     def __init__(self, store: IStore, copies: ISiteCopies | None) -> None:
         self._store = store
-        self._copies = copies
+        self.copies = copies
 
-    def for_update(self, name: str, note: Callable[[str], None]) -> UpdateCopy:
-        is_program = self._store.document.app(name).is_program
-        return UpdateCopy(self._copies if is_program else None, name, note)
+    def _by_name(self, site: str) -> dict[str, dict[str, KeptCopy]]:
+        """Return the copies of a site and its parts by name, and then by app."""
+        found: dict[str, dict[str, KeptCopy]] = {}
+        if self.copies is None:
+            return found
+        own = self.copies.copies(site)
+        for app in (site, *self._store.document.parts(site)):
+            for copy in own if app == site else self.copies.copies(app):
+                found.setdefault(_shared_name(copy, own), {}).setdefault(app, copy)
+        return found
 
-    def listed(self, name: str) -> list[KeptCopy]:
-        """Return a site's copies, newest first, marking the one restored by default."""
-        current = self._store.document.app(name).release or ""
-        copies = [] if self._copies is None else self._copies.copies(name)
-        chosen = next((copy for copy in copies if copy.release <= current), None)
-        return [msgspec.structs.replace(copy, previous=copy is chosen) for copy in copies]
+    def listed(self, site: str) -> list[KeptCopy]:
+        """Return a site's copies with its parts', newest first, marking the default one."""
+        document, by_name = self._store.document, self._by_name(site)
+        release = document.app(site).release or ""
+        merged = [_merged(site, release, name, by_app) for name, by_app in by_name.items()]
+        merged.sort(key=lambda copy: copy.order, reverse=True)
 
-    async def take_back(self, name: str, copy: str) -> None:
+        def is_past(copy: KeptCopy) -> bool:
+            by_app = by_name[copy.name].items()
+            return all(kept.release <= (document.apps[app].release or "") for app, kept in by_app)
+
+        default = before_last_update(merged, is_past)
+        return [replace(copy, previous=copy is default) for copy in merged]
+
+    def contents(self, site: str, name: str) -> list[tuple[str, str]]:
+        """Return the apps that a site's copy contains, each with the name of its own copy.
+
+        :raises NotFoundError: there is no such copy.
+        """
+        by_app = self._by_name(site).get(name)
+        if by_app is None:
+            hint = f"to list its copies: ood copies {quote(site)}"
+            raise NotFoundError(f"{site} has no copy {name}", hint)
+        return [(app, copy.name) for app, copy in by_app.items()]
+
+    async def take_back(self, site: str, name: str, *, overwrite: bool) -> Replaced:
         """Restore a copy.
 
-        :raises OodError: there is no such copy, or the attempt failed and changed nothing.
+        :raises OodError: there is no such copy, or the attempt failed.
         """
-        if self._copies is None:
-            raise NotFoundError(f"{name} has no copy {copy}")
-        app = self._store.document.app(name)
-        for other, shared in self._store.document.apps.items():
-            if other != name and app.release is None and app.cwd and shared.cwd == app.cwd:
-                raise ConflictError(
-                    f"{name} shares {app.cwd} with {other}, which would lose its data, too",
-                    f"roll back without the data: ood rollback {quote(name)}",
-                )
-        await self._copies.take_back(name, copy)
+        contents = self.contents(site, name)
+        assert self.copies is not None, "it has copies"
+        return await self.copies.take_back(site, contents, overwrite=overwrite)
+
+    async def resumed(self, name: str) -> None:
+        """Wait until no replacement of its data keeps an app paused."""
+        if self.copies is not None:
+            await self.copies.resumed(name)
+
+    def remember(self, name: str, app: App) -> None:
+        if self.copies is not None:
+            self.copies.remember(name, app)
 
     async def purge(self, name: str) -> None:
         """Remove all copies of a site that was deleted."""
-        if self._copies is not None:
-            await self._copies.purge(name)
+        if self.copies is not None:
+            await self.copies.purge(name)
+
+
+def _shared_name(copy: KeptCopy, of_site: Sequence[KeptCopy]) -> str:
+    """Return the name of the site's copy that a part's belongs to.
+
+    Copies without a reason are from when each had a name of its own; a part's was made first.
+    """
+    later = [other.name for other in of_site if not other.reason and other.name >= copy.name]
+    return copy.name if copy.reason or not later else later[-1]
+
+
+def _merged(site: str, release: str, name: str, by_app: dict[str, KeptCopy]) -> KeptCopy:
+    """:param release: the site's current release, which stays if only parts were copied."""
+    copies = list(by_app.values())
+    return replace(
+        copies[0],
+        name=name,
+        release=by_app[site].release if site in by_app else release,
+        size=sum(copy.size for copy in copies),
+        outside=tuple(path for copy in copies for path in copy.outside),
+        apps=tuple(by_app),
+        partial=all(copy.partial for copy in copies),
+        gaps=tuple(gap for copy in copies for gap in copy.gaps),
+    )
+
+
+class UpdateCopy:
+    """The copy that one update keeps of a site and its parts, all at the same time.
+
+    :param apps: the site, then its parts; empty if no copy is wanted.
+    :param note: called with messages for the user.
+    """
+
+    def __init__(
+        self, copies: DataCopies, apps: Sequence[str], note: Callable[[str], None]
+    ) -> None:
+        self._listed = copies.listed
+        self._copies = copies.copies if apps else None
+        self._apps = apps
+        self._note = note
+        # Until its end is known, as after a power failure, the update counts as failed.
+        self._occasion = (
+            None
+            if self._copies is None
+            else self._copies.occasion("the unfinished update", kind=FAILED)
+        )
+        self._kept: list[str] | None = None
+        self._migrated = False
+
+    async def keep(self) -> None:
+        """Create the copy, once. Failures are only reported: a full disk must not block updates."""
+        if self._copies is None or self._occasion is None or self._kept is not None:
+            return
+        self._kept = []
+        for app in self._apps:
+            whose = "its data" if app == self._apps[0] else f"the data of {app}"
+            try:
+                copy = await self._copies.keep(app, self._occasion)
+            except OodError as error:
+                self._note(f"no copy of {whose} from before the update is kept: {error.message}")
+                continue
+            self._kept.append(app)
+            for gap in copy.gaps:
+                hint = f" ({gap.hint})" if gap.hint else ""
+                self._note(f"not in the copy of {whose}: {gap.text}{hint}")
+
+    async def before_migration(self) -> None:
+        """Create the copy before the data changes."""
+        await self.keep()
+        self._migrated = True
+
+    async def succeeded(self) -> None:
+        await self._conclude(UPDATE, "the update")
+
+    async def failed(self) -> None:
+        """Say how to get the data back, which the new code may have changed."""
+        kind = FAILED if self._migrated else UNSTARTED
+        await self._conclude(kind, "the failed update")
+        if not self._kept or self._occasion is None:
+            return
+        site, name = self._apps[0], self._occasion.name
+        copies = self._listed(site)
+        own = next((copy for copy in copies if copy.name == name), None)
+        if own is None:
+            return
+        first = before_failures(copies, own)
+        actor = "the release command" if self._migrated else "the new release"
+        what = (
+            "the previous data" if first is own else "the data from before the first failed update"
+        )
+        command = rollback_command(site, first.name)
+        self._note(f"{actor} may have changed its data; to restore {what}: {command}")
+
+    async def _conclude(self, kind: str, reason: str) -> None:
+        if self._copies is not None and self._occasion is not None:
+            for app in self._kept or ():
+                with suppress(OodError):  # it stays labelled as unfinished
+                    await self._copies.conclude(
+                        app, replace(self._occasion, kind=kind, reason=reason)
+                    )

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
-from contextlib import asynccontextmanager, contextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
 from shlex import quote
 
 import msgspec
@@ -26,9 +26,11 @@ from ood.errors import (
     NoReleaseError,
     NotFoundError,
     OodError,
+    WorkerError,
     without_logins,
 )
 from ood.events import Event
+from ood.model.copies import Replaced
 from ood.model.document import App
 from ood.model.release import (
     KEEPING,
@@ -112,43 +114,68 @@ class Deployments:
         """Deploy a site's parts and then the site; roll the parts back on failure."""
         before: dict[str, str | None] = {}
         part_order = Order(source=order.source, ref=order.ref, if_new=order.if_new)
-        try:
-            for part in self._of_same_source(name):
-                before[part] = self._app(part).release
-                await self._deploy(part, part_order, _of_part(part, report))
-            await self._deploy(name, order, report)
-        except BaseException:
-            await to_the_end(self._roll_back_parts(before))
-            raise
+        parts = self._of_same_source(name)
+        apps = (name, *parts) if any(self._app(app).is_program for app in (name, *parts)) else ()
+        copy = UpdateCopy(self._copies, apps, DeploymentProgress(report, self._clock).note)
+        async with self.locked(name, *parts):
+            try:
+                for part in parts:
+                    before[part] = self._app(part).release
+                    await self._deploy(part, part_order, _of_part(part, report), copy)
+                await self._deploy(name, order, report, copy)
+            except BaseException:
+                await to_the_end(self._after_failure(before, copy))
+                raise
+            await to_the_end(copy.succeeded(), final=True)
+
+    async def _after_failure(self, parts: Mapping[str, str | None], copy: UpdateCopy) -> None:
+        await self._roll_back_parts(parts)
+        await copy.failed()
 
     async def _roll_back_parts(self, releases: Mapping[str, str | None]) -> None:
         for part, release in releases.items():
             new = self._app(part).release
             if new != release:
                 with suppress(OodError):  # report the first failure
-                    await self._rollback(part, release, None)
+                    await self._rollback(part, release)
                     if new is not None:
                         await self._releases.remove(part, new)
 
-    async def rollback(self, name: str, release: str | None, copy: str | None) -> None:
+    async def rollback(self, name: str, release: str | None) -> None:
         """Roll back to an earlier release, and roll the site's parts back to match."""
-        await self._rollback(name, release, copy)
-        now = next((one.time for one in self.listed(name) if one.current), "")
-        for part in self._of_same_source(name):
-            if copy is not None:
-                copies = (one.name for one in self._copies.listed(part) if one.name <= copy)
-                if (earlier := next(copies, None)) is not None:
-                    await self._rollback(part, None, earlier)
-                continue
-            # Each update deploys the parts first.
-            releases = (one.name for one in self.listed(part) if one.time <= now)
-            wanted = next(releases, None)
-            if wanted not in {None, self._app(part).release}:
-                await self._rollback(part, wanted, None)
+        parts = self._of_same_source(name)
+        async with self.locked(name, *parts):
+            await self._rollback(name, release)
+            now = next((one.time for one in self.listed(name) if one.current), "")
+            for part in parts:
+                # Each update deploys the parts first.
+                releases = (one.name for one in self.listed(part) if one.time <= now)
+                wanted = next(releases, None)
+                if wanted not in {None, self._app(part).release}:
+                    await self._rollback(part, wanted)
+
+    async def take_back(self, name: str, copy: str, *, overwrite: bool) -> Replaced:
+        """Return a site and its parts to a copy, with its releases and data."""
+        apps = [app for app, _ in self._copies.contents(name, copy)]
+        async with self.locked(name, *apps):
+            with self._publishing(name, "rollback", "roll-back"):
+                return await to_the_end(self._take_back(name, apps, copy, overwrite), final=True)
+
+    async def _take_back(self, name: str, apps: list[str], copy: str, overwrite: bool) -> Replaced:
+        for app in apps:
+            self._machines.check_alone(app)
+        replaced = await self._copies.take_back(name, copy, overwrite=overwrite)
+        try:
+            for app in apps:
+                await self._machines.settled(app)
+        except OodError as error:
+            reason = f"the data of {name} is replaced, but {error.message}"
+            raise WorkerError(reason, f"to undo that: {replaced.undo}") from None
+        return replaced
 
     # -- one app
 
-    async def _deploy(self, name: str, order: Order, report: OnStep) -> None:
+    async def _deploy(self, name: str, order: Order, report: OnStep, copy: UpdateCopy) -> None:
         """Create and activate a release.
 
         It can be cancelled until the new workers are started.
@@ -160,23 +187,18 @@ class Deployments:
         self._machines.check_source(name, app, order.source)
         if order.script is not None:
             changed_app(name, app, {"script": order.script})  # it may not be allowed
-        async with self.locked(name):
-            with self._publishing(name, "deploy", "deployment"):
-                await self._ensure_user(name)
-                app = without_release(self._app(name))
-                copy = self._copies.for_update(name, progress.note)
-                try:
-                    release = await self._releases.build(
-                        name, app, order, progress.step, copy.before_migration
-                    )
-                except OodError:
-                    await copy.discard()
-                    raise
-                if release == self._app(name).release:
-                    progress.note(f"there is nothing new: {name} already runs this version")
-                else:
-                    work = self._activate_new(name, release, order, progress, copy)
-                    await to_the_end(work, final=True)
+        with self._publishing(name, "deploy", "deployment"):
+            await self._copies.resumed(name)
+            await self._ensure_user(name)
+            app = without_release(self._app(name))
+            release = await self._releases.build(
+                name, app, order, progress.step, copy.before_migration
+            )
+            if release == self._app(name).release:
+                progress.note(f"there is nothing new: {name} already runs this version")
+            else:
+                work = self._activate_new(name, release, order, progress, copy)
+                await to_the_end(work, final=True)
 
     async def _ensure_user(self, name: str) -> None:
         """Create a user for a static site, so that root doesn't build its sources."""
@@ -186,24 +208,15 @@ class Deployments:
         user = await self._data.make_user(name)
         await self._store.update(lambda document: changed(document, name, user=user))
 
-    async def _rollback(self, name: str, release: str | None, copy: str | None) -> None:
-        """Activate an earlier release.
+    async def _rollback(self, name: str, release: str | None) -> None:
+        """Activate an earlier release."""
+        check_has_files(name, self._app(name))
+        await self._copies.resumed(name)
+        wanted = self._earlier(name, release)
+        with self._publishing(name, "rollback", "roll-back"):
+            await to_the_end(self._activate_earlier(name, wanted), final=True)
 
-        :param copy: a copy of the site to restore, with its release and data.
-        """
-        if copy is None:  # a copy can also restore a site that has moved away
-            check_has_files(name, self._app(name))
-        async with self.locked(name):
-            wanted = None if copy else self._earlier(name, release)
-            with self._publishing(name, "rollback", "roll-back"):
-                await to_the_end(self._activate_earlier(name, wanted, copy), final=True)
-
-    async def _activate_earlier(self, name: str, release: str | None, copy: str | None) -> None:
-        if copy:
-            self._machines.check_alone(name)
-            await self._copies.take_back(name, copy)
-            await self._machines.settled(name)
-            return
+    async def _activate_earlier(self, name: str, release: str | None) -> None:
         record = None if release is None else self.record(name, release)
         if record is not None:
             await self._share_data(name, record, None, lambda _: None)
@@ -214,11 +227,18 @@ class Deployments:
         return self._releases.listed(name, self._app(name).release)
 
     @asynccontextmanager
-    async def locked(self, name: str) -> AsyncIterator[None]:
-        """Lock the app's releases.
+    async def locked(self, *names: str) -> AsyncIterator[None]:
+        """Lock the releases of apps.
 
         :raises ConflictError: they are already locked.
         """
+        async with AsyncExitStack() as stack:
+            for name in dict.fromkeys(names):
+                await stack.enter_async_context(self._locked(name))
+            yield
+
+    @asynccontextmanager
+    async def _locked(self, name: str) -> AsyncIterator[None]:
         if name in self._busy:
             hint = "wait until it has finished, or cancel it with Ctrl-C where it was started"
             raise ConflictError(f"{name} is already being deployed, restored or moved", hint)
@@ -279,7 +299,6 @@ class Deployments:
         except BaseException:
             with suppress(OodError):  # the rest is removed with the next deployment
                 await self._releases.remove(name, release)
-                await copy.discard()
             raise
         progress.step(REMOVING)
         with suppress(OodError):

@@ -25,6 +25,7 @@ from ood.interfaces import (
 )
 from ood.interfaces.data import IDatabases, ISiteCopies
 from ood.model.document import Document
+from ood.model.pushes import PushSecret, derived_secret
 from ood.model.status import AppCertificate
 
 
@@ -43,7 +44,7 @@ class Parts:
     :ivar first_start: watches apps that were started.
     :ivar certificate: returns an app's HTTPS state.
     :ivar caches: apps' stored responses.
-    :ivar push_key: the key for webhooks' paths and secrets.
+    :ivar push_secret: returns the secrets of an app's webhook.
     :ivar renew: replaces the service by the installed version of ood.
     :ivar sites: copies sites' data.
     """
@@ -67,7 +68,7 @@ class Parts:
     databases: IDatabases | None = None
     certificate: Callable[[str], AppCertificate | None] = lambda _: None
     caches: ICaches | None = None
-    push_key: bytes = b""
+    push_secret: Callable[[str], PushSecret] = lambda name: derived_secret(b"", name)
     renew: Callable[[], Deferred[None]] = lambda: succeed(None)
     sites: ISiteCopies | None = None
 

@@ -18,7 +18,7 @@ from ood.common.background import Background
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.interfaces import IStore
 from ood.model.document import App
-from ood.model.pushes import PushHook, address_of, is_signed, may_be_git, read_push, secret_of
+from ood.model.pushes import PushHook, PushSecret, is_signed, may_be_git, read_push
 from ood.model.release import OnStep, Order
 from ood.model.status import AppStatus
 
@@ -35,7 +35,7 @@ class PushHooks(Service):
 
     At most one deployment of an app is in progress, and one more is queued.
 
-    :param key: for paths and secrets; has to survive restarts.
+    :param secret_of: returns the secrets of an app's webhook.
     :param remark: writes to an app's log.
     """
 
@@ -44,13 +44,13 @@ class PushHooks(Service):
         store: IStore,
         clock: IReactorTime,
         deploy: Deploy,
-        key: bytes,
+        secret_of: Callable[[str], PushSecret],
         remark: Callable[[str, str], None],
     ) -> None:
         self._store = store
         self._clock = clock
         self._deploy = deploy
-        self._key = key
+        self._secret_of = secret_of
         self._remark = remark
         self._background = Background()
         self._pending: dict[str, bool] = {}
@@ -63,11 +63,11 @@ class PushHooks(Service):
     def targets(self) -> dict[str, bytes]:
         """Return the webhooks' paths by app."""
         apps = self._store.document.apps
-        return {name: address_of(self._key, name).encode() for name in apps if apps[name].on_push}
+        return {name: self._secret_of(name).address.encode() for name in apps if apps[name].on_push}
 
     def take(self, app: str, fields: bytes, body: bytes) -> tuple[int, str]:
         """Handle a message; return status and text of the response."""
-        if not is_signed(secret_of(self._key, app), fields, body):
+        if not is_signed(self._secret_of(app).secret, fields, body):
             return HTTPStatus.FORBIDDEN, "The secret of this webhook is wrong."
         found = self._store.document.apps.get(app)
         push = read_push(body)
@@ -105,10 +105,9 @@ class PushHooks(Service):
             return
 
 
-def push_hook(key: bytes, name: str, app: App, urls: Sequence[str]) -> PushHook:
+def push_hook(secret: PushSecret, name: str, app: App, urls: Sequence[str]) -> PushHook:
     """Return the configuration for the webhook of an app's repository.
 
-    :param key: as for :class:`PushHooks`.
     :param urls: the app's addresses.
     :raises ConflictError: it has no repository, or no forge could reach it.
     """
@@ -119,5 +118,5 @@ def push_hook(key: bytes, name: str, app: App, urls: Sequence[str]) -> PushHook:
     public = [url for url in urls if "//127.0.0.1" not in url]
     if not public:
         raise ConflictError(f"{name} has no host name that a git server could reach", "")
-    url = public[0] + address_of(key, name)
-    return PushHook(url=url, secret=secret_of(key, name), branch=app.ref or "")
+    url = public[0] + secret.address
+    return PushHook(url=url, secret=secret.secret, branch=app.ref or "")

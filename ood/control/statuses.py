@@ -60,6 +60,7 @@ class AppStatuses:
                 *status.trouble,
                 *self._machines.trouble(name),
                 *self._parts.trouble(name),
+                *(self._parts.sites.trouble(name) if self._parts.sites else ()),
                 *([f"it runs on {node}"] if node is not None and node.lacking else []),
             ),
             certificate=certificate,

@@ -9,11 +9,12 @@ from typing import Any, Protocol
 from twisted.internet.defer import Deferred
 from zope.interface import Attribute, Interface
 
+from ood.model.copies import KeptCopy
 from ood.model.death import DeathList
 from ood.model.document import Document
 from ood.model.nodeversions import NodeUpdate, NodeUse
 from ood.model.pushes import PushHook
-from ood.model.release import Build, KeptCopy, OnStep, Order, Release
+from ood.model.release import Build, OnStep, Order, Release
 from ood.model.rules import Maintenance
 from ood.model.status import AppStatus, CacheStatus, LogLine
 
@@ -132,7 +133,9 @@ class IController(Interface):
         :param report: called with progress; never before the order is accepted.
         """
 
-    def rollback(name: str, release: str | None, copy: str | None = None) -> Deferred[AppStatus]:
+    def rollback(
+        name: str, release: str | None, copy: str | None = None, *, overwrite: bool = False
+    ) -> Deferred[AppStatus]:
         """Activate an earlier release: the previous one, or the named one.
 
         :param release: ``cwd`` means the app's own ``cwd``, without a release.

@@ -9,9 +9,9 @@ from typing import Any
 from twisted.internet.interfaces import IReactorTime
 from zope.interface import Attribute, Interface
 
+from ood.model.copies import Gap, KeptCopy, Occasion, Replaced
 from ood.model.document import App
 from ood.model.logins import ClientProgram, Database, Login
-from ood.model.release import KeptCopy
 
 
 class IDatabaseEngine(Interface):
@@ -77,6 +77,10 @@ class IStagingEngine(IDatabaseEngine):
     The state is kept in the server or on disk and found by the login alone, so that the next run of
     ood can finish or discard a load.
     """
+
+    transactional = Attribute(
+        "Whether a failed ``load`` changes nothing even where it can't stage."
+    )
 
     def can_stage(login: Login) -> bool:
         """Whether ood may create a database beside this one; otherwise only ``load`` works."""
@@ -181,27 +185,58 @@ class IDatabaseAdmin(Interface):
         """Replace the content of a database by a dump."""
 
 
-class ISiteData(Interface):
-    """Saves and restores complete sites: settings, release, data directory, databases and
-    certificates.
+class IOccasions(Interface):
+    def occasion(reason: str, *, apps: Sequence[str] = (), kind: str = ...) -> Occasion:
+        """Return a new name for the copies that one command keeps; see :class:`Occasion`."""
+
+
+class ISiteData(IOccasions):
+    """Saves and restores complete sites, with all that their inventory lists.
 
     Backups, copies before an update, and moves to other machines all use this.
     """
 
-    def save(app: str, directory: Path) -> Awaitable[None]:
-        """Write a consistent snapshot of a site into an empty directory.
+    def save(app: str, directory: Path) -> Awaitable[Sequence[Gap]]:
+        """Write a consistent snapshot of a site into an empty directory; return what it lacks.
 
         The site keeps running. Unreadable files cause an error that names them.
         """
 
-    def load(app: str, directory: Path, *, spent: bool = False) -> Awaitable[None]:
-        """Replace a site's data with a snapshot, or create the site from it.
+    def gaps(app: str) -> Awaitable[Sequence[Gap]]:
+        """Return what a snapshot would lack, except link targets, which only a copy finds."""
+
+    def save_service_files(directory: Path) -> Awaitable[Sequence[Gap]]:
+        """Save the files that the service's own settings name; return those that can't be."""
+
+    def restore_service_files(directory: Path) -> Awaitable[Sequence[str]]:
+        """Put back those of them that are missing; return what the user has to know."""
+
+    def require_servers(app: str, directory: Path) -> Awaitable[None]:
+        """Check that the databases of a snapshot have their servers; reads only ``site.json``.
+
+        :raises MissingPackagesError: one isn't installed.
+        """
+
+    def load(
+        app: str,
+        directory: Path,
+        *,
+        spent: bool = False,
+        occasion: Occasion | None = None,
+        overwrite: bool = False,
+    ) -> Awaitable[Replaced]:
+        """Replace a site's data with a snapshot and keep a copy, or create the site from it.
+
+        The operation is atomic, even if ood is killed meanwhile.
 
         :param spent: whether the saved files aren't needed afterwards, so that they can be moved
             instead of copied.
-
-        The operation is atomic, even if ood is killed meanwhile.
+        :raises UnsafeError: it would replace what isn't the site's, or what can't be copied,
+            and ``overwrite`` is false.
         """
+
+    def unload(app: str, occasion: str) -> Awaitable[None]:
+        """Undo the load that was made on the occasion with this name, if any, without a copy."""
 
     def check(directory: Path) -> Awaitable[None]:
         """Load a saved site into a temporary place, and compare its databases' content.
@@ -222,29 +257,45 @@ class ISiteData(Interface):
         """Remove all data of a site that isn't in the document."""
 
 
-class ISiteCopies(Interface):
-    """Copies of sites on their own machine, from before updates and rollbacks."""
+class ISiteCopies(IOccasions):
+    """Copies of sites on their own machine, from before commands changed their data."""
 
-    def keep(app: str) -> Awaitable[KeptCopy]:
-        """Create another copy, and remove the oldest ones.
+    def keep(app: str, occasion: Occasion = ...) -> Awaitable[KeptCopy]:
+        """Create another copy.
 
         :raises NoRoomError: the disk is too full.
         """
 
+    def conclude(app: str, occasion: Occasion) -> Awaitable[None]:
+        """Give an occasion's copy its final kind and reason, and remove expired copies."""
+
+    def keep_database(app: str, engine: str) -> Awaitable[Replaced]:
+        """Create a copy of one database, before it is removed."""
+
     def copies(app: str) -> list[KeptCopy]:
-        """Return a site's copies, newest first."""
+        """Return an app's copies, newest first."""
 
     def forget(app: str, copy: str) -> Awaitable[None]:
         """Remove a copy."""
 
-    def take_back(app: str, copy: str) -> Awaitable[None]:
-        """Replace a site's data by that of a copy, as :meth:`ISiteData.load`, and keep a copy of
-        the replaced data.
+    def take_back(
+        site: str, copies: Sequence[tuple[str, str]], *, overwrite: bool = False
+    ) -> Awaitable[Replaced]:
+        """Replace the data of a site and its parts, all or none, as :meth:`ISiteData.load` does.
 
+        :param copies: each app, with the name of its copy.
         :raises NotFoundError: there is no such copy.
         """
 
-    def hold(app: str) -> Awaitable[KeptCopy]:
+    def load_dump(
+        app: str, engine: str, directory: Path, *, overwrite: bool = False
+    ) -> Awaitable[Replaced]:
+        """Replace the content of one database, as :meth:`ISiteData.load` does.
+
+        :param directory: contains the dump, as the engine names it.
+        """
+
+    def hold(app: str, occasion: Occasion = ...) -> Awaitable[KeptCopy]:
         """Stop a site, let its visitors wait, and return a copy of its present data.
 
         If ood ends before :meth:`release`, the next one resumes the site.
@@ -256,6 +307,18 @@ class ISiteCopies(Interface):
         :param after: its new settings; None keeps the previous ones.
         :raises OodError: that failed, and the site keeps running as before.
         """
+
+    def resumed(app: str) -> Awaitable[None]:
+        """Wait until no replacement keeps a site paused; try again one that has failed.
+
+        :raises ConflictError: its data is still half replaced.
+        """
+
+    def trouble(app: str) -> tuple[str, ...]:
+        """Return why a failed replacement keeps a site paused."""
+
+    def remember(name: str, app: App) -> None:
+        """Record the settings of a site that is deleted while its data stays."""
 
     def purge(app: str) -> Awaitable[None]:
         """Remove all copies of a deleted site, and the user that was created for it."""

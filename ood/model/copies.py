@@ -1,6 +1,8 @@
-"""What ood reports about saving and replacing a site's data."""
+"""Copies of a site, and what ood reports about saving and replacing its data."""
 
 from __future__ import annotations
+
+from shlex import quote
 
 import msgspec
 
@@ -29,3 +31,59 @@ class Replaced(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     copy: str = ""
     undo: str = ""
     notes: tuple[str, ...] = ()
+
+
+UPDATE, FAILED, UNSTARTED, REPLACED = "update", "failed", "unstarted", "replaced"
+"""Kinds of copies, by what followed them: an update that succeeded; one that failed after its
+migration had begun; one whose workers didn't start; any command that replaced the data.
+"""
+
+
+class Occasion(msgspec.Struct, frozen=True, kw_only=True):
+    """A command that keeps copies. All of them get its name, so that one command undoes it.
+
+    :ivar reason: the command, as in "before the restore".
+    :ivar kind: the kind of its copies.
+    :ivar apps: all apps whose data it replaces.
+    """
+
+    name: str
+    reason: str
+    kind: str = REPLACED
+    apps: tuple[str, ...] = ()
+
+
+class KeptCopy(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """A copy of a site from before an update, or before its data was replaced.
+
+    :ivar name: its name; the copies that one command makes of a site and its parts share it.
+    :ivar time: RFC 3339 in UTC.
+    :ivar release: its release; empty if it ran its own directory.
+    :ivar size: size in bytes; copies share unchanged files.
+    :ivar outside: targets of links to other files of the site, which aren't included.
+    :ivar previous: whether a rollback with data returns to it by default.
+    :ivar reason: the command that followed, such as ``the failed update``; empty if unknown.
+    :ivar kind: ``update``, ``failed``, ``unstarted`` or ``replaced``.
+    :ivar order: sorts copies by age, even if the clock was set back.
+    :ivar apps: the site and those of its parts that it contains.
+    :ivar partial: whether it contains only a database.
+    :ivar gaps: what the site needs, but it doesn't contain.
+    """
+
+    name: str
+    time: str
+    release: str
+    size: int
+    outside: tuple[str, ...] = ()
+    previous: bool = False
+    reason: str = ""
+    kind: str = UPDATE
+    order: str = ""
+    apps: tuple[str, ...] = ()
+    partial: bool = False
+    gaps: tuple[Gap, ...] = ()
+
+
+def rollback_command(app: str, copy: str) -> str:
+    """Return the command that returns a site to a copy."""
+    return f"ood rollback {quote(app)} --copy {quote(copy)}"

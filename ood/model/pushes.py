@@ -40,14 +40,18 @@ class PushHook(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     branch: str = ""
 
 
-def address_of(key: bytes, app: str) -> str:
-    """Return the webhook's path for ``app``, which can't be guessed."""
-    return ADDRESS + _derived(key, "address", app)
+class PushSecret(msgspec.Struct, frozen=True):
+    """:ivar address: the webhook's path, which can't be guessed.
+    :ivar secret: the key for its signature.
+    """
+
+    address: str
+    secret: str
 
 
-def secret_of(key: bytes, app: str) -> str:
-    """Return the secret for the webhook's signature."""
-    return _derived(key, "secret", app)
+def derived_secret(key: bytes, app: str) -> PushSecret:
+    """Return the secrets of an app's webhook on the machine with this key."""
+    return PushSecret(ADDRESS + _derived(key, "address", app), _derived(key, "secret", app))
 
 
 def _derived(key: bytes, purpose: str, app: str) -> str:

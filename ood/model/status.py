@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
+from ood.model.copies import Replaced
+
 CERTIFICATE_STATES = ("valid", "due", "expired", "pending", "failed")
 """``valid``; ``due``: will be renewed soon, or a renewal failed; ``expired``; ``pending``: is being
 obtained for the first time; ``failed``: there is none, and the last attempt failed.
@@ -225,6 +227,7 @@ class AppStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar maintenance: set during maintenance.
     :ivar advice: recommendations.
     :ivar parts: other apps that belong to it.
+    :ivar replaced: only in the answer to a rollback with data: how to undo it.
     :ivar job: its runs, if it is of type job.
     :ivar cache: the use of its cache, if it has one.
     """
@@ -257,6 +260,7 @@ class AppStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     cache: CacheStatus | None = None
     advice: tuple[Advice, ...] = ()
     parts: tuple[str, ...] = ()
+    replaced: Replaced | None = None
 
 
 class LogLine(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

@@ -16,12 +16,13 @@ from zope.interface import implementer
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.interfaces import IController, Notified
 from ood.model.conflicts import check_conflicts
+from ood.model.copies import KeptCopy, Replaced, rollback_command
 from ood.model.death import DeathList
 from ood.model.document import App, Document, free_port
 from ood.model.names import unknown_app
 from ood.model.nodeversions import SYSTEM, NodeUpdate, NodeUse
 from ood.model.pushes import PushHook
-from ood.model.release import KeptCopy, OnStep, Order, Release, Step
+from ood.model.release import OnStep, Order, Release, Step
 from ood.model.rules import Maintenance
 from ood.model.schema import (
     APP_KEYS,
@@ -150,7 +151,7 @@ class MemoryController:
         return self._carry_out(work, "deploy", name, *filter(None, (order.source, order.ref)))
 
     def rollback(
-        self, name: str, release: str | None, copy: str | None = None
+        self, name: str, release: str | None, copy: str | None = None, *, overwrite: bool = False
     ) -> Deferred[AppStatus]:
         """Run an earlier release, by default the one before the newest, or that of a copy."""
 
@@ -160,7 +161,10 @@ class MemoryController:
                 before = self._app(name).release or ""
                 new = msgspec.structs.replace(found, name=f"{len(self.kept)}", release=before)
                 self.kept = [new, *self.kept]
-                return self._change(name, release=found.release)
+                undo = rollback_command(name, new.name) + (" --overwrite" if overwrite else "")
+                replaced = Replaced(copy=new.name, undo=undo)
+                status = self._change(name, release=found.release)
+                return msgspec.structs.replace(status, replaced=replaced)
             names = [one.name for one in self.releases(name)]
             wanted = release or next(iter(names[1:]), None)
             if wanted not in names:

@@ -8,7 +8,8 @@ from collections.abc import Callable
 from twisted.internet.defer import Deferred, fail
 
 from ood.errors import MissingProgramError, ReleaseError
-from ood.model.release import KeptCopy, Order, Step
+from ood.model.copies import KeptCopy
+from ood.model.release import Order, Step
 from ood.model.status import AppStatus
 from tests.cli.support import CliCase, PackageCase, WaitingCase
 
@@ -79,15 +80,26 @@ class DeployTests(CliCase):
         refused = self.ood("rollback", "shop.example", "--data")
         self.assertEqual(refused.status, 1)
         self.assertIn("release R1 and its data from 2026-01-02", refused.err)
-        self.assertIn("ood rollback shop.example R1 --data --yes", refused.err)
+        self.assertIn("ood rollback shop.example --copy 2 --yes", refused.err)
         self.assertNotIn("rollback", [call[0] for call in self.controller.calls])
-        for release, copy, before in (("cwd", "0", "cwd"), (None, "2", "cwd"), ("R2", "3", "R1")):
-            typed = ["rollback", "shop.example", *filter(None, [release]), "--data", "--yes"]
-            way_back = f"To undo that: ood rollback shop.example {before} --data"
+        for words, copy in (("cwd --data", "0"), ("--copy 1", "1"), ("R2 --data", "3")):
+            typed = ["rollback", "shop.example", *words.split(), "--yes"]
+            way_back = f"To undo that: ood rollback shop.example --copy {len(self.controller.kept)}"
             self.assertIn(way_back, self.ood(*typed).out)
             self.assertEqual(self.controller.calls[-1], ("rollback", "shop.example", copy))
-        self.assertIn("there are copies of: R1, cwd, R2", self.ood(*typed[:2], "R9", "--data").err)
+        self.assertIn("ood copies shop.example", self.ood(*typed[:2], "R9", "--data").err)
+        self.assertIn("named 99", self.ood(*typed[:2], "--copy", "99", "--yes").err)
         self.assertEqual(self.ood(*typed, "--json").value["name"], "shop.example")
+
+    def test_copies_are_listed_with_their_reason(self) -> None:
+        self.assertIn("no copies yet", self.ood("copies", "shop.example").out)
+        time, apps = "2026-01-02T03:04:05Z", ("shop.example", "api")
+        self.controller.kept = [
+            KeptCopy(name="7", time=time, release="R1", size=1, reason="the restore", apps=apps)
+        ]
+        _, row, advice = self.ood("copies", "shop.example").out.splitlines()
+        self.assertRegex(row, r"^7\s.*before the restore\s+R1, api")
+        self.assertIn("ood rollback shop.example --copy 7", advice)
 
     def test_rollback(self) -> None:
         """``rollback`` selects the previous or a named release, which is then listed as current."""

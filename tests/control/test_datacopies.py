@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
+from itertools import count
+
+from msgspec.structs import replace
 from twisted.internet.defer import Deferred, succeed
 from zope.interface import implementer
-from zope.interface.verify import verifyObject
 
-from ood.errors import ConflictError, NotFoundError, UnavailableError, WorkerError
+from ood.errors import NotFoundError, UnavailableError, WorkerError
 from ood.interfaces.data import ISiteCopies
+from ood.model.copies import REPLACED, UPDATE, KeptCopy, Occasion, Replaced
 from ood.model.document import App
-from ood.model.release import KeptCopy, Order, Step
+from ood.model.release import Order, Step
 from tests.control.test_controller import ControllerCase
+
+SITE, PART = "example.com", "api"
 
 
 @implementer(ISiteCopies)
@@ -18,42 +24,54 @@ class MemoryCopies:
     """A fake copy store that records only names.
 
     :ivar full: whether there is no room for more copies.
-    :ivar kept: the copies, newest first.
-    :ivar taken_back: the names of the copies that were restored.
+    :ivar kept: each app's copies, newest first.
+    :ivar taken_back: the apps and copies that were restored.
     """
 
     def __init__(self, case: ControllerCase) -> None:
         self._case = case
+        self._names = map(str, count(1))
         self.full = False
-        self.kept: list[KeptCopy] = []
-        self.taken_back: list[str] = []
+        self.kept: defaultdict[str, list[KeptCopy]] = defaultdict(list)
+        self.taken_back: list[tuple[str, str]] = []
 
-    def keep(self, app: str) -> Deferred[KeptCopy]:
+    def occasion(self, reason, *, apps=(), kind=REPLACED) -> Occasion:
+        return Occasion(name=next(self._names), reason=reason, kind=kind)
+
+    def keep(self, app: str, occasion: Occasion) -> Deferred[KeptCopy]:
         if self.full:
             raise UnavailableError("there is no room")
-        release = self._case.app(app).release or ""
-        copy = KeptCopy(name=str(len(self.kept)), time="", release=release, size=1)
-        self.kept.insert(0, copy)
+        name, release = occasion.name, self._case.app(app).release or ""
+        copy = KeptCopy(name=name, order=name, time="", release=release, size=1, apps=(app,))
+        self.kept[app].insert(0, copy)
+        _ = self.conclude(app, occasion)
         return succeed(copy)
 
+    def conclude(self, app: str, occasion: Occasion) -> Deferred[None]:
+        self.kept[app][0] = replace(self.kept[app][0], kind=occasion.kind, reason=occasion.reason)
+        return succeed(None)
+
     def copies(self, app: str) -> list[KeptCopy]:
-        return list(self.kept)
+        return list(self.kept[app])
 
-    def forget(self, app: str, copy: str) -> Deferred[None]:
-        self.kept = [one for one in self.kept if one.name != copy]
+    def take_back(self, site, copies, *, overwrite=False) -> Deferred[Replaced]:
+        self.taken_back += copies
+        occasion = self.occasion("the rollback")
+        for app, _ in copies:
+            _ = self.keep(app, occasion)
+        return succeed(Replaced(copy=occasion.name))
+
+    def resumed(self, app: str) -> Deferred[None]:
         return succeed(None)
 
-    def take_back(self, app: str, copy: str) -> Deferred[None]:
-        self.taken_back.append(copy)
-        return succeed(None)
+    def trouble(self, app: str) -> tuple[str, ...]:
+        return ()
 
-    hold = keep
-
-    def release(self, app: str, after: App | None) -> Deferred[None]:
-        return succeed(None)
+    def remember(self, name: str, app: App) -> None:
+        """Do nothing: no site is restored here."""
 
     def purge(self, app: str) -> Deferred[None]:
-        self.kept.clear()
+        self.kept[app].clear()
         return succeed(None)
 
 
@@ -76,42 +94,73 @@ class CopiesTests(ControllerCase):
 
         return self.controller.deploy("example.com", Order(), told)
 
-    def previous(self) -> list[str]:
-        copies = self.successResultOf(self.controller.copies("example.com"))
-        return [copy.release for copy in copies if copy.previous]
+    def listed(self) -> list[KeptCopy]:
+        return self.successResultOf(self.controller.copies(SITE))
 
-    def test_interface(self) -> None:
-        verifyObject(ISiteCopies, self.copies)
+    def default(self) -> KeptCopy:
+        (copy,) = (copy for copy in self.listed() if copy.previous)
+        return copy
 
-    def test_update(self) -> None:
-        """Each update keeps a copy of the data, which a rollback can restore."""
+    def fail_to_deploy(self) -> None:
+        self.monitor.broken.add(SITE)
+        self.failureResultOf(self.deploy(), WorkerError)
+        self.monitor.broken.clear()
+
+    def add_part(self) -> None:
+        self.successResultOf(self.init(PART))
+        for name, values in ((PART, {"part_of": SITE}), (SITE, {})):
+            app = replace(self.app(name), source="/srv/shop", cwd="", **values)
+            self.store.update(lambda document, name=name, app=app: document.with_app(name, app))
+
+    def test_rollback_returns_to_the_copy_from_before_the_last_update(self) -> None:
         self.successResultOf(self.deploy())
-        self.assertEqual(self.previous(), [""])
+        self.assertEqual(self.default().release, "")
         first = self.app().release
         self.successResultOf(self.deploy())
-        self.assertEqual(self.previous(), [first])
-        self.successResultOf(self.controller.rollback("example.com", None))
-        self.assertEqual(self.previous(), [first])
-        self.successResultOf(
-            self.controller.rollback("example.com", None, self.copies.kept[0].name)
-        )
-        self.assertEqual(self.copies.taken_back, ["1"])
+        wanted = self.default()
+        self.assertEqual((wanted.release, wanted.reason), (first, "the update"))
+        status = self.successResultOf(self.controller.rollback(SITE, None, wanted.name))
+        self.assertEqual(self.copies.taken_back, [(SITE, wanted.name)])
+        self.assertEqual(status.replaced.copy, self.listed()[0].name)
+        self.assertEqual(self.default(), wanted, "a repeated rollback doesn't undo itself")
 
-    def test_failed_update(self) -> None:
-        """A failed update has changed no data, so its copy is dropped to save space."""
-        self.monitor.broken.add("example.com")
-        self.failureResultOf(self.deploy(), WorkerError)
-        self.assertEqual(self.copies.kept, [])
+    def test_release_that_fails_to_start_leaves_a_copy_but_not_the_default(self) -> None:
+        self.successResultOf(self.deploy())
+        wanted = self.default()
+        self.fail_to_deploy()
+        self.assertIn(f"ood rollback {SITE} --copy {self.listed()[0].name}", self.notes[-1])
+        self.assertEqual(self.default(), wanted)
 
-    def test_migration(self) -> None:
-        """The copy is taken before a migration, and kept if the update then fails."""
+    def test_retried_migration_returns_to_the_copy_from_before_the_first_attempt(self) -> None:
         self.releases.migrates = True
         self.successResultOf(self.deploy())
-        self.assertEqual(len(self.copies.kept), 1)
-        self.monitor.broken.add("example.com")
-        self.failureResultOf(self.deploy(), WorkerError)
-        self.assertEqual(len(self.copies.kept), 2)
-        self.assertIn("ood rollback example.com --data", self.notes[-1])
+        self.fail_to_deploy()
+        first = self.listed()[0]
+        self.fail_to_deploy()
+        self.assertEqual(self.default().name, first.name)
+        self.assertIn(f"ood rollback {SITE} --copy {first.name}", self.notes[-1])
+        self.assertEqual(first.reason, "the failed update")
+
+    def test_site_and_its_parts_share_one_copy(self) -> None:
+        self.add_part()
+        self.successResultOf(self.deploy())
+        (copy,) = self.listed()
+        self.successResultOf(self.controller.rollback(SITE, None, copy.name))
+        self.assertEqual(self.copies.taken_back, [(SITE, copy.name), (PART, copy.name)])
+
+    def test_undo_touches_no_part_that_the_command_left_alone(self) -> None:
+        self.add_part()
+        self.successResultOf(self.deploy())
+        restore = self.copies.occasion("the restore")
+        self.copies.keep(SITE, restore)
+        self.successResultOf(self.controller.rollback(SITE, None, restore.name))
+        self.assertEqual(self.copies.taken_back, [(SITE, restore.name)])
+
+    def test_unlabelled_copy_of_a_part_belongs_to_the_sites_next_one(self) -> None:
+        self.add_part()
+        for app in (PART, SITE, SITE):
+            self.copies.keep(app, self.copies.occasion("", kind=UPDATE))
+        self.assertEqual([copy.apps for copy in self.listed()], [(SITE,), (SITE, PART)])
 
     def test_no_room(self) -> None:
         """A full disk stops the copy, not the update."""
@@ -121,13 +170,6 @@ class CopiesTests(ControllerCase):
             "no copy of its data from before the update is kept: there is no room", self.notes
         )
 
-    def test_shared_directory(self) -> None:
-        """A data rollback is refused if another site shares the directory."""
-        self.successResultOf(self.init("other.example"))
-        self.copies.keep("example.com")
-        self.failureResultOf(self.controller.rollback("example.com", None, "0"), ConflictError)
-        self.assertEqual(self.copies.taken_back, [])
-
     def test_without_copies(self) -> None:
         """A data rollback fails with NotFoundError if the service keeps no copies."""
         self.controller = super().make_controller()
@@ -135,6 +177,6 @@ class CopiesTests(ControllerCase):
 
     def test_purge(self) -> None:
         """Purging a site removes its copies."""
-        self.copies.keep("example.com")
+        self.successResultOf(self.deploy())
         self.successResultOf(self.controller.delete("example.com", purge=True))
-        self.assertEqual(self.copies.kept, [])
+        self.assertEqual(self.copies.kept[SITE], [])

@@ -6,6 +6,7 @@ import hashlib
 import hmac
 import json
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -16,16 +17,17 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.control.pushes import BUSY_SECONDS, PushHooks
 from ood.errors import ConflictError, ReleaseError
 from ood.model.document import App
-from ood.model.pushes import address_of, secret_of
+from ood.model.pushes import derived_secret
 from ood.model.release import Order, Step
 from ood.store.file import FileStore
 
 NAME = "shop.example"
 KEY = b"key"
 PUSH = {"ref": "refs/heads/main", "repository": {"default_branch": "main"}}
+SECRET = derived_secret(KEY, NAME)
 
 
-def signed(body: bytes, secret: str = secret_of(KEY, NAME)) -> bytes:
+def signed(body: bytes, secret: str = SECRET.secret) -> bytes:
     """Return the header fields that GitHub would send with ``body``."""
     signature = hmac.new(secret.encode(), body, hashlib.sha256).hexdigest()
     return f"Host: {NAME}\r\nX-Hub-Signature-256: sha256={signature}\r\n".encode()
@@ -42,7 +44,9 @@ class PushTests(SynchronousTestCase):
         self.remarks: list[str] = []
         self.failure: Exception | None = None
         remark = lambda _, text: self.remarks.append(text)  # noqa: E731
-        self.hooks = PushHooks(self.store, self.clock, self.deploy, KEY, remark)
+        self.hooks = PushHooks(
+            self.store, self.clock, self.deploy, partial(derived_secret, KEY), remark
+        )
         self.keep()
 
     def keep(self, **values: Any) -> None:
@@ -62,7 +66,7 @@ class PushTests(SynchronousTestCase):
 
     def test_signatures(self) -> None:
         """GitHub, Gitea and GitLab authentication is accepted; anything else gets 403."""
-        secret, body = secret_of(KEY, NAME), json.dumps({"zen": "x"}).encode()
+        secret, body = SECRET.secret, json.dumps({"zen": "x"}).encode()
         plain = hmac.new(secret.encode(), body, hashlib.sha256).hexdigest()
         for fields, status in (
             (signed(body), 200),
@@ -79,7 +83,7 @@ class PushTests(SynchronousTestCase):
 
     def test_address(self) -> None:
         """An app has its own webhook path only while onPush is set."""
-        address = address_of(KEY, NAME).encode()
+        address = SECRET.address.encode()
         self.assertEqual(self.hooks.targets(), {NAME: address})
         self.keep(on_push=False)
         self.assertEqual(self.hooks.targets(), {})

@@ -16,10 +16,12 @@ from twisted.internet.task import Clock
 from zope.interface import implementer
 
 from ood.control.origins import on_release
+from ood.data.contents.checking import DamagedError
 from ood.data.contents.sitedata import SiteData
+from ood.data.secrets import SiteSecrets
 from ood.errors import UnavailableError
 from ood.interfaces import ICertificateCopies
-from ood.interfaces.data import IDatabaseEngine, IDatabases
+from ood.interfaces.data import IDatabaseEngine, IDatabases, IStagingEngine
 from ood.model.document import App, Document
 from ood.model.logins import Login
 from ood.model.release import Release
@@ -73,18 +75,68 @@ class LineEngine:
         return Counter((self.directory / login.database).read_text().split())
 
 
+@implementer(IStagingEngine)
+class StagingLineEngine(LineEngine):
+    """Loads beside a database, unless it is external: then a failed load empties it."""
+
+    transactional = False
+
+    def can_stage(self, login: Login) -> bool:
+        return not login.external
+
+    def _staged(self, login: Login) -> Path:
+        return self.directory / f".{login.database}.staged"
+
+    async def check(self, login: Login) -> None:
+        await self.counts(login)
+
+    async def stage(self, login: Login, directory: Path) -> Sequence[str]:
+        if self.broken:
+            raise UnavailableError("the server is down")
+        shutil.copyfile(directory / "dump", self._staged(login))
+        return ()
+
+    async def switch(self, login: Login, *, keep_old: bool) -> str:
+        live, old = self.directory / login.database, f"{login.database}_old"
+        if self._staged(login).exists():
+            if keep_old:
+                shutil.copyfile(live, self.directory / old)
+            self._staged(login).rename(live)
+        return old if keep_old else ""
+
+    async def unstage(self, login: Login) -> None:
+        self._staged(login).unlink(missing_ok=True)
+
+    async def load(self, login: Login, directory: Path) -> None:
+        if login.external:
+            (self.directory / login.database).write_text("")
+        await super().load(login, directory)
+
+    async def compare(self, login: Login, directory: Path) -> None:
+        if (self.directory / login.database).read_text() != (directory / "dump").read_text():
+            raise DamagedError("the lines differ")
+
+
 @implementer(IDatabases)
 class LineDatabases:
-    """At most one database per site."""
+    """At most one database per site.
 
-    def __init__(self, directory: Path) -> None:
+    :ivar external: whether the sites' databases count as external.
+    """
+
+    def __init__(self, directory: Path, kind: type[LineEngine] = StagingLineEngine) -> None:
         directory.mkdir(exist_ok=True)
-        self._engine = LineEngine(directory)
+        self._engine = kind(directory)
+        self.external = False
 
     def of(self, app: str) -> Sequence[Login]:
         if not (self._engine.directory / app).exists():
             return ()
-        return [Login(engine="lines", host="", port=0, database=app, user=app, password="secret")]
+        login = Login(engine="lines", host="", port=0, database=app, user=app, password="secret")
+        return [msgspec.structs.replace(login, external=self.external)]
+
+    def engines(self, app: str) -> Sequence[str]:
+        return [login.engine for login in self.of(app)]
 
     def engine(self, name: str) -> LineEngine:
         return self._engine
@@ -140,6 +192,8 @@ class Machine:
         self.in_thread = maybeDeferred
         self.store.subscribe(self.monitor.converge)
         self.monitor.converge(self.store.document)
+        self.secrets = SiteSecrets(home / "keys", os.fsencode(home))
+        self.alerts: list[str] = []
         self.sites = SiteData(
             home / "copies",
             self.apps,
@@ -149,6 +203,8 @@ class Machine:
             releases=self.releases,
             databases=self.databases,
             certificates=self.certificates,
+            secrets=self.secrets,
+            alert=lambda _, text: self.alerts.append(text),
             merged=lambda name, app, release: on_release(name, app, release)[0],
             workers=lambda _: (),
             clock=self.clock,

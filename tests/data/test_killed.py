@@ -20,6 +20,7 @@ from types import FrameType
 from typing import Any
 
 from twisted.internet.defer import Deferred
+from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.data.support import NEW, Machine
@@ -72,11 +73,12 @@ def moments(count: int) -> list[int]:
     return list(every) if KILLS == "all" else sorted(random.Random(27).sample(every, int(KILLS)))
 
 
-def done(work: Coroutine[Any, Any, None]) -> None:
+def done(work: Coroutine[Any, Any, Any]) -> None:
     """Run a coroutine that completes synchronously."""
     results: list[object] = []
     Deferred.fromCoroutine(work).addBoth(results.append)
-    assert results == [None], results
+    assert len(results) == 1, results
+    assert not isinstance(results[0], Failure), results
 
 
 class KilledTests(SynchronousTestCase):

@@ -19,7 +19,7 @@ from tests.data.test_sitedata import SiteDataCase
 
 class OverlapTests(SiteDataCase):
     def restore(
-        self, command: Callable[[], object], *, fails: bool = False, during: str = "load"
+        self, command: Callable[[], object], *, fails: bool = False, during: str = "stage"
     ) -> None:
         """Restore the site, and run ``command`` when its database's engine is first used."""
         self.save()
@@ -27,10 +27,10 @@ class OverlapTests(SiteDataCase):
         engine: Any = self.machine.databases.engine("lines")
         engine.broken, step, commands = fails, getattr(engine, during), [command]
 
-        async def slow(login: Login, directory: Path) -> None:
+        async def slow(login: Login, directory: Path) -> object:
             if commands:
                 commands.pop()()
-            await step(login, directory)
+            return await step(login, directory)
 
         self.patch(engine, during, slow)
         loading = Deferred.fromCoroutine(self.machine.sites.load("shop", self.saved))
@@ -56,13 +56,13 @@ class OverlapTests(SiteDataCase):
             exchange(directory)
 
         self.patch(ReplaceableDirectory, "replace", exchanged)
-        self.restore(lambda: self.change(running=True))
+        self.restore(lambda: self.change(running=True), during="dump")
         self.assertEqual(running, {False})
         self.assertEqual(self.machine.state()["running"], (True, None))
 
     def test_stopped(self) -> None:
         """A site that was stopped while its files were being prepared stays stopped."""
-        self.restore(lambda: self.change(running=False), during="dump")
+        self.restore(lambda: self.change(running=False))
         state = self.machine.state()
         self.assertEqual((state["release"], state["running"]), (OLD, (False, None)))
 
@@ -73,7 +73,7 @@ class OverlapTests(SiteDataCase):
             self.change(running=False)
             raise UnavailableError("the server is down")
 
-        self.restore(stop, fails=True, during="dump")
+        self.restore(stop, fails=True)
         self.assertEqual(self.machine.state()["running"], (False, None))
 
     def test_configured(self) -> None:
@@ -97,6 +97,8 @@ class OverlapTests(SiteDataCase):
 
     def test_purged(self) -> None:
         """A site whose files were removed meanwhile doesn't block its name."""
-        self.restore(lambda: (self.delete(), shutil.rmtree(self.machine.apps / "shop")))
+        self.restore(
+            lambda: (self.delete(), shutil.rmtree(self.machine.apps / "shop")), during="dump"
+        )
         self.assertEqual(self.machine.store.document.apps, {})
         self.done(self.machine.sites.settled("shop"))

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
-from ood.data.contents.saved import DamagedError
+from ood.data.contents.checking import DamagedError
 from ood.data.databases import Databases
 from tests.data.support import NEW, Machine
 from tests.support.databases import NO_POSTGRES, postgres, psql
@@ -62,7 +62,7 @@ class PostgresSitesTests(TestCase):
         self.assertEqual(await engine.counts(login), {"notes": 2})
 
         (kept,) = first.sites.copies("shop")
-        await first.sites.take_back("shop", kept.name)
+        await first.sites.take_back("shop", [("shop", kept.name)])
         self.assertEqual(await engine.counts(login), {"more": 0, "notes": 2})
         (top / "saved/databases/0" / engine.file).write_bytes(b"SELECT 1;")
         await self.assertFailure(

@@ -17,11 +17,12 @@ from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
 from ood.data.contents import cloning, directories, plan
+from ood.data.contents.checking import DamagedError
 from ood.data.contents.copying import NoRoomError
 from ood.data.contents.directories import STAGING, ReplaceableDirectory
+from ood.data.contents.recovery import RETRY_SECONDS
 from ood.data.contents.replacing import HELD
-from ood.data.contents.saved import DamagedError, SavedDirectory
-from ood.data.contents.sitedata import RETRY_SECONDS
+from ood.data.contents.saved import SavedDirectory
 from ood.data.engines.redis import RedisEngine
 from ood.errors import UnavailableError
 from ood.interfaces.data import ISiteData
@@ -30,7 +31,7 @@ from ood.model.document import App
 from ood.model.release import Order
 from ood.model.rules import Route
 from ood.procmon.releases.steps import Progress
-from tests.data.support import NEW, OLD, Machine
+from tests.data.support import NEW, OLD, LineDatabases, LineEngine, Machine
 
 
 class SiteDataCase(SynchronousTestCase):
@@ -45,8 +46,12 @@ class SiteDataCase(SynchronousTestCase):
     def save(self) -> None:
         self.done(self.machine.sites.save("shop", self.saved))
 
-    def done(self, work: Coroutine[Any, Any, None]) -> None:
-        self.successResultOf(Deferred.fromCoroutine(work))
+    def done(self, work: Coroutine[Any, Any, Any]) -> Any:
+        return self.successResultOf(Deferred.fromCoroutine(work))
+
+    def refused(self, work: Coroutine[Any, Any, Any], kind: type[Exception]) -> str:
+        """Assert that ``work`` fails; return the error's text."""
+        return str(self.failureResultOf(Deferred.fromCoroutine(work), kind).value)
 
     def ruin(self) -> None:
         """Deploy a new release that changes code, files and databases."""
@@ -69,7 +74,7 @@ class LoadTests(SiteDataCase):
         self.done(self.machine.sites.load("shop", self.saved))
         self.assertEqual(self.machine.state(), old)
         (kept,) = self.machine.sites.copies("shop")
-        self.done(self.machine.sites.take_back("shop", kept.name))
+        self.done(self.machine.sites.take_back("shop", [("shop", kept.name)]))
         self.assertEqual(self.machine.state(), new)
 
     def test_another_machine(self) -> None:
@@ -146,31 +151,6 @@ class LoadTests(SiteDataCase):
         self.assertNotEqual(app.release, OLD)
         self.assertEqual((other.apps / "shop/data/notes.txt").read_text(), OLD)
 
-    def test_own_directory(self) -> None:
-        """A site without a release is restored to its directory or, if that is gone, a release."""
-        cwd = self.top / "site"
-        self.machine.write(cwd / "server.js", "old")
-        self.machine.note(cwd / "notes.db", "old")
-        self.machine.make("blog", release=None, source=None, cwd=str(cwd))
-        self.done(self.machine.sites.save("blog", self.saved))
-        self.machine.write(cwd / "server.js", "new")
-        self.machine.write(cwd / "more/file", "new")
-        self.done(self.machine.sites.load("blog", self.saved))
-        self.assertEqual((cwd / "server.js").read_text(), "old")
-        self.assertEqual(sorted(os.listdir(cwd)), ["notes.db", "server.js"])
-        self.assertEqual(len(self.machine.sites.copies("blog")), 1)
-        deleted = Machine(self.top / "deleted")
-        self.machine.write(cwd / "server.js", "newer")
-        self.done(deleted.sites.load("blog", self.saved))
-        (copy,) = deleted.home.glob("copies/blog/*/cwd/server.js")
-        self.assertEqual(copy.read_text(), "newer")
-        shutil.rmtree(cwd)
-        other = Machine(self.top / "other")
-        self.done(other.sites.load("blog", self.saved))
-        release = other.store.document.apps["blog"].release
-        self.assertEqual((other.apps / f"blog/releases/{release}/server.js").read_text(), "old")
-        self.assertFalse(cwd.exists())
-
     def test_database_is_down(self) -> None:
         """If a database can't be restored, nothing is changed."""
         self.save()
@@ -189,6 +169,7 @@ class LoadTests(SiteDataCase):
         redis = RedisEngine(None, self.machine.clock, self.top / "redis")
         self.patch(redis, "counts", lines.counts)
         self.patch(redis, "dump", lines.dump)
+        self.patch(redis, "check", lines.check)
         self.patch(databases, "of", lambda _: [own, cache])
         self.patch(databases, "engine", {"lines": lines, "redis": redis}.get)
         old = self.machine.state()
@@ -215,7 +196,7 @@ class LoadTests(SiteDataCase):
         self.failureResultOf(failed, UnavailableError)
         shop = self.machine.store.document.apps["shop"]
         self.assertEqual((shop.running, shop.maintenance), (False, HELD))
-        self.machine.clock.advance(RETRY_SECONDS)
+        self.machine.clock.pump(RETRY_SECONDS)
         self.assertEqual(self.machine.state(), old)
 
     def test_interrupted_backup(self) -> None:
@@ -304,8 +285,11 @@ class LoadTests(SiteDataCase):
         self.failureResultOf(keeping, NoRoomError)
         self.assertEqual(os.listdir(self.top / "home/copies/shop"), [])
 
-    def test_check(self) -> None:
-        """The check detects a damaged copy."""
+    def test_check_finds_missing_rows(self) -> None:
+        """With an engine that can't compare content, the check goes by the numbers of rows."""
+        self.machine = Machine(
+            self.machine.home, LineDatabases(self.top / "home/databases", LineEngine)
+        )
         self.save()
         self.done(self.machine.sites.check(self.saved))
         dump = SavedDirectory(self.saved).dump(0) / "dump"

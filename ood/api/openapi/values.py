@@ -20,11 +20,12 @@ from ood.model.backups import (
     RestoreOrder,
 )
 from ood.model.cluster import Backup, ClusterStatus, Invitation, NewCluster, Newcomer, NewMember
+from ood.model.copies import KeptCopy
 from ood.model.death import DeathList
 from ood.model.logins import ClientProgram, Database
 from ood.model.moves import MoveOrder, MoveState, MoveStep
 from ood.model.nodeversions import NodeUpdate, NodeUse
-from ood.model.release import BUILD_STATES, Build, KeptCopy, Order, Release, Step
+from ood.model.release import BUILD_STATES, Build, Order, Release, Step
 from ood.model.status import (
     APP_CERTIFICATE_STATES,
     CERTIFICATE_STATES,

@@ -65,11 +65,16 @@ _COPY = text(
     "A copy to return to, with its release and data, while visitors wait. The present data is "
     "kept in another copy."
 )
+_OVERWRITE = {
+    "type": "boolean",
+    "description": "Restore the copy even after the error `unsafe`, which names the risk.",
+}
 ROLLBACK = Body(
     "Rollback",
     {
         "release": typed(nullable(_RELEASE), "the name of a release, or cwd", "is not a string"),
         "copy": typed(nullable(_COPY), "the name of a copy", "is not a string"),
+        "overwrite": typed(_OVERWRITE, "true or false", "is not a boolean"),
     },
 )
 
@@ -157,7 +162,7 @@ class ReleaseHandlers(AppCommands):
 
     @operation("GET /apps/{app}/copies", "KeptCopyList", role=Role.VIEWER, errors=(503,))
     async def list_copies(self, _request: WebRequest, app: str) -> object:
-        """Copies of an app and its data from before updates and rollbacks, newest first."""
+        """Copies of a site with its parts, from before updates and restores, newest first."""
         return {"copies": await self._controller.copies(app)}
 
     @operation("POST /apps/{app}/rollback", "ChangedStatus", body=ROLLBACK, errors=(409, 502))
@@ -167,7 +172,10 @@ class ReleaseHandlers(AppCommands):
         release, copy = body.get("release"), body.get("copy")
         both = Fault("release", "is that of the copy", "release or copy")
         ROLLBACK.parse(body, [both] if release and copy else [])
-        return await self._change(app, lambda: self._controller.rollback(app, release, copy))
+        overwrite = body.get("overwrite", False)
+        return await self._change(
+            app, lambda: self._controller.rollback(app, release, copy, overwrite=overwrite)
+        )
 
 
 class BuildHandlers(Handlers):

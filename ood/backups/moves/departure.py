@@ -12,9 +12,9 @@ from ood.backups.moves.differences import write_lists
 from ood.backups.moves.side import MoveSide
 from ood.errors import ConflictError, OodError
 from ood.model.apptypes import PROXY
+from ood.model.copies import KeptCopy
 from ood.model.document import App
 from ood.model.moves import COPY, HOLD, LEAVE, MoveState, MoveStep
-from ood.model.release import KeptCopy
 from ood.model.upstreams import UPSTREAMS
 
 KEPT = ("port", "default", "domains", "https", "hsts", "tls", "access_log", "error_pages")

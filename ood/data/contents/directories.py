@@ -1,9 +1,10 @@
-"""The directories that contain a site's files."""
+"""Replaces the content of a site's directories."""
 
 from __future__ import annotations
 
 import ctypes
 import os
+import stat
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -15,13 +16,7 @@ from ood.common import userfiles
 from ood.common.userfiles import remove_tree
 from ood.data.contents.copying import Owner, TreeCopy
 from ood.errors import ConflictError
-from ood.model.document import App
-from ood.model.release import data_directory, release_directory
 
-RELEASE, CWD, DATA = "release", "cwd", "data"
-"""Names of a site's directory trees. A deployment moves files from the first to the last, so they
-are copied in this order.
-"""
 STAGING = ".ood-restore"
 """Subdirectory of a tree that stages its new and its previous content."""
 
@@ -33,16 +28,6 @@ LATE = ".late"
 """Suffix of files that were written during the exchange."""
 
 _libc = ctypes.CDLL(None, use_errno=True)
-
-
-def site_directories(apps: Path, name: str, app: App) -> dict[str, str]:
-    """Return the paths of a site's directory trees by name."""
-    found = {}
-    if app.release is not None:
-        found[RELEASE] = release_directory(str(apps), name, app.release)
-    elif app.cwd:
-        found[CWD] = app.cwd
-    return {**found, DATA: data_directory(str(apps), name)}
 
 
 @contextmanager
@@ -102,14 +87,24 @@ class ReplaceableDirectory:
                 reason = f"{disk.mountpoint} is a mount point, which can't be replaced"
                 raise ConflictError(reason, "unmount it first")
         self.discard(interrupt)
+        is_empty = not os.listdir(self._fd)
         os.mkdir(STAGING, 0o700, dir_fd=self._fd)
         with self._staging() as staging, opened(str(copy)) as source:
             os.mkdir(OLD, 0o700, dir_fd=staging)
             os.mkdir(COPYING, 0o700, dir_fd=staging)
             work = TreeCopy(None, owner=owner, interrupt=interrupt, spent=spent)
             work.copy(source, f"/proc/self/fd/{staging}/{COPYING}", str(copy))
-            _sync(staging)
+            if is_empty:
+                self._take_over(os.stat(COPYING, dir_fd=staging))
+            sync_disk(staging)
             os.rename(COPYING, NEW, src_dir_fd=staging, dst_dir_fd=staging)
+
+    def _take_over(self, saved: os.stat_result) -> None:
+        """Give a directory that had no content the owner and mode of the saved one."""
+        if os.geteuid() == 0 and saved.st_uid != 0:
+            os.fchown(self._fd, saved.st_uid, saved.st_gid)
+        if os.fstat(self._fd).st_uid == saved.st_uid:
+            os.fchmod(self._fd, stat.S_IMODE(saved.st_mode))
 
     @contextmanager
     def _staging(self) -> Iterator[int]:
@@ -138,13 +133,23 @@ class ReplaceableDirectory:
                         for name in os.listdir(moving):
                             self._put(name, moving, old)
                     os.rmdir(MOVING, dir_fd=staging)
-            _sync(staging)
+            sync_disk(staging)
 
     def _put(self, name: str, moving: int, old: int) -> None:
         """Move an entry into place, even if a program has just created another with its name."""
         with suppress(FileNotFoundError):
             os.rename(name, f"{name}{LATE}", src_dir_fd=self._fd, dst_dir_fd=old)
         os.rename(name, name, src_dir_fd=moving, dst_dir_fd=self._fd)
+
+    def empty(self, interrupt: Event) -> None:
+        """Remove all content."""
+        self.discard(interrupt)
+        os.mkdir(STAGING, 0o700, dir_fd=self._fd)
+        with self._staging() as staging:
+            for name in (OLD, NEW):
+                os.mkdir(name, 0o700, dir_fd=staging)
+        self.replace()
+        self.discard(interrupt)
 
     def discard(self, interrupt: Event) -> None:
         """Remove the prepared and the previous content.
@@ -167,7 +172,7 @@ def _inner(directory: int, name: str) -> Iterator[int]:
         os.close(inner)
 
 
-def _sync(directory: int) -> None:
+def sync_disk(directory: int) -> None:
     """Wait until all data of a directory's file system is on disk."""
     if _libc.syncfs(directory) != 0:
         error = ctypes.get_errno()

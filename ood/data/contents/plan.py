@@ -3,27 +3,32 @@
 from __future__ import annotations
 
 import os
-import random
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
+from shlex import quote
 from threading import Event
 
 import msgspec
 
 from ood.common import userfiles
 from ood.common.background import InThread
-from ood.common.clock import wall_time
 from ood.common.userfiles import remove_tree
 from ood.data.contents.copying import TreeCopy
-from ood.data.contents.directories import CWD, DATA, RELEASE, opened, site_directories
+from ood.data.contents.directories import opened
+from ood.data.contents.loads import Loads
 from ood.data.contents.saved import RECORDS, Owners, SavedDirectory, SavedSite, records
-from ood.interfaces import IAppData, INodeVersions, IReleases
+from ood.data.core.gaps import references
+from ood.data.inventory import CWD, DATA, RELEASE, site_trees
+from ood.errors import OodError
+from ood.interfaces import IAppData, INodeVersions, IReleases, IStore
 from ood.model.apptypes import PROXY
 from ood.model.conflicts import check_change
-from ood.model.document import App, Document, free_port
+from ood.model.document import App, Document, free_port, to_plain
+from ood.model.nodeversions import SYSTEM
 from ood.model.release import Order, Release, data_directory
-from ood.procmon.core.releases import release_id
+from ood.model.schema.checks import parse_document
 from ood.procmon.core.usernames import PREFIX, candidates
 from ood.procmon.core.written import UNWATCHED
 from ood.procmon.releases.archive import digest_of, platform
@@ -32,6 +37,11 @@ from ood.procmon.system.accounts import find
 
 SOURCES = "sources"
 """Directory of a site's sources, from which its release is rebuilt."""
+SHAPE = (
+    *("type", "cwd", "source", "ref", "answers", "directory", "root", "frontend"),
+    *("script", "args", "node_args", "interpreter", "upstreams", "schedule"),
+)
+"""Settings that say what a site is, and where its files are."""
 
 Merged = Callable[[str, App, Release | None], App]
 """``merged(name, app, release)`` returns an existing app with another release."""
@@ -48,73 +58,124 @@ class Planned(msgspec.Struct, frozen=True, kw_only=True):
     records: Mapping[str, str]
 
 
+def is_new_here(present: App | None) -> bool:
+    """Whether this machine doesn't have a site, or only forwards its visitors."""
+    return present is None or present.type == PROXY
+
+
+@dataclass(frozen=True)
 class Planner:
-    """:param apps: directory with all apps' files.
-    :param merged: keeps the settings of an existing site.
+    """:ivar apps: directory with all apps' files.
+    :ivar merged: keeps the settings of an existing site.
     """
 
-    def __init__(
-        self,
-        apps: Path,
-        *,
-        data: IAppData,
-        releases: IReleases,
-        nodes: INodeVersions | None,
-        merged: Merged,
-        in_thread: InThread,
-        interrupt: Event,
-    ) -> None:
-        self._apps = apps
-        self._data = data
-        self._releases = releases
-        self._nodes = nodes
-        self._merged = merged
-        self._in_thread = in_thread
-        self._interrupt = interrupt
+    apps: Path
+    store: IStore
+    data: IAppData
+    releases: IReleases
+    nodes: INodeVersions | None
+    merged: Merged
+    in_thread: InThread
+    interrupt: Event
 
-    async def plan(self, name: str, saved: SavedDirectory, document: Document) -> Planned:
+    def directory(self, name: str, saved: SavedDirectory) -> str:
+        """Return where a saved site's own directory is restored; empty if it has none."""
+        if not saved.tree(CWD).is_dir():
+            return ""
+        site, present = saved.site(), self.store.document.apps.get(name)
+        app = saved.app(site.name)
+        if present is not None and _has_shape(present, app) and site.directory in {"", app.cwd}:
+            return present.cwd
+        return site.directory or app.cwd
+
+    async def plan(
+        self, name: str, saved: SavedDirectory, directory: str, notes: list[str]
+    ) -> Planned:
         """Prepare this machine for a saved site, and return the plan.
 
+        :param directory: where its own directory goes; empty if that isn't replaced.
+        :param notes: collects what the user has to know.
         :raises OodError: it can't run here.
         """
-        site, present = saved.site(), document.apps.get(name)
-        app = saved.app(site.name)
+        document, site = self.store.document, saved.site()
+        present, app = document.apps.get(name), saved.app(site.name)
         if present is None or (present.type == PROXY and app.type != PROXY):
             app = await self._moved(name, app, document)
+            notes += _remarks(name, app, saved)
         else:
-            release = self._release(saved) if app.release else None
-            shared = tuple(dict.fromkeys((*present.shared, *app.shared)))
-            app = msgspec.structs.replace(
-                self._merged(name, present, release), shared=shared, node_choice=app.node_choice
-            )
+            app = self._over(name, present, app, saved)
         if app.is_program or app.release is not None:
-            await self._data.prepare(name, app)
-        if self.builds(site):
+            await self.data.prepare(name, app)
+        if self.builds(saved):
             return await self._built(name, app, saved, site)
-        planned: Planned = await self._in_thread(self._copied, name, app, saved)
+        try:
+            app = await self._with_node(app, saved, is_new=is_new_here(present))
+        except OodError as error:  # its data matters more
+            notes.append(f"its Node isn't installed: {error}")
+        if site.platform not in {"", platform()}:
+            notes.append(
+                f"its packages are built for {site.platform}; run npm rebuild in {app.cwd}"
+            )
+        planned: Planned = await self.in_thread(self._copied, name, app, saved, directory)
         return planned
 
-    @staticmethod
-    def builds(site: SavedSite) -> bool:
-        """Whether a saved site contains programs for another platform."""
-        return site.platform not in {"", platform()}
+    def _over(self, name: str, present: App, app: App, saved: SavedDirectory) -> App:
+        """Return the settings of an existing site once it has the saved files."""
+        if not _has_shape(present, app):
+            shape = {key: getattr(app, key) for key in SHAPE}
+            present = msgspec.structs.replace(self.merged(name, present, None), **shape)
+        merged = self.merged(name, present, self._release(saved) if app.release else None)
+        shared = tuple(dict.fromkeys((*present.shared, *app.shared)))
+        restored = msgspec.structs.replace(merged, shared=shared, node_choice=app.node_choice)
+        return parse_document({"apps": {name: to_plain(restored)}}).app(name)
 
-    async def check(self, name: str, saved: SavedDirectory, document: Document) -> None:
+    @staticmethod
+    def builds(saved: SavedDirectory) -> bool:
+        """Whether a saved release contains programs for another platform."""
+        site = saved.site()
+        return bool(site.release) and site.platform not in {"", platform()}
+
+    async def check(self, name: str, saved: SavedDirectory) -> None:
         """Install the Node that a saved site needs.
 
         :raises InvalidError: the settings refer to something that this machine lacks.
         """
-        app = saved.app(saved.site().name)
+        app, document = saved.app(saved.site().name), self.store.document
         here = msgspec.structs.replace(app, port=_port(name, app, document), machines=())
         check_change(document, document.with_app(name, here), root=os.geteuid() == 0)
-        if app.is_program and self._nodes is not None:
-            tree = saved.tree(RELEASE if app.release else CWD) / app.directory
-            await self._nodes.choose(msgspec.structs.replace(app, cwd=str(tree), release=None))
+        await self._with_node(app, saved, is_new=True)
+
+    async def _with_node(self, app: App, saved: SavedDirectory, *, is_new: bool) -> App:
+        """Install a saved site's Node; return its settings with that version."""
+        version = app.node_version()
+        if self.nodes is None or not app.is_program or version in self.nodes.present():
+            return app
+        if version == SYSTEM and not is_new:
+            return app
+        tree = saved.tree(RELEASE) / app.directory if app.release else saved.tree(CWD)
+        wanted = msgspec.structs.replace(app, cwd=str(tree), release=None)
+        if version != SYSTEM:  # native packages fit any version of the same major
+            wanted = msgspec.structs.replace(wanted, node=version.partition(".")[0])
+        choice = await self.nodes.choose(wanted)
+        if choice is not None and version != SYSTEM and app.node_choice is not None:
+            choice = msgspec.structs.replace(app.node_choice, version=choice.version)
+        return msgspec.structs.replace(app, node_choice=choice)
+
+    def left_over(self, name: str, former: App | None, planned: App) -> App:
+        """Return settings that describe the files that a deleted or moved site has left here.
+
+        :param former: its last settings, if they are known.
+        """
+        app = planned if former is None else former
+        complete = [release.name for release in self.releases.listed(name, None)]
+        if app.release is not None and (former is None or app.release not in complete):
+            app = msgspec.structs.replace(app, release=next(iter(complete), planned.release))
+        return msgspec.structs.replace(app, user=planned.user, group=planned.group)
 
     async def remove_user(self, name: str) -> None:
         """Remove the user that was created for a site."""
-        for user in candidates(name, data_directory(str(self._apps), name)):
-            await self._data.remove_user(name, user)  # this checks whether it is the site's
+        for user in candidates(name, data_directory(str(self.apps), name)):
+            await self.data.remove_user(name, user)  # this checks whether it is the site's
 
     async def _moved(self, name: str, app: App, document: Document) -> App:
         """Adapt a site's settings to a machine without its user and port."""
@@ -124,7 +185,7 @@ class Planner:
         elif (app.release is not None or app.is_program) and (
             user is None or user.startswith(PREFIX) or not userfiles.user_exists(user)
         ):
-            user, group = await self._data.make_user(name), None
+            user, group = await self.data.make_user(name), None
         port = _port(name, app, document)
         changes = {"user": user, "group": group, "port": port, "machines": ()}
         return msgspec.structs.replace(app, **changes)
@@ -134,12 +195,12 @@ class Planner:
         content = (saved.path / RECORDS / "release.json").read_bytes()
         return msgspec.json.decode(content, type=Release)  # noqa: TID251 - ood's own record
 
-    def _copied(self, name: str, app: App, saved: SavedDirectory) -> Planned:
+    def _copied(self, name: str, app: App, saved: SavedDirectory, directory: str) -> Planned:
         """Plan to use the saved release."""
-        contents, found = {}, site_directories(self._apps, name, app)
-        files, account = ReleaseFiles(self._apps), find(app.user, app.group)
+        contents, found = {}, site_trees(self.apps, name, app)
+        files, account = ReleaseFiles(self.apps), find(app.user, app.group)
         if app.release is not None:
-            kept = records(self._apps, name, app.release)
+            kept = records(self.apps, name, app.release)
             present = {
                 one: path for one, path in kept.items() if (saved.path / RECORDS / one).exists()
             }
@@ -147,15 +208,8 @@ class Planner:
                 str(path): (saved.path / RECORDS / one).read_text("utf-8")
                 for one, path in present.items()
             }
-        elif CWD in found and not userfiles.is_directory(app.cwd):
-            # The directory doesn't exist here, and its owner is unknown.
-            release = release_id(wall_time(), random.getrandbits(16), files.entries(name))
-            time = saved.site().time
-            record = Release(name=release, time=time, source=app.cwd, script=app.script)
-            app = msgspec.structs.replace(app, release=release)
-            record_path = records(self._apps, name, release)["release.json"]
-            contents = {str(record_path): msgspec.json.encode(record).decode()}
-            found = {CWD: site_directories(self._apps, name, app)[RELEASE], DATA: found[DATA]}
+        found = {tree: path for tree, path in found.items() if tree != CWD}
+        found |= {CWD: directory} if directory else {}
         if app.release is not None and not files.directory(name, app.release).exists():
             files.make(name, app.release, account)
         present_trees = {one: path for one, path in found.items() if saved.tree(one).is_dir()}
@@ -163,42 +217,41 @@ class Planner:
 
     async def _built(self, name: str, app: App, saved: SavedDirectory, site: SavedSite) -> Planned:
         """Plan to rebuild the release from the saved sources and their lock file."""
-        sources = self._apps / name / SOURCES
+        sources = self.apps / name / SOURCES
         account = find(app.user, app.group)
 
         def copy() -> None:
             with suppress(FileNotFoundError):
-                remove_tree(sources, self._interrupt)
+                remove_tree(sources, self.interrupt)
             sources.mkdir(mode=0o700)
             owners = Owners(site, (account.uid, account.gid))
             work = TreeCopy(
-                None, owner=owners, interrupt=self._interrupt, left_out=UNWATCHED, everywhere=True
+                None, owner=owners, interrupt=self.interrupt, left_out=UNWATCHED, everywhere=True
             )
-            tree = RELEASE if saved.tree(RELEASE).is_dir() else CWD
-            with opened(str(saved.tree(tree))) as source:
+            with opened(str(saved.tree(RELEASE))) as source:
                 work.copy(source, str(sources), str(saved.path))
 
-        await self._in_thread(copy)
+        await self.in_thread(copy)
         try:
-            digest = await self._in_thread(digest_of, sources)
+            digest = await self.in_thread(digest_of, sources)
             record = self._release_of(name, digest=digest)
             if record is None:
                 order = Order(source=str(sources), script=app.script, answers=app.answers)
-                release = await self._releases.build(
+                release = await self.releases.build(
                     name, app, order, lambda *_: None, migrate=False
                 )
                 record = self._release_of(name, name=release)
                 assert record is not None, "it was built"
         finally:
-            await self._in_thread(remove_tree, sources, self._interrupt)
-        merged = self._merged(name, app, record)
+            await self.in_thread(remove_tree, sources, self.interrupt)
+        merged = self.merged(name, app, record)
         app = msgspec.structs.replace(merged, shared=app.shared, node_choice=record.node)
-        data = site_directories(self._apps, name, app)[DATA]
+        data = site_trees(self.apps, name, app)[DATA]
         return Planned(app=app, trees={DATA: data}, records={})
 
     def _release_of(self, site: str, **values: str) -> Release | None:
         """Return the newest release of a site with these values."""
-        for one in self._releases.listed(site, None):
+        for one in self.releases.listed(site, None):
             if all(getattr(one, key) == value for key, value in values.items()):
                 return one
         return None
@@ -209,3 +262,44 @@ def _port(name: str, app: App, document: Document) -> int:
     others = document.without_app(name)
     taken = {other.port for other in others.apps.values()}
     return free_port(others) if app.port and app.port in taken else app.port
+
+
+def _has_shape(present: App, saved: App) -> bool:
+    """Whether an existing site is of the same kind as a saved one, so that its settings suit it."""
+    kinds = [(app.type, bool(app.cwd), app.source is None) for app in (present, saved)]
+    return kinds[0] == kinds[1]
+
+
+def _remarks(name: str, app: App, saved: SavedDirectory) -> Iterator[str]:
+    """Yield what a site that is new on this machine still needs."""
+    if any(certificate.startswith("file") for certificate in saved.certificates()):
+        yield (
+            "its certificate came from a file, which ood doesn't follow on this machine; once that "
+            "is here: ood cert add CERTIFICATE KEY"
+        )
+    source = app.source or ""
+    path = source.removeprefix("file://")
+    if path.startswith("/") and not userfiles.exists(path):
+        yield (
+            f"its source {source} isn't on this machine; for the next update: "
+            f"ood deploy {quote(name)} SOURCE"
+        )
+
+
+def with_databases_of(app: App, saved: SavedDirectory, loads: Loads) -> App:
+    """Return ``app`` with the variables that lead to the databases that it gets only now."""
+    env, saved_env = dict(app.env), saved.app(saved.site().name).env
+    for load in (load for load in loads.loads if load.is_new):
+        placeholder = f"{{{load.engine}."
+        env = {key: value for key, value in saved_env.items() if placeholder in value} | env
+        if load.lost is None:
+            continue
+        lost = (load.engine, load.lost.host.lower(), load.lost.database)
+        own = [found for found in references(env) if found.leads_to(*lost)]
+        env |= {found.variable: f"{placeholder}url}}" for found in own if found.database}
+        loads.notes.append(
+            f"it has a new database on this machine instead of {load.lost.database} on "
+            f"{load.lost.host}; a variable or file with the old address needs the new one, such "
+            f"as {placeholder}url}} or {placeholder}host}}"
+        )
+    return msgspec.structs.replace(app, env=env)

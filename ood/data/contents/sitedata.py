@@ -2,127 +2,50 @@
 
 from __future__ import annotations
 
-import os
-from collections import defaultdict
-from collections.abc import Callable, Collection, Coroutine, Iterable, Iterator
-from contextlib import suppress
-from functools import partial, wraps
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
+from contextlib import ExitStack, asynccontextmanager, suppress
+from functools import wraps
 from pathlib import Path
-from threading import Event
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
-from twisted.internet.defer import Deferred, DeferredLock
+from msgspec.structs import replace
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
-from twisted.internet.task import deferLater
-from twisted.logger import Logger
 from zope.interface import implementer
 
 from ood.common.atomic import remedy
 from ood.common.background import Background, InThread, TaskService, to_the_end
-from ood.common.clock import name_after, wall_time
 from ood.common.userfiles import remove_tree
+from ood.data import namedfiles
+from ood.data.contents.checking import TEMPORARY, check_database, check_files
+from ood.data.contents.claims import Claims
+from ood.data.contents.copies import Copies
 from ood.data.contents.copying import NoRoomError
-from ood.data.contents.directories import opened
+from ood.data.contents.directories import ReplaceableDirectory
 from ood.data.contents.interruption import Interruption
+from ood.data.contents.journal import COMMITTED, PREPARING, Journals, Replacement
+from ood.data.contents.loads import Load, Loads
 from ood.data.contents.plan import Merged, Planner
-from ood.data.contents.replacing import PREPARING, Journals, Replacement, Replacer
-from ood.data.contents.saved import (
-    TEMPORARY,
-    SavedDatabase,
-    SavedDirectory,
-    SiteCopy,
-    check_files,
-    check_rows,
-    write_dump,
-)
-from ood.errors import NotFoundError, OodError, UnavailableError
+from ood.data.contents.recovery import Recovery
+from ood.data.contents.replacing import Replacer, remove_empty, settings_of
+from ood.data.contents.restoring import ASIDE, Restoration, Target, Tools
+from ood.data.contents.saved import SavedDirectory
+from ood.data.contents.saving import Saver
+from ood.data.inventory import Inventory, service_files
+from ood.data.secrets import SiteSecrets
+from ood.errors import ConflictError, OodError, UnavailableError, UnsafeError
 from ood.interfaces import IAppData, IApps, ICertificateCopies, INodeVersions, IReleases, IStore
 from ood.interfaces.data import IDatabases, ISiteCopies, ISiteData
-from ood.model.document import App
-from ood.model.release import KeptCopy, data_directory
+from ood.model.apptypes import PROXY
+from ood.model.copies import REPLACED, Gap, KeptCopy, Occasion, Replaced, rollback_command
+from ood.model.document import App, to_plain
 
 T = TypeVar("T")
 
 P = ParamSpec("P")
 
-JOURNALS = ".replacing"
-"""Directory for journals, beside the copies of sites; site names never begin with a dot."""
-RETRY_SECONDS = 5.0
-"""Retry interval for finishing an interrupted replacement: a database may start after ood."""
-COPIES_KEPT = 5
-"""Copies of a site to keep: as many as releases. Unchanged files take no additional space."""
-COPIES_KEPT_FULL = 1
-"""Copies to keep when a new copy needs the disk space."""
-
-
-class Copies:
-    """Copies of sites on this machine, from before an update or a replacement changed their data.
-
-    :ivar directory: contains the copies by site and time.
-    :param interrupt: set to interrupt removals, which :meth:`prune` continues later.
-    """
-
-    def __init__(self, directory: Path, interrupt: Event) -> None:
-        self.directory = directory
-        self._interrupt = interrupt
-
-    def listed(self, app: str) -> list[KeptCopy]:
-        """Return the complete copies of a site, newest first."""
-        return list(self._listed(app))
-
-    def _listed(self, app: str) -> Iterator[KeptCopy]:
-        for path in self._paths(app):
-            with suppress(OodError):
-                site = SavedDirectory(path).site()
-                yield KeptCopy(
-                    name=path.name,
-                    time=site.time,
-                    release=site.release,
-                    size=site.size,
-                    outside=site.outside,
-                )
-
-    def find(self, app: str, name: str) -> Path:
-        """Return the path of a copy.
-
-        :raises NotFoundError: there is none with that name.
-        """
-        if name not in {copy.name for copy in self._listed(app)}:
-            raise NotFoundError(f"{app} has no copy {name}", "see: ood rollback --help")
-        return self.directory / app / name
-
-    def _paths(self, app: str) -> list[Path]:
-        return sorted((self.directory / app).glob("[!.]*"), reverse=True)
-
-    def new(self, app: str) -> Path:
-        """Create the directory for another copy."""
-        names = (path.name for path in self._paths(app))
-        path = self.directory / app / name_after(names, wall_time(), "%Y%m%d-%H%M%S-%f")
-        self.directory.mkdir(exist_ok=True, mode=0o700)
-        path.parent.mkdir(exist_ok=True, mode=0o700)
-        path.mkdir(mode=0o700)
-        return path
-
-    def prune(self, app: str, kept: int = COPIES_KEPT) -> None:
-        """Remove incomplete copies, and all but the newest ones; blocks on the disk."""
-        newest = {copy.name for copy in self.listed(app)[:kept]}
-        for path in self._paths(app):
-            if path.name not in newest:
-                self.remove(path)
-
-    def remove(self, path: Path) -> None:
-        """Remove a copy, starting with the file that marks it as complete."""
-        (path / "site.json").unlink(missing_ok=True)
-        remove_tree(path, self._interrupt)
-
-
-def has_files(app: App) -> bool:
-    """Whether the app's own directory contains files, which remain when the app is deleted."""
-    if app.release is not None or not app.cwd:
-        return False
-    with suppress(OSError), opened(app.cwd) as fd:
-        return bool(os.listdir(fd))
-    return False
+JOURNALS, LOADED = ".replacing", ".loaded"
+"""Directories for journals, beside the copies of sites; site names never begin with a dot."""
 
 
 def _operation(
@@ -146,14 +69,13 @@ def _operation(
 class SiteData(TaskService):
     """Saves and restores sites.
 
-    :param directory: directory for copies of sites on this machine.
+    :param directory: directory for copies of sites on this machine, in ood's home.
     :param files: directory with all apps' files.
     :param nodes: None if there is only the machine's own Node.
     :param merged: returns an existing app with another release.
     :param workers: returns the processes of a site, which may be suspended.
+    :param alert: tells the administrator of a site that needs help.
     """
-
-    log = Logger()
 
     def __init__(
         self,
@@ -167,44 +89,43 @@ class SiteData(TaskService):
         nodes: INodeVersions | None = None,
         databases: IDatabases,
         certificates: ICertificateCopies,
+        secrets: SiteSecrets,
         merged: Merged,
         workers: Callable[[str], tuple[int, ...]],
+        alert: Callable[[str, str], object],
         clock: IReactorTime,
         in_thread: InThread,
     ) -> None:
         super().__init__()
-        self._interrupt = Interruption()
-        self._copies = Copies(directory, self._interrupt)
-        self._files = files
-        self._store = store
-        self._databases = databases
-        self._certificates = certificates
-        self._releases = releases
-        self._workers = workers
-        self._clock = clock
-        self._in_thread = in_thread
-        self._journals = Journals(directory / JOURNALS)
-        self._planner = Planner(
-            files,
-            data=data,
-            releases=releases,
-            nodes=nodes,
-            merged=merged,
-            in_thread=in_thread,
-            interrupt=self._interrupt,
+        self._files, self._store, self._in_thread = files, store, in_thread
+        self._databases, self._releases = databases, releases
+        interrupt = self._interrupt = Interruption()
+        copies = self._copies = Copies(directory, interrupt)
+        self._saver = Saver(
+            files, store, databases, certificates, secrets, workers, clock, in_thread
         )
-        self._replacer = Replacer(
-            store, apps, databases, self._journals, in_thread, self._interrupt
+        self._planner = Planner(files, store, data, releases, nodes, merged, in_thread, interrupt)
+        journals, loaded = Journals(directory / JOURNALS), Journals(directory / LOADED)
+        self._replacer = Replacer(store, apps, databases, journals, in_thread, interrupt)
+        self._recovery = Recovery(self._replacer, clock, alert)
+        self._tools = Tools(
+            planner=self._planner,
+            claims=Claims(directory.parent, store, copies, loaded),
+            saver=self._saver,
+            copies=copies,
+            replacer=self._replacer,
+            recovery=self._recovery,
+            loaded=loaded,
+            interrupt=interrupt,
         )
-        self._locks: defaultdict[str, DeferredLock] = defaultdict(DeferredLock)
+        self._locks = self._recovery.locks
         self._saving: dict[str, Interruption] = {}
         self._background = Background()
 
     def startService(self) -> None:
         """Finish or undo interrupted replacements."""
         super().startService()  # type: ignore[no-untyped-call]
-        for name, work in self._journals.read().items():
-            self._background.run(f"restoring {name}", self._resume(name, work))
+        self._recovery.start()
         remains = list(self._copies.directory.glob(f"{TEMPORARY}*"))
         if remains:
             self._background.run("removing temporary copies", self._remove(remains))
@@ -213,99 +134,185 @@ class SiteData(TaskService):
         for path in remains:
             await self._in_thread(remove_tree, path, self._interrupt)
 
-    async def _resume(self, name: str, work: Replacement) -> None:
-        async with self._locks[name]:
-            while True:
-                try:
-                    await self._replacer.resume(name, work)
-                    return
-                except (OodError, OSError) as error:
-                    self.log.error("{name} waits: {error}", name=name, error=str(error))
-                await deferLater(self._clock, RETRY_SECONDS)
-
     def stopService(self) -> Deferred[None]:
         """Stop copying; return a Deferred that fires when it has stopped."""
         for event in (self._interrupt, *self._saving.values()):
             event.set()
-        stopped = super().stopService()
-        return self._background.stop().addCallback(lambda _: stopped)
+        stopped, recovered = super().stopService(), self._recovery.stop()
+        removed = self._background.stop()
+        return removed.addCallback(lambda _: recovered).addCallback(lambda _: stopped)
 
-    # -- ISiteData
+    @asynccontextmanager
+    async def _locked(self, *names: str) -> AsyncIterator[None]:
+        """Exclude other work on the data of sites, none of which is half replaced."""
+        with ExitStack() as stack:
+            for name in sorted(set(names)):
+                await self._locks[name].acquire()
+                stack.callback(self._locks[name].release)
+                await self._recovery.settle(name)
+            yield
+
+    def occasion(self, reason: str, *, apps: Sequence[str] = (), kind: str = REPLACED) -> Occasion:
+        return Occasion(name=self._copies.next_name(), reason=reason, kind=kind, apps=tuple(apps))
+
+    def trouble(self, app: str) -> tuple[str, ...]:
+        return self._recovery.trouble(app)
+
+    # -- saving
 
     @_operation
-    async def save(self, name: str, directory: Path) -> None:
-        async with self._locks[name]:
+    async def save(self, name: str, directory: Path) -> Sequence[Gap]:
+        async with self._locked(name):
+            for fault in self.trouble(name):
+                raise ConflictError(fault)
             app, interrupt = self._store.document.app(name), Interruption()
             self._saving[name] = interrupt
             try:
-                await self._write(name, app, directory, interrupted=interrupt)
+                inventory, target = (
+                    await self._saver.inventory(name, app),
+                    SavedDirectory(directory),
+                )
+                earlier = self._copies.newest_files(name)
+                site = await self._saver.write(
+                    name, app, inventory, target, earlier=earlier, interrupt=interrupt
+                )
+                target.write(site, app)
             finally:
                 del self._saving[name]
+            return site.gaps
+
+    async def gaps(self, app: str) -> Sequence[Gap]:
+        return (await self._saver.inventory(app, self._store.document.app(app))).gaps
 
     @_operation
-    async def load(self, name: str, directory: Path, *, spent: bool = False) -> None:
-        saved = SavedDirectory(directory)
-        self._interrupt_backup(name)
-        async with self._locks[name]:
-            known_here = name in self._store.document.apps
-            is_new = not (known_here or self.has_traces(name))
-            known = {copy.name for copy in self.copies(name)}
-            try:
-                plan = await self._planner.plan(name, saved, self._store.document)
-                await self._certificates.restore(saved.certificates())
-                fresh = is_new and not has_files(plan.app)
-                keep = None if fresh else partial(self._keep, name, plan.app)
-                await self._replacer.replace(name, saved, plan, keep, spent=spent)
-            except BaseException:
-                unfinished = self._journals.read().get(name)
-                if unfinished is not None:
-                    self._background.run(f"restoring {name}", self._resume(name, unfinished))
-                    raise
-                if is_new and name not in self._store.document.apps:
-                    with suppress(OodError):  # the first error is the relevant one
-                        await self._remove_new(name)
-                await self._forget_new(name, known, kept=0)
-                raise
-            # Certificates that came as files are only stored for existing sites.
-            await self._certificates.restore(saved.certificates())
-            await self._forget_new(name, known, kept=1)
+    async def save_service_files(self, directory: Path) -> Sequence[Gap]:
+        settings = self._store.document.settings
+        gaps: list[Gap] = await self._in_thread(
+            lambda: list(namedfiles.save("", service_files(settings), directory))
+        )
+        return gaps
 
-    async def _forget_new(self, name: str, known: Collection[str], *, kept: int) -> None:
-        """Remove the copies that a replacement has created, except the newest ones."""
-        new = [copy.name for copy in self.copies(name) if copy.name not in known]
-        for copy in new[kept:]:
-            await self.forget(name, copy)
-        await self._in_thread(self._copies.prune, name)
+    @_operation
+    async def restore_service_files(self, directory: Path) -> Sequence[str]:
+        aside = self._copies.directory.with_name(ASIDE)
+        notes: list[str] = await self._in_thread(
+            lambda: list(namedfiles.restore(directory, aside, lambda *_: (0, 0)))
+        )
+        return notes
 
     @_operation
     async def check(self, directory: Path) -> None:
         await self._check(SavedDirectory(directory))
 
     async def _check(self, saved: SavedDirectory) -> None:
-        site = saved.site()
         await self._in_thread(check_files, saved, self._copies.directory, self._interrupt)
-        for number, database in enumerate(site.databases):
-            login = await self._databases.scratch(database.engine)
-            engine = self._databases.engine(database.engine)
-            try:
-                await self._interrupt.run(engine.load, login, saved.dump(number))
-                check_rows(
-                    f"the database {database.name}", database.rows, await engine.counts(login)
-                )
-            finally:
-                await self._databases.discard(login)
+        for number, database in enumerate(saved.site().databases):
+            await self._interrupt.run(check_database, self._databases, database, saved.dump(number))
+
+    # -- restoring
+
+    def _target(self, name: str, directory: Path, *, spent: bool = False) -> Target:
+        return Target(name, Loads(self._databases, name), SavedDirectory(directory), spent)
+
+    async def require_servers(self, name: str, directory: Path) -> None:
+        loads, saved = Loads(self._databases, name), SavedDirectory(directory)
+        for number, database in enumerate(saved.site().databases):
+            await loads.add(database, saved.dump(number))
 
     @_operation
     async def rehearse(self, name: str, directory: Path) -> None:
-        saved = SavedDirectory(directory)
-        await self._planner.check(name, saved, self._store.document)
+        saved, target = SavedDirectory(directory), self._target(name, directory)
+        await self._planner.check(name, saved)
+        try:
+            await Restoration(self._tools, [target], self.occasion(""), overwrite=False).survey()
+        except UnsafeError as error:
+            raise ConflictError(error.message, "a move never does that") from None
         await self._check(saved)
-        if self._planner.builds(saved.site()):
-            await self._planner.plan(name, saved, self._store.document)
+        if self._planner.builds(saved):
+            await self._planner.plan(name, saved, target.directory, [])
+
+    @_operation
+    async def load(
+        self,
+        name: str,
+        directory: Path,
+        *,
+        spent: bool = False,
+        occasion: Occasion | None = None,
+        overwrite: bool = False,
+    ) -> Replaced:
+        is_new = name not in self._store.document.apps and not self.has_traces(name)
+        try:
+            return await self._replace(
+                lambda: [self._target(name, directory, spent=spent)],
+                occasion or self.occasion("the restore"),
+                overwrite=overwrite,
+            )
+        except BaseException:
+            is_gone = name not in self._store.document.apps and not self._recovery.is_pending(name)
+            if is_new and is_gone:
+                with suppress(OodError):  # the first error is the relevant one
+                    await self._remove_new(name)
+            raise
+
+    async def _replace(
+        self, targets: Callable[[], list[Target]], occasion: Occasion, *, overwrite: bool
+    ) -> Replaced:
+        """:param targets: called again once nothing else works on them."""
+        planned = Restoration(self._tools, first := targets(), occasion, overwrite=overwrite)
+        names = {*(target.name for target in first), *planned.neighbours}
+        for name in names:
+            self._interrupt_backup(name)
+        async with self._locked(*names):
+            restoration = Restoration(self._tools, targets(), occasion, overwrite=overwrite)
+            try:
+                return await restoration.run()
+            finally:
+                for target in first:
+                    with suppress(OSError):  # the next one removes the rest
+                        await self._in_thread(self._copies.prune, target.name)
+
+    def _interrupt_backup(self, name: str) -> None:
+        """Abort a site's running backup while visitors wait; the backup can be redone."""
+        if name in self._saving:
+            self._saving[name].set()
+
+    @_operation
+    async def unload(self, name: str, occasion: str) -> None:
+        await self.settled(name)
+        work = self._tools.loaded.read(name)
+        if work is None or work.occasion != occasion:
+            return
+        if name in self._store.document.apps:
+            await self._replacer.pause(name)
+            if work.copy and Path(work.copy).exists():
+                undoing = self.occasion("the failed move")
+                copy = Path(work.copy)
+                await self._replace(lambda: [self._target(name, copy)], undoing, overwrite=True)
+                self._tools.loaded.write(name, replace(work, copy=""))
+                for path in (copy, copy.with_name(undoing.name)):
+                    await self._in_thread(self._copies.remove, path)
+        for engine in work.created:
+            await self._databases.remove(name, engine)
+        await self._in_thread(self._empty, work)
+        before = None if work.before is None else settings_of(name, work.before)
+        await self._replacer.set_app(name, before)
+        self._tools.loaded.remove(name)
+
+    def _empty(self, work: Replacement) -> None:
+        for path in work.filled:
+            with suppress(FileNotFoundError), ReplaceableDirectory(path) as directory:
+                directory.empty(self._interrupt)
+        remove_empty(work.made)
 
     async def settled(self, app: str) -> None:
-        async with self._locks[app]:
+        async with self._locked(app):
             pass
+
+    async def resumed(self, app: str) -> None:
+        if self._recovery.is_pending(app):
+            async with self._locked(app):
+                self._recovery.dismiss(app)
 
     def has_traces(self, app: str) -> bool:
         return bool(self._databases.of(app)) or (self._files / app).exists()
@@ -313,13 +320,14 @@ class SiteData(TaskService):
     @_operation
     async def discard(self, name: str) -> None:
         async with self._locks[name]:
-            await self._in_thread(self._copies.prune, name, 0)
+            await self._in_thread(self._copies.purge, name)
             await self._remove_new(name)
 
     async def _remove_new(self, name: str) -> None:
         await self._releases.purge(name)
         await self._databases.remove(name)
         await self._planner.remove_user(name)
+        self._saver.secrets.forget(name)
 
     # -- ISiteCopies
 
@@ -327,33 +335,93 @@ class SiteData(TaskService):
         return self._copies.listed(app)
 
     @_operation
-    async def keep(self, name: str) -> KeptCopy:
-        async with self._locks[name]:
+    async def keep(self, name: str, occasion: Occasion | None = None) -> KeptCopy:
+        occasion = occasion or self.occasion("the move")
+        async with self._locked(name):
             app = self._store.document.app(name)
+            inventory = await self._saver.inventory(name, app)
             try:
-                await self._keep(name, app, app)
+                return await self._keep(name, app, inventory, occasion)
             except NoRoomError:
-                await self._in_thread(self._copies.prune, name, COPIES_KEPT_FULL)
-                await self._keep(name, app, app)
-            finally:  # also removes incomplete ones
-                await self._in_thread(self._copies.prune, name)
-            return self._copies.listed(name)[0]
+                await self._in_thread(lambda: self._copies.prune(name, disk_is_full=True))
+                return await self._keep(name, app, inventory, occasion)
+
+    async def _keep(
+        self, name: str, app: App, inventory: Inventory, occasion: Occasion
+    ) -> KeptCopy:
+        """Make a copy. Older ones go only once it is known what kind it is."""
+        earlier, copy = self._copies.newest_files(name), self._copies.new(name, occasion)
+        try:
+            site = await self._saver.write(
+                name, app, inventory, copy, earlier=earlier, interrupt=self._interrupt
+            )
+            self._copies.label(copy.path, occasion)
+            await self._saver.complete(copy, site, app)
+        except BaseException:
+            await self._in_thread(self._copies.remove, copy.path)
+            raise
+        return self._copies.described(copy.path)
+
+    @_operation
+    async def conclude(self, name: str, occasion: Occasion) -> None:
+        async with self._locks[name]:
+            self._copies.label(self._copies.find(name, occasion.name), occasion)
+            await self._in_thread(self._copies.prune, name)
+
+    @_operation
+    async def keep_database(self, name: str, engine: str) -> Replaced:
+        async with self._locked(name):
+            inventory = Inventory(
+                trees={}, databases=[Loads(self._databases, name).require(engine)]
+            )
+            app = self._store.document.app(name)
+            copy = await self._keep(name, app, inventory, self.occasion("the database's removal"))
+            await self._in_thread(self._copies.prune, name)
+            return Replaced(copy=copy.name, undo=rollback_command(name, copy.name))
 
     async def forget(self, app: str, copy: str) -> None:
         await self._in_thread(self._copies.remove, self._copies.find(app, copy))
 
-    async def take_back(self, app: str, copy: str) -> None:
-        await self.load(app, self._copies.find(app, copy))
+    @_operation
+    async def take_back(
+        self, site: str, copies: Sequence[tuple[str, str]], *, overwrite: bool = False
+    ) -> Replaced:
+        return await self._replace(
+            lambda: [self._target(app, self._copies.find(app, copy)) for app, copy in copies],
+            self.occasion("the rollback", apps=(site,)),
+            overwrite=overwrite,
+        )
 
     @_operation
-    async def hold(self, name: str) -> KeptCopy:
+    async def load_dump(
+        self, name: str, engine: str, directory: Path, *, overwrite: bool = False
+    ) -> Replaced:
+        def targets() -> list[Target]:
+            loads = Loads(self._databases, name)
+            loads.loads.append(Load(engine, directory, loads.require(engine)))
+            return [Target(name, loads)]
+
+        occasion = self.occasion("the load of a dump", apps=(name,))
+        return await self._replace(targets, occasion, overwrite=overwrite)
+
+    @_operation
+    async def hold(self, name: str, occasion: Occasion | None = None) -> KeptCopy:
+        occasion = occasion or self.occasion("the move")
         self._interrupt_backup(name)
         await self._locks[name].acquire()
         try:
+            await self._recovery.settle(name)
             app = self._store.document.app(name)
-            await self._replacer.hold(name)
-            await self._keep(name, app, app)
-            return self._copies.listed(name)[0]
+            plain = to_plain(app)
+            self._replacer.journals.write(
+                name, Replacement(state=PREPARING, before=plain, after=plain)
+            )
+        except BaseException:
+            self._locks[name].release()
+            raise
+        try:
+            await self._replacer.pause(name)
+            return await self._keep(name, app, await self._saver.inventory(name, app), occasion)
         except BaseException:
             await to_the_end(self._release(name, None))
             raise
@@ -363,88 +431,34 @@ class SiteData(TaskService):
         await self._release(name, after)
 
     async def _release(self, name: str, after: App | None) -> None:
+        work = self._replacer.journals.read(name)
+        assert work is not None and work.before is not None, "it is held"
         try:
-            if name in self._journals.read():
-                await self._replacer.release(name, after)
-        except (OodError, OSError):
-            unfinished = self._journals.read()[name]
-            self._background.run(f"restoring {name}", self._resume(name, unfinished))
-            if unfinished.state == PREPARING:
+            if after is not None:
+                if after.type == PROXY:
+                    self._copies.remember(name, settings_of(name, work.before))
+                committed = replace(work, state=COMMITTED, after=to_plain(after))
+                self._replacer.journals.write(name, committed)
+                work = committed
+            await self._replacer.resume(name, work)
+        except (OodError, OSError) as error:
+            self._recovery.retry_later(name, error)
+            if work.state == PREPARING:
                 raise
         finally:
             self._locks[name].release()
 
-    def _interrupt_backup(self, name: str) -> None:
-        """Abort a site's running backup while visitors wait; the backup can be redone."""
-        if name in self._saving:
-            self._saving[name].set()
+    def remember(self, name: str, app: App) -> None:
+        with suppress(OSError):  # a site that fills the disk must be deletable
+            if app.type != PROXY:
+                self._copies.remember(name, app)
 
     async def purge(self, app: str) -> None:
         async with self._locks[app]:
-            await self._in_thread(self._copies.prune, app, 0)
+            for journals in (self._replacer.journals, self._tools.loaded):
+                journals.remove(app)
+            self._recovery.dismiss(app)
+            await self._in_thread(self._copies.purge, app)
             # After a move, its settings don't contain the user.
             await self._planner.remove_user(app)
-
-    # -- copying
-
-    async def _keep(self, name: str, planned: App, app: App | None) -> Path | None:
-        """Save the site's current data, if there is any.
-
-        :param planned: its new settings.
-        :param app: its settings; None if it was deleted.
-        """
-        if app is None and has_files(planned):
-            app = planned
-        if app is None and not os.path.isdir(data_directory(str(self._files), name)):
-            return None
-        path = self._copies.new(name)
-        await self._write(name, app or App(), path)
-        return path
-
-    async def _write(
-        self, name: str, app: App, directory: Path, *, interrupted: Interruption | None = None
-    ) -> None:
-        """Save a site; unchanged files are shared with its newest copy.
-
-        :param interrupted: only for a backup, which is also checked later; set to abort it.
-        """
-        copies = self.copies(name)
-        earlier = SavedDirectory(self._copies.find(name, copies[0].name)) if copies else None
-        interrupt = interrupted or self._interrupt
-        copy = SiteCopy(
-            self._files,
-            name,
-            app,
-            interrupt=interrupt,
-            earlier=earlier,
-            workers=self._workers(name),
-        )
-        target = SavedDirectory(directory)
-        await self._in_thread(copy.write, target)
-        target.write_certificates(self._certificates.copies(app.hosts(name)))
-        databases = await self._dump(name, target, interrupt, counted=interrupted is not None)
-        await self._in_thread(copy.complete, target, databases)
-
-    async def _dump(
-        self, name: str, target: SavedDirectory, interrupt: Interruption, *, counted: bool
-    ) -> tuple[SavedDatabase, ...]:
-        """Write dumps of a site's databases.
-
-        :param counted: whether to count rows for :meth:`check`, which takes time.
-        """
-        found: list[SavedDatabase] = []
-        for number, login in enumerate(self._databases.of(name)):
-            engine = self._databases.engine(login.engine)
-            directory = target.dump(number)
-            directory.mkdir(parents=True, mode=0o700)
-            before = await interrupt.run(engine.counts, login) if counted else {}
-            await interrupt.run(write_dump, engine, login, directory, self._clock)
-            after = await interrupt.run(engine.counts, login) if counted else {}
-            rows = {table: (count, after.get(table, 0)) for table, count in before.items()}
-            external = login if login.external else None
-            found.append(
-                SavedDatabase(
-                    engine=login.engine, name=login.database, rows=rows, external=external
-                )
-            )
-        return tuple(found)
+            self._saver.secrets.forget(app)

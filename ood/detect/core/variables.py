@@ -153,9 +153,9 @@ def addresses_in(project: Project) -> tuple[str, ...]:
     return tuple(name for name in dict.fromkeys(found) if name not in own)
 
 
-def own_variables(project: Project) -> dict[str, str]:
+def own_variables(project: Project, file: str = ".env") -> dict[str, str]:
     """Return the variables set in a site's own ``.env``."""
-    return dict(_DEFINED.findall(project.text(".env")))
+    return dict(_DEFINED.findall(project.text(file)))
 
 
 def needed_variables(project: Project, script: str, known: Iterable[str]) -> tuple[str, ...]:

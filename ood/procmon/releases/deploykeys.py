@@ -30,6 +30,11 @@ REFUSALS = ("Permission denied (publickey", "Permission denied, please try again
 ASKS_NAME = ("could not read Username", "terminal prompts disabled", "Authentication failed")
 
 
+def key_path(directory: Path, url: str) -> Path:
+    """Return the path of the private key for a repository."""
+    return directory / hashlib.sha256(without_logins(url).encode()).hexdigest()[:16]
+
+
 class DeployKey:
     """The key for one repository.
 
@@ -37,7 +42,7 @@ class DeployKey:
     """
 
     def __init__(self, directory: Path, url: str, steps: Steps) -> None:
-        self._path = directory / hashlib.sha256(without_logins(url).encode()).hexdigest()[:16]
+        self._path = key_path(directory, url)
         self._url = url
         self._steps = steps
 

@@ -1,0 +1,100 @@
+"""Checks that a saved site can be restored, by restoring it into temporary places."""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from pathlib import Path
+from threading import Event
+from urllib.parse import unquote_to_bytes
+
+from ood.common.userfiles import remove_tree
+from ood.data.contents import sqlite
+from ood.data.contents.copying import TreeCopy
+from ood.data.contents.directories import opened
+from ood.data.contents.saved import SavedDatabase, SavedDirectory
+from ood.data.inventory import CWD, DATA, RELEASE
+from ood.errors import OodError
+from ood.interfaces.data import IDatabases, IStagingEngine
+from ood.model.logins import Login
+
+TEMPORARY = ".check-"
+"""Prefix of temporary directories, which the next ood removes if this one is stopped."""
+
+
+class DamagedError(OodError):
+    """A saved site can't be restored."""
+
+    code = "damaged"
+
+
+def check_files(saved: SavedDirectory, scratch: Path, interrupt: Event) -> None:
+    """Copy a saved site's directories, and open its SQLite databases; blocks on the disk.
+
+    :param scratch: temporary directory for the copy.
+    """
+    saved.app(saved.site().name)
+    scratch.mkdir(exist_ok=True, mode=0o700)
+    for tree in (RELEASE, CWD, DATA):
+        if not saved.tree(tree).is_dir():
+            continue
+        directory = tempfile.mkdtemp(prefix=TEMPORARY, dir=scratch)
+        try:
+            _check_tree(saved, tree, directory, interrupt)
+        finally:
+            remove_tree(directory, interrupt)
+
+
+def _check_tree(saved: SavedDirectory, tree: str, directory: str, interrupt: Event) -> None:
+    recorded, work = saved.copied(tree), TreeCopy(None, interrupt=interrupt)
+    with opened(str(saved.tree(tree))) as source:
+        work.copy(source, directory, str(saved.tree(tree)))
+    found = work.copied
+    if found.files != recorded.files:
+        raise DamagedError(f"the saved {tree} has {found.files} files instead of {recorded.files}")
+    for path, rows in recorded.databases.items():
+        name = os.fsdecode(unquote_to_bytes(path))
+        try:
+            exact = {table: (count, count) for table, count in rows.items()}
+            check_rows(path, exact, sqlite.counts(f"{directory}/{name}"))
+        except sqlite.DamagedDatabaseError as error:
+            raise DamagedError(f"the saved database {path} is damaged: {error}") from None
+
+
+def check_rows(
+    database: str, recorded: Mapping[str, tuple[int, int]], found: Mapping[str, int]
+) -> None:
+    """Compare a database's row counts at the time of saving with those after loading.
+
+    :param recorded: numbers by table before and after saving, because visitors may have written
+        meanwhile.
+    :raises DamagedError: they differ.
+    """
+    for table, span in recorded.items():
+        rows = found.get(table)
+        if rows is None or not min(span) <= rows <= max(span):
+            actual = "no table" if rows is None else f"{rows} rows in"
+            raise DamagedError(f"{database} has {actual} {table} instead of {span[0]}")
+
+
+async def check_database(databases: IDatabases, database: SavedDatabase, dump: Path) -> None:
+    """Load a dump into a temporary database, by the steps of a restore, and compare the result."""
+    engine = databases.engine(database.engine)
+    async with scratch_database(databases, database.engine) as login:
+        await engine.load(login, dump)
+        if IStagingEngine.providedBy(engine):
+            await IStagingEngine(engine).compare(login, dump)
+        if database.rows:
+            check_rows(f"the database {database.name}", database.rows, await engine.counts(login))
+
+
+@asynccontextmanager
+async def scratch_database(databases: IDatabases, engine: str) -> AsyncIterator[Login]:
+    """Yield an empty database that is removed after the block."""
+    login = await databases.scratch(engine)
+    try:
+        yield login
+    finally:
+        await databases.discard(login)

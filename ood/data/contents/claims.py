@@ -1,0 +1,103 @@
+"""Finds out whose a directory is before its content is replaced."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Iterable
+from pathlib import Path
+from shlex import quote
+
+from ood.common import userfiles
+from ood.data import namedfiles
+from ood.data.contents.copies import Copies
+from ood.data.contents.directories import STAGING
+from ood.data.contents.journal import Journals
+from ood.data.core.gaps import is_within
+from ood.errors import ConflictError
+from ood.interfaces import IStore
+from ood.model.copies import Occasion
+
+
+def has_content(path: str) -> bool:
+    """Whether something is at a path other than an empty directory."""
+    try:
+        return bool({*userfiles.names_in(path)} - {STAGING})
+    except FileNotFoundError:
+        return False
+    except OSError:
+        return True
+
+
+class Claims:
+    """:param home: ood's home.
+    :param loaded: each site's last complete replacement.
+    """
+
+    def __init__(self, home: Path, store: IStore, copies: Copies, loaded: Journals) -> None:
+        self._home = home
+        self._store = store
+        self._copies = copies
+        self._loaded = loaded
+
+    def neighbours(self, name: str, path: str) -> list[str]:
+        """Return the other apps whose directory is ``path``, or is inside or around it."""
+        real = os.path.realpath(path)
+        return sorted(
+            other
+            for other, app in self._store.document.apps.items()
+            if other != name and app.cwd and _overlap(real, os.path.realpath(app.cwd))
+        )
+
+    def risks(self, name: str, path: str, replaced: Collection[str]) -> list[str]:
+        """Return why replacing a directory would affect more than the apps in ``replaced``.
+
+        :raises ConflictError: it can never be replaced.
+        """
+        real = os.path.realpath(path)
+        if is_within(os.path.realpath(self._home), real):
+            raise ConflictError(
+                f"{path}, the directory of {name}, contains ood's own files, and can't be replaced",
+                f"to take files from a backup: ood restore {quote(name)} --files DIRECTORY",
+            )
+        neighbours = self.neighbours(name, path)
+        others = [other for other in neighbours if other not in replaced]
+        if others:
+            names = ", ".join(others)
+            return [f"{name} shares {path} with {names}, whose files there would be replaced, too"]
+        own = (self._store.document.apps.get(name), self._copies.former(name))
+        is_own = any(
+            app is not None and app.cwd and os.path.realpath(app.cwd) == real for app in own
+        )
+        if is_own or neighbours or not has_content(path):
+            return []
+        return [f"{path} has files that don't belong to {name}, and they would be replaced"]
+
+    def is_replaced(self, path: str, occasion: Occasion, others: Iterable[str]) -> bool:
+        """Whether a command replaces a directory with another app's, or has done so.
+
+        :param others: directories that it is about to replace.
+        """
+        earlier = filter(None, map(self._loaded.read, occasion.apps))
+        done = [
+            found
+            for work in earlier
+            if work.occasion == occasion.name
+            for found in work.directories
+        ]
+        real = os.path.realpath(path)
+        return any(is_within(real, os.path.realpath(other)) for other in (*done, *others))
+
+    @staticmethod
+    def create(path: str) -> None:
+        """Create an app's directory if it is missing; blocks on the disk."""
+        try:
+            namedfiles.make_directories(path)
+        except OSError as error:
+            raise ConflictError(
+                f"can't create the directory {path}: {error.strerror}",
+                "create it yourself, so that ood can write to it, and repeat the command",
+            ) from None
+
+
+def _overlap(first: str, second: str) -> bool:
+    return is_within(first, second) or is_within(second, first)

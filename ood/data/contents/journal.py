@@ -1,0 +1,90 @@
+"""Records the progress of a replacement, so that the next run of ood can finish or undo it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+import msgspec
+from twisted.logger import Logger
+
+from ood.common.atomic import replace_file, sync_directory
+
+PREPARING = "preparing"
+"""The new content is being put beside the live one, which is unchanged."""
+REPLACING = "replacing"
+"""Databases that can't be loaded beside are being overwritten; an undo loads the copy."""
+COMMITTED = "committed"
+"""The new content is complete and is being switched to. It is finished rather than undone."""
+CLEANING = "cleaning"
+"""The site runs again; only unused content remains to be removed."""
+ABANDONED = "abandoned"
+"""A database was overwritten and the undo has failed, too. The site stays stopped."""
+
+
+class Replacement(msgspec.Struct, frozen=True, kw_only=True):
+    """:ivar before: the site's previous settings; None if it didn't exist.
+    :ivar after: its new settings.
+    :ivar directories: directories that are replaced.
+    :ivar filled: those of them that had no content; ``made`` are those that didn't exist, with
+        their new parents, outermost first.
+    :ivar copy: path of a copy of the previous content, once it is complete.
+    :ivar records: ood's own files to write, by path.
+    :ivar staged: engines whose databases are loaded beside the live ones.
+    :ivar undumped: those of them whose previous content isn't in the copy.
+    :ivar overwritten: engines whose databases are loaded in place; None means all.
+    :ivar created: engines of databases that the site didn't have.
+    :ivar occasion: name of the command's copies.
+    """
+
+    state: str
+    before: Mapping[str, Any] | None
+    after: Mapping[str, Any]
+    directories: tuple[str, ...] = msgspec.field(default=(), name="places")
+    filled: tuple[str, ...] = ()
+    made: tuple[str, ...] = ()
+    copy: str = ""
+    records: Mapping[str, str] = {}
+    staged: tuple[str, ...] = ()
+    undumped: tuple[str, ...] = ()
+    overwritten: tuple[str, ...] | None = None
+    created: tuple[str, ...] = ()
+    occasion: str = ""
+
+
+class Journals:
+    """One file for each site.
+
+    :param directory: directory of the files.
+    """
+
+    log = Logger()
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+
+    def names(self) -> list[str]:
+        return [path.name.removesuffix(".json") for path in self._directory.glob("[!.]*.json")]
+
+    def read(self, name: str) -> Replacement | None:
+        path = self._directory / f"{name}.json"
+        try:
+            return msgspec.json.decode(path.read_bytes(), type=Replacement)  # noqa: TID251 - ood's own record
+        except FileNotFoundError:
+            return None
+        except (OSError, msgspec.DecodeError) as error:
+            self.log.error("{path} can't be read: {error}", path=path, error=error)
+            return None
+
+    def write(self, name: str, replacement: Replacement) -> None:
+        """Store the progress of a replacement durably."""
+        for directory in (self._directory.parent, self._directory):
+            directory.mkdir(exist_ok=True, mode=0o700)
+        replace_file(self._directory / f"{name}.json", msgspec.json.encode(replacement))
+
+    def remove(self, name: str) -> None:
+        with suppress(FileNotFoundError):
+            (self._directory / f"{name}.json").unlink()
+            sync_directory(self._directory)

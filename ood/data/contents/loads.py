@@ -1,0 +1,193 @@
+"""Loads a saved site's dumps: beside the live database where the engine can, otherwise in place."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from shlex import quote
+
+from ood.data.clients import NotLoadableError
+from ood.data.contents.checking import scratch_database
+from ood.data.contents.saved import SavedDatabase
+from ood.errors import ConflictError, MissingPackagesError, NotFoundError, OodError
+from ood.interfaces.data import IDatabases, IStagingEngine
+from ood.model.logins import Login
+
+
+@dataclass
+class Load:
+    """A dump, and the database that it goes into.
+
+    :ivar login: None until the site has that database.
+    :ivar dump: None if the database keeps its content.
+    :ivar is_new: whether the site gets the database only now.
+    :ivar lost: the external database that a new one stands in for.
+    """
+
+    engine: str
+    dump: Path | None
+    login: Login | None
+    is_new: bool = False
+    lost: Login | None = None
+
+
+@dataclass
+class Loads:
+    """The loads of one site.
+
+    :ivar risks: why the user has to confirm them.
+    :ivar notes: what the user has to know.
+    """
+
+    databases: IDatabases
+    name: str
+    loads: list[Load] = field(default_factory=list)
+    risks: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+
+    def login(self, engine: str) -> Login | None:
+        return next(
+            (login for login in self.databases.of(self.name) if login.engine == engine), None
+        )
+
+    async def add(self, database: SavedDatabase, dump: Path) -> None:
+        """Decide where a dump goes, without changing anything.
+
+        :raises OodError: its server is missing, or doesn't run.
+        """
+        login, external = self.login(database.engine), database.external
+        if login is not None:
+            await self._check_reachable(login)
+            self.loads.append(Load(database.engine, dump, login))
+            return
+        if external is not None and await self._add_external(external, dump):
+            return
+        await self.databases.engine(database.engine).login(self.name)
+        self.loads.append(Load(database.engine, dump, None, is_new=True, lost=external))
+
+    async def _check_reachable(self, login: Login) -> None:
+        try:
+            if login.external:
+                await self.databases.engine(login.engine).check(login)
+        except MissingPackagesError:
+            raise
+        except OodError as error:
+            command = f"ood database remove {quote(self.name)} {quote(login.engine)}"
+            raise ConflictError(
+                f"{_described(login)} doesn't answer: {error.message}",
+                f"if it is gone for good, run {command}, and repeat this command",
+            ) from None
+
+    async def _add_external(self, login: Login, dump: Path) -> bool:
+        """Plan to use the external database that a saved site had; return whether it exists."""
+        try:
+            has_content = bool(await self.databases.engine(login.engine).counts(login))
+        except MissingPackagesError:
+            raise
+        except OodError as error:
+            self.risks.append(
+                f"{_described(login)}, which {self.name} used, doesn't answer ({error.message}), "
+                "so it would get a new one on this machine, with the saved content"
+            )
+            return False
+        if has_content:  # it may be newer than the dump, and others may use it
+            self.notes.append(f"{_described(login)} still exists, and keeps its present content")
+        self.loads.append(Load(login.engine, None if has_content else dump, login, is_new=True))
+        return True
+
+    def _staging(self, login: Login) -> IStagingEngine | None:
+        """Return the engine of a database if it can load beside it."""
+        engine = self.databases.engine(login.engine)
+        if IStagingEngine.providedBy(engine) and IStagingEngine(engine).can_stage(login):
+            return IStagingEngine(engine)
+        return None
+
+    def is_staged(self, login: Login) -> bool:
+        return self._staging(login) is not None
+
+    def is_atomic(self, login: Login) -> bool:
+        """Whether a failed load in place leaves the database as it was."""
+        engine = self.databases.engine(login.engine)
+        return not IStagingEngine.providedBy(engine) or IStagingEngine(engine).transactional
+
+    async def prove(self) -> None:
+        """Try the dumps on this machine whose failure would damage their database."""
+        for load in self.loads:
+            login, dump = load.login, load.dump
+            if login is None or dump is None or load.is_new:
+                continue
+            if self.is_staged(login) or self.is_atomic(login):
+                continue
+            engine = self.databases.engine(load.engine)
+            try:
+                await engine.login(self.name)
+            except OodError:
+                self.risks.append(
+                    f"{_described(login)} has to be emptied before the dump is loaded, and this "
+                    f"machine runs no {engine.title} on which to try the dump first"
+                )
+                continue
+            async with scratch_database(self.databases, load.engine) as scratch:
+                await engine.load(scratch, dump)
+
+    async def stage(self) -> None:
+        """Create the missing databases, and load the dumps beside those that allow it."""
+        for load in self.loads:
+            if load.login is None:
+                load.login = await self.databases.provide(self.name, load.engine)
+            elif load.is_new:
+                await self.databases.keep(self.name, load.login)
+            engine = self._staging(load.login)
+            if engine is not None and load.dump is not None:
+                self.notes += await engine.stage(load.login, load.dump)
+
+    def in_place(self) -> list[tuple[Login, Path]]:
+        """Return the databases that have to be overwritten, with their dumps."""
+        return [
+            (load.login, load.dump)
+            for load in self.loads
+            if load.login is not None and load.dump is not None and not self.is_staged(load.login)
+        ]
+
+    async def overwrite(self, login: Login, dump: Path) -> bool:
+        """Load a dump in place; return False if the server never takes one."""
+        try:
+            await self.databases.engine(login.engine).load(login, dump)
+        except NotLoadableError as error:
+            self.notes.append(f"{_described(login)} keeps its present content: {error.message}")
+            return False
+        return True
+
+    # -- steps that need only the journal
+
+    async def switch(self, engines: Sequence[str], undumped: Sequence[str]) -> None:
+        """Switch to the staged content.
+
+        :param undumped: engines whose previous content has to stay in the server.
+        """
+        for login in filter(None, map(self.login, engines)):
+            engine = self._staging(login)
+            kept = engine and await engine.switch(login, keep_old=login.engine in undumped)
+            if kept:
+                self.notes.append(
+                    f"the previous content of the database {login.database} couldn't be dumped, so "
+                    f"the undo doesn't bring it back; it stays in the server as {kept}"
+                )
+
+    async def unstage(self, engines: Sequence[str]) -> None:
+        for login in filter(None, map(self.login, engines)):
+            engine = self._staging(login)
+            if engine is not None:
+                await engine.unstage(login)
+
+    def require(self, engine: str) -> Login:
+        """:raises NotFoundError: the site has no such database."""
+        login = self.login(engine)
+        if login is None:
+            raise NotFoundError(f"{self.name} has no database in {engine}")
+        return login
+
+
+def _described(login: Login) -> str:
+    return f"the database {login.database} on {login.host}"

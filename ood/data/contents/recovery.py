@@ -1,0 +1,136 @@
+"""Finishes or undoes interrupted replacements, a bounded number of times, and then reports them."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable
+from pathlib import Path
+from shlex import quote
+
+from twisted.internet.defer import Deferred, DeferredLock
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
+from twisted.logger import Logger
+
+from ood.common.background import Background
+from ood.data.contents.journal import ABANDONED, CLEANING, COMMITTED, REPLACING, Replacement
+from ood.data.contents.replacing import Replacer
+from ood.errors import ConflictError, OodError
+from ood.model.copies import rollback_command
+
+RETRY_SECONDS = (5.0, 15.0, 60.0, 300.0)
+"""Delays between the attempts: a database may start after ood, and recover for minutes."""
+
+
+class Recovery:
+    """:param alert: tells the administrator of a site that needs help.
+    :ivar locks: exclude other work on each site's data.
+    """
+
+    log = Logger()
+
+    def __init__(
+        self, replacer: Replacer, clock: IReactorTime, alert: Callable[[str, str], object]
+    ) -> None:
+        self._replacer = replacer
+        self._journals = replacer.journals
+        self._clock = clock
+        self._alert = alert
+        self._background = Background()
+        self._faults: dict[str, str] = {}
+        self._retrying: set[str] = set()
+        self.locks: defaultdict[str, DeferredLock] = defaultdict(DeferredLock)
+
+    def start(self) -> None:
+        for name in self._journals.names():
+            self._begin(name, (0.0, *RETRY_SECONDS))
+
+    def stop(self) -> Deferred[None]:
+        return self._background.stop()
+
+    def trouble(self, name: str) -> tuple[str, ...]:
+        return (self._faults[name],) if name in self._faults else ()
+
+    def retry_later(self, name: str, error: Exception) -> str:
+        """Go on in the background with a replacement that has failed; return its state in words."""
+        self._record(name, error)
+        self._begin(name, RETRY_SECONDS)
+        return self._faults.get(name, "")
+
+    def _begin(self, name: str, delays: tuple[float, ...]) -> None:
+        if name not in self._retrying:
+            self._retrying.add(name)
+            self._background.run(f"restoring {name}", self._retry(name, delays))
+
+    async def _retry(self, name: str, delays: tuple[float, ...]) -> None:
+        try:
+            for seconds in delays:
+                if seconds:
+                    await deferLater(self._clock, seconds)
+                async with self.locks[name]:
+                    if await self._attempt(name):
+                        return
+            async with self.locks[name]:
+                await self._give_up(name)
+        finally:
+            self._retrying.discard(name)
+
+    async def _attempt(self, name: str) -> bool:
+        """Go on with a site's replacement, if it has one; return whether nothing is left to try."""
+        work = self._journals.read(name)
+        if work is not None and work.state == ABANDONED:
+            self._faults[name] = _abandoned(name, work)
+            return True
+        try:
+            for note in () if work is None else await self._replacer.resume(name, work):
+                self.log.warn("{name}: {note}", name=name, note=note)
+        except (OodError, OSError) as error:
+            self._record(name, error)
+            return False
+        self._faults.pop(name, None)
+        return True
+
+    def _record(self, name: str, error: Exception) -> None:
+        self.log.error("restoring {name}: {error}", name=name, error=str(error))
+        work = self._journals.read(name)
+        if work is None or work.state == CLEANING:
+            self._faults.pop(name, None)
+            return
+        step = "finish" if work.state == COMMITTED else "undo"
+        self._faults[name] = (
+            f"it is paused, because ood can't {step} the replacement of its data: {error}; to try "
+            f"again: ood start {quote(name)}"
+        )
+
+    async def _give_up(self, name: str) -> None:
+        work = self._journals.read(name)
+        if work is not None and work.state == REPLACING:
+            self._faults[name] = _abandoned(name, work)
+            await self._replacer.abandon(name, work)
+        if name in self._faults:
+            self._alert(name, f"{name}: {self._faults[name]}")
+
+    async def settle(self, name: str) -> None:
+        """End an interrupted replacement before other work on the site; call it under the lock.
+
+        :raises ConflictError: the site's data is still half replaced.
+        """
+        if not await self._attempt(name) and name in self._faults:
+            raise ConflictError(f"{name}: {self._faults[name]}")
+
+    def is_pending(self, name: str) -> bool:
+        """Whether a site has a replacement that may keep it paused."""
+        work = self._journals.read(name)
+        return work is not None and work.state != CLEANING
+
+    def dismiss(self, name: str) -> None:
+        """Forget an abandoned replacement, because the administrator goes on with the site."""
+        if self._faults.pop(name, None) is not None:
+            self._journals.remove(name)
+
+
+def _abandoned(name: str, work: Replacement) -> str:
+    return (
+        "it is stopped, and its database may be incomplete: a load has failed, and so has putting "
+        f"the previous content back; to try again: {rollback_command(name, Path(work.copy).name)}"
+    )

@@ -1,0 +1,373 @@
+"""Replaces the data of one or several apps, all or none, while their visitors wait.
+
+1. Look at what would be replaced, and ask if it isn't the app's alone.
+2. Put the new files and databases beside the live ones. The apps keep running.
+3. Pause them, and keep a copy of exactly what is about to be replaced.
+4. Commit, switch, and restart them.
+
+Until the commit a failure has nothing to undo, except for a database that can only be overwritten.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from dataclasses import replace as changed
+from functools import partial
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from ood.common.background import to_the_end
+from ood.data import namedfiles
+from ood.data.contents.claims import Claims, has_content
+from ood.data.contents.copies import Copies
+from ood.data.contents.directories import ReplaceableDirectory
+from ood.data.contents.interruption import Interruption
+from ood.data.contents.journal import COMMITTED, PREPARING, REPLACING, Journals, Replacement
+from ood.data.contents.loads import Loads
+from ood.data.contents.plan import Planned, Planner, is_new_here, with_databases_of
+from ood.data.contents.recovery import Recovery
+from ood.data.contents.replacing import Replacer
+from ood.data.contents.saved import Owners, SavedDirectory
+from ood.data.contents.saving import Saver
+from ood.data.inventory import CWD, DATA, RELEASE, Inventory
+from ood.errors import OodError, UnavailableError, UnsafeError
+from ood.model.copies import Gap, Occasion, Replaced, rollback_command
+from ood.model.document import App, to_plain
+from ood.model.logins import Login
+from ood.procmon.system.accounts import find
+
+ASIDE = "restored-files"
+"""Directory of ood's home for named files that can't be put back in their place."""
+
+
+@dataclass(frozen=True)
+class Tools:
+    """:ivar loaded: each site's last complete replacement, which a failed move takes back."""
+
+    planner: Planner
+    claims: Claims
+    saver: Saver
+    copies: Copies
+    replacer: Replacer
+    recovery: Recovery
+    loaded: Journals
+    interrupt: Interruption
+
+
+@dataclass
+class Target:
+    """An app whose data is replaced.
+
+    :ivar saved: its new content; None if ``loads`` has all of it, or if it only has to be paused.
+    :ivar spent: whether the saved files aren't needed afterwards.
+    :ivar directory: its own directory, if that is replaced.
+    """
+
+    name: str
+    loads: Loads
+    saved: SavedDirectory | None = None
+    spent: bool = False
+    directory: str = ""
+    before: App | None = None
+    plan: Planned | None = None
+    work: Replacement | None = None
+    draft: SavedDirectory | None = None
+    is_paused: bool = False
+    notes: list[str] = field(default_factory=list)
+
+
+class Restoration:
+    """One command's replacement.
+
+    :param overwrite: whether the user has accepted its risks.
+    :ivar neighbours: other apps whose directories overlap with those that are replaced.
+    """
+
+    def __init__(
+        self, tools: Tools, targets: Sequence[Target], occasion: Occasion, *, overwrite: bool
+    ) -> None:
+        self._tools = tools
+        self._replacer, self._saver = tools.replacer, tools.saver
+        self._targets = list(targets)
+        self._occasion = occasion
+        self._overwrite = overwrite
+        self._risks: list[str] = []
+        self.neighbours: set[str] = set()
+        for target in targets:
+            self._claim_directory(target)
+
+    def _claim_directory(self, target: Target) -> None:
+        tools, names = self._tools, {target.name for target in self._targets}
+        path = "" if target.saved is None else tools.planner.directory(target.name, target.saved)
+        if not path:
+            return
+        others = [other.directory for other in self._targets if other.directory]
+        if tools.claims.is_replaced(path, self._occasion, others):
+            return
+        target.directory = path
+        neighbours = tools.claims.neighbours(target.name, path)
+        self.neighbours |= {*neighbours} - names
+        self._risks += tools.claims.risks(target.name, path, {*names, *self._occasion.apps})
+
+    async def survey(self) -> None:
+        """Decide where each dump goes, without changing anything.
+
+        :raises OodError: it can't be done, or needs a confirmation.
+        """
+        for target in self._targets:
+            if target.saved is not None:
+                for number, database in enumerate(target.saved.site().databases):
+                    await target.loads.add(database, target.saved.dump(number))
+            await target.loads.prove()
+            self._risks += target.loads.risks
+        if self._risks and not self._overwrite:
+            raise UnsafeError("; ".join(self._risks))
+
+    async def run(self) -> Replaced:
+        """:raises OodError: it failed; the message says so if anything has changed."""
+        await self.survey()
+        databases = self._replacer.databases
+        targets = [*self._targets, *(Target(n, Loads(databases, n)) for n in self.neighbours)]
+        try:
+            for target in targets:
+                await self._prepare(target)
+            for target in targets:
+                await self._pause(target)
+            for target in self._targets:
+                await self._keep(target)
+            for target in self._targets:
+                await self._overwrite_databases(target)
+            self._commit(targets)
+        except BaseException as error:
+            left = await to_the_end(self._undo(targets))
+            if left and isinstance(error, OodError):
+                raise UnavailableError(f"{error.message}; {left}", "", 0) from None
+            raise
+        await self._finish(targets)
+        return self._result()
+
+    def _record(self, target: Target, **changes: object) -> Replacement:
+        assert target.work is not None, "it is prepared first"
+        work = replace(target.work, **changes)
+        self._replacer.journals.write(target.name, work)
+        target.work = work
+        return work
+
+    # -- beside the live data
+
+    async def _prepare(self, target: Target) -> None:
+        name, saved, tools = target.name, target.saved, self._tools
+        before = target.before = self._replacer.store.document.apps.get(name)
+        if saved is None or saved.site().partial:
+            plan = Planned(app=self._replacer.store.document.app(name), trees={}, records={})
+        else:
+            plan = await tools.planner.plan(name, saved, target.directory, target.notes)
+        if saved is not None:
+            plan = replace(plan, app=with_databases_of(plan.app, saved, target.loads))
+        target.plan, loads = plan, target.loads.loads
+        own = [target.directory] if target.directory else []
+        target.work = Replacement(
+            state=PREPARING,
+            before=None if before is None else to_plain(before),
+            after=to_plain(plan.app),
+            directories=tuple(plan.trees.values()),
+            filled=tuple(path for path in own if not has_content(path)),
+            made=tuple(made for path in own for made in namedfiles.missing_directories(path)),
+            records=plan.records,
+            staged=tuple(load.engine for load in loads),
+            overwritten=(),
+            created=tuple(load.engine for load in loads if load.is_new),
+            occasion=self._occasion.name,
+        )
+        tools.recovery.dismiss(name)
+        self._record(target)
+        if saved is not None and plan.trees:
+            await self._saver.in_thread(self._prepare_files, target, saved, plan)
+            await self._saver.certificates.restore(saved.certificates())
+        await target.loads.stage()
+        if before is not None and plan.trees:  # visitors then wait only for what has changed
+            app, inventory = await self._previous(target)
+            draft = await self._saver.in_thread(tools.copies.draft, name)
+            earlier = tools.copies.newest_files(name)
+            await self._saver.write_trees(
+                name, app, inventory.trees, draft, earlier=earlier, interrupt=tools.interrupt
+            )
+            target.draft = draft
+
+    def _prepare_files(self, target: Target, saved: SavedDirectory, plan: Planned) -> None:
+        account = find(plan.app.user, plan.app.group)
+        owners = Owners(saved.site(), (account.uid, account.gid))
+        if target.directory:
+            self._tools.claims.create(target.directory)
+        for tree, path in plan.trees.items():
+            with ReplaceableDirectory(path) as directory:
+                directory.prepare(
+                    saved.tree(tree), owners, self._tools.interrupt, spent=target.spent
+                )
+        aside = self._tools.copies.directory.with_name(ASIDE)
+        if saved.path.parent.parent != self._tools.copies.directory:  # not for a rollback
+            target.notes += namedfiles.restore(saved.path, aside, owners)
+        if is_new_here(target.before):
+            target.notes += self._saver.secrets.restore(target.name, plan.app, saved.path)
+
+    async def _pause(self, target: Target) -> None:
+        if target.before is not None and target.work is not None:
+            target.work = self._replacer.with_present_state(target.name, target.work)
+            self._record(target)
+            target.is_paused = True
+            await self._replacer.pause(target.name)
+
+    # -- the copy
+
+    async def _previous(self, target: Target) -> tuple[App, Inventory]:
+        """Return an app's present settings, and the part of its inventory that is replaced."""
+        assert target.plan is not None and target.work is not None, "it is prepared first"
+        name, plan, app = target.name, target.plan, target.before
+        if app is None or is_new_here(app):
+            app = self._tools.planner.left_over(name, self._tools.copies.former(name), plan.app)
+        inventory = await self._saver.inventory(name, app)
+        old = [login for login in inventory.databases if login.engine not in target.work.created]
+        if not plan.trees:
+            loaded = [login for login in old if login.engine in target.work.staged]
+            return app, Inventory(trees={}, databases=loaded)
+        trees = {tree: path for tree, path in inventory.trees.items() if tree != CWD}
+        if target.directory and not target.work.filled:
+            trees = {CWD: target.directory, **trees}
+        return app, changed(inventory, trees=trees, databases=old)
+
+    async def _keep(self, target: Target) -> None:
+        tools, name = self._tools, target.name
+        app, inventory = await self._previous(target)
+        if not inventory.databases and not _has_data(inventory.trees, is_new_here(target.before)):
+            return
+        copy = tools.copies.new(name, self._occasion)
+        assert target.work is not None, "it is prepared first"
+        target.work = replace(target.work, copy=str(copy.path))
+        site = await self._saver.write(
+            name,
+            app,
+            inventory,
+            copy,
+            earlier=target.draft or tools.copies.newest_files(name),
+            interrupt=tools.interrupt,
+            undumped=partial(self._undumped, target),
+        )
+        tools.copies.label(copy.path, self._occasion)
+        await self._saver.complete(copy, site, app)
+
+    def _undumped(self, target: Target, login: Login, error: OodError) -> Gap:
+        """Go on without a dump of a damaged database, if its content can stay in the server."""
+        assert target.work is not None, "it is prepared first"
+        text = f"the database {login.database} couldn't be dumped: {error.message}"
+        if login.engine in target.work.staged and not target.loads.is_staged(login):
+            if not self._overwrite:
+                raise UnsafeError(f"{text}; its present content would be lost") from None
+            target.notes.append(f"{text}; the undo doesn't bring its content back")
+        target.work = replace(target.work, undumped=(*target.work.undumped, login.engine))
+        return Gap(app=target.name, text=text)
+
+    # -- changing the live data
+
+    async def _overwrite_databases(self, target: Target) -> None:
+        for login, dump in target.loads.in_place():
+            assert target.work is not None, "it is prepared first"
+            before = target.work
+            overwritten = (*(before.overwritten or ()), login.engine)
+            self._record(target, state=REPLACING, overwritten=overwritten)
+            try:
+                is_loaded = await target.loads.overwrite(login, dump)
+            except OodError:
+                if target.loads.is_atomic(login):
+                    target.work = before
+                raise
+            if not is_loaded and target.saved is None:
+                target.work = before
+                raise OodError(target.loads.notes[-1])
+
+    def _commit(self, targets: Sequence[Target]) -> None:
+        """Decide for the new content; if a journal can't be written, for none of them."""
+        for target in targets:
+            assert target.work is not None, "it is prepared first"
+            if target.saved is not None:
+                self._tools.loaded.write(target.name, target.work)
+            self._replacer.journals.write(target.name, replace(target.work, state=COMMITTED))
+
+    async def _undo(self, targets: Sequence[Target]) -> str:
+        """Resume the apps on their previous data; return the state of those that can't be."""
+        left = []
+        for target in targets:
+            name, work = target.name, target.work
+            if work is None:
+                continue
+            if not target.is_paused:
+                work = self._replacer.with_present_state(name, work)
+            with suppress(OSError):
+                self._replacer.journals.write(name, work)
+            self._tools.loaded.remove(name)
+            try:
+                await self._replacer.resume(name, work)
+            except (OodError, OSError) as error:
+                fault = self._tools.recovery.retry_later(name, error)
+                left += [f"{name}: {fault}"] if fault else []
+            if work.copy and work.state == PREPARING:  # nothing was touched
+                await self._saver.in_thread(self._tools.copies.remove, Path(work.copy))
+        return "; ".join(left)
+
+    async def _finish(self, targets: Sequence[Target]) -> None:
+        """Switch all apps before any of them runs again."""
+        faults: dict[str, str] = {}
+        for step in (self._switch, self._restart):
+            for target in targets:
+                assert target.work is not None, "it is prepared first"
+                try:
+                    if target.name not in faults:
+                        await step(target, replace(target.work, state=COMMITTED))
+                except (OodError, OSError) as error:
+                    faults[target.name] = self._tools.recovery.retry_later(target.name, error)
+        if any(faults.values()):
+            text = "; ".join(f"{name}: {fault}" for name, fault in faults.items() if fault)
+            undo = self._result().undo
+            raise UnavailableError(text, undo and f"afterwards, to undo it: {undo}", 0)
+
+    async def _switch(self, target: Target, work: Replacement) -> None:
+        await self._replacer.switch(target.name, work, target.loads)
+
+    async def _restart(self, target: Target, work: Replacement) -> None:
+        target.notes += await self._replacer.restart(target.name, work)
+        if target.saved is not None and work.directories:
+            # Certificates that came as files are only stored for existing sites.
+            await self._saver.certificates.restore(target.saved.certificates())
+
+    def _result(self) -> Replaced:
+        notes = tuple(
+            f"{target.name}: {note}"
+            for target in self._targets
+            for note in (*target.loads.notes, *target.notes, *self._unchanged(target))
+        )
+        copies = [Path(t.work.copy) for t in self._targets if t.work is not None and t.work.copy]
+        if not copies:
+            return Replaced(notes=notes)
+        site = self._occasion.apps[0] if len(self._targets) > 1 else self._targets[0].name
+        undo = rollback_command(site, copies[0].name) + (" --overwrite" if self.neighbours else "")
+        return Replaced(copy=copies[0].name, undo=undo, notes=notes)
+
+    def _unchanged(self, target: Target) -> list[str]:
+        """Name the databases that a whole saved site doesn't contain."""
+        if target.plan is None or not target.plan.trees:
+            return []
+        loaded = {load.engine for load in target.loads.loads}
+        return [
+            f"its database {login.database} wasn't saved with that, and keeps its present content"
+            for login in self._replacer.databases.of(target.name)
+            if login.engine not in loaded
+        ]
+
+
+def _has_data(trees: Mapping[str, str], is_new: bool) -> bool:
+    """Whether there are files to keep; a new site's directories were just created."""
+    if not is_new:
+        return bool(trees)
+    return any(has_content(trees[tree]) for tree in (RELEASE, CWD, DATA) if tree in trees)

@@ -1,0 +1,57 @@
+"""Decides which copies of a site are kept, and which one undoes an update.
+
+All functions take the copies newest first.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from itertools import takewhile
+
+from ood.model.copies import FAILED, REPLACED, UNSTARTED, UPDATE, KeptCopy
+
+KEPT = {UPDATE: 5, FAILED: 3, UNSTARTED: 2, REPLACED: 10}
+"""Newest copies to keep of each kind, so that one kind never pushes out another. Updates keep as
+many as there are releases. A copy of replaced data is the only one of the newest writes.
+"""
+DAYS_KEPT = 3
+"""Number of days with replacements whose first copy is kept, however many followed it."""
+
+
+def before_failures(copies: Sequence[KeptCopy], copy: KeptCopy) -> KeptCopy:
+    """Return the copy from before the first of the failed updates that ``copy`` continues.
+
+    A retry copies what the first attempt has damaged.
+    """
+    if copy.kind not in {FAILED, UNSTARTED}:
+        return copy
+    older = copies[copies.index(copy) :]
+    series = takewhile(lambda other: other.kind in {FAILED, UNSTARTED}, older)
+    return [other for other in series if other.kind in {FAILED, copy.kind}][-1]
+
+
+def before_last_update(
+    copies: Sequence[KeptCopy], is_past: Callable[[KeptCopy], bool] = lambda _: True
+) -> KeptCopy | None:
+    """Return the copy that a rollback with data returns to by default.
+
+    :param is_past: whether a copy's release is the current one or an earlier one.
+    """
+    past = [copy for copy in copies if is_past(copy) and not copy.partial]
+    found = next((copy for copy in past if copy.kind in {UPDATE, FAILED}), next(iter(past), None))
+    return None if found is None else before_failures(copies, found)
+
+
+def retained(copies: Sequence[KeptCopy], *, disk_is_full: bool = False) -> set[str]:
+    """Return the names of the copies to keep.
+
+    :param disk_is_full: whether to keep only what the last update and each printed undo need.
+    """
+    kept: list[KeptCopy] = []
+    for kind, count in KEPT.items():
+        newest = [copy for copy in copies if copy.kind == kind]
+        kept += newest[: 1 if disk_is_full and kind != REPLACED else count]
+    kept += [before_failures(copies, copy) for copy in kept]
+    first_by_day = {copy.time[:10]: copy for copy in copies if copy.kind == REPLACED}
+    kept += list(first_by_day.values())[:DAYS_KEPT]
+    return {copy.name for copy in kept}

@@ -1,0 +1,178 @@
+"""The inventory of a site: all that it needs to run again, and what of that ood can't save.
+
+Copies, backups, moves and ``ood doctor`` all go by it.
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from shlex import quote
+
+from ood.common import userfiles
+from ood.data.core.gaps import is_system_path, is_within, path_in, references
+from ood.detect.core.databases import MONGODB, SQL, TITLES, SiteDatabases
+from ood.detect.core.project import BrokenPackageError, Project
+from ood.detect.core.variables import own_variables
+from ood.detect.directory import Directory
+from ood.model.copies import Gap
+from ood.model.document import App, Settings
+from ood.model.logins import Login
+from ood.model.release import data_directory, placed, release_directory
+
+RELEASE, CWD, DATA = "release", "cwd", "data"
+"""Names of a site's directory trees. A deployment moves files from the first to the last, so they
+are copied in this order.
+"""
+ENV_FILES = (".env", ".env.production", ".env.local", ".env.production.local")
+"""Files from which sites read variables; later ones take precedence."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Inventory:
+    """:ivar trees: paths of its directory trees, by name.
+    :ivar files: files elsewhere that its settings name.
+    :ivar gaps: what can't be saved, as far as settings and sources show it.
+    """
+
+    trees: Mapping[str, str]
+    databases: Sequence[Login]
+    files: Sequence[str] = ()
+    gaps: Sequence[Gap] = ()
+
+
+def site_trees(apps: Path, name: str, app: App) -> dict[str, str]:
+    """Return the paths of a site's directory trees by name."""
+    found = {}
+    if app.release is not None:
+        found[RELEASE] = release_directory(str(apps), name, app.release)
+    elif app.cwd:
+        found[CWD] = app.cwd
+    return {**found, DATA: data_directory(str(apps), name)}
+
+
+def take_inventory(
+    apps: Path, name: str, app: App, databases: Sequence[Login], known: Sequence[Login]
+) -> Inventory:
+    """Return a site's inventory; blocks on the disk.
+
+    :param apps: directory with all apps' files.
+    :param databases: its databases on this machine.
+    :param known: the databases that are saved with it, its parts, or on another machine.
+    """
+    trees, running = site_trees(apps, name, app), placed(str(apps), name, app)
+    inside = [os.path.realpath(path) for path in trees.values()]
+
+    def is_outside(path: str) -> bool:
+        real = os.path.realpath(path)
+        return not any(is_within(real, tree) for tree in inside)
+
+    named = (os.path.normpath(os.path.join(running.cwd or "/", path)) for path in _named(app))
+    files = [path for path in named if is_outside(path)]
+    gaps: list[Gap] = []
+    if CWD in trees and not userfiles.is_directory(app.cwd):
+        gaps.append(Gap(app=name, text=f"its directory {app.cwd} is missing or can't be read"))
+    if app.is_program:
+        project = Project(Directory(Path(running.cwd), confined=True))
+        env = {**_env_files(project), **running.env}
+        gaps += _database_gaps(name, project, env, known)
+        words = {f"the variable {variable}": value for variable, value in env.items()}
+        words |= {f"argument {number}": word for number, word in enumerate(running.args, 1)}
+        words |= {"the setting script": running.script or ""}
+        gaps += [
+            path_gap(name, f"{where} names", path, trees[DATA])
+            for where, path in zip(words, map(path_in, words.values()), strict=True)
+            if path and path not in files and is_outside(path) and _may_be_data(path)
+        ]
+    return Inventory(trees=trees, databases=databases, files=files, gaps=gaps)
+
+
+def path_gap(name: str, source: str, path: str, data: str) -> Gap:
+    """Describe files of a site that are outside its directories.
+
+    :param source: what leads there, with a verb.
+    :param data: the site's data directory.
+    """
+    hint = f"move it into {data}, or keep a copy of it yourself"
+    return Gap(app=name, text=f"{source} {path}, which is outside its directories", hint=hint)
+
+
+def service_files(settings: Settings) -> list[str]:
+    """Return the files that the service's own settings name, except those of packages."""
+    programs = (*(target.command for target in settings.notify), settings.acme_dns_hook)
+    paths = (
+        *settings.error_pages.values(),
+        settings.acme_eab_key_file or "",
+        settings.acme_ca_file or "",
+        *(command[0] for command in programs if command),
+        *(word for command in programs for word in command[1:2] if userfiles.is_file(word)),
+    )
+    absolute = (os.path.normpath(path) for path in paths if path.startswith("/"))
+    return [path for path in absolute if not is_system_path(path) or path.startswith("/tmp/")]  # noqa: S108
+
+
+def _named(app: App) -> Iterator[str]:
+    """Yield the files that ood itself reads for a site."""
+    yield from filter(None, (app.redirects_file, app.client_ca, *app.error_pages.values()))
+    for upstream in app.upstreams:
+        yield from filter(None, (upstream.ca_file, upstream.cert_file, upstream.key_file))
+
+
+def _env_files(project: Project) -> dict[str, str]:
+    return {
+        variable: value.partition(" #")[0].strip().strip("\"'")
+        for file in ENV_FILES
+        for variable, value in own_variables(project, file).items()
+    }
+
+
+def _may_be_data(path: str) -> bool:
+    """Whether a path has content that may matter. ``/home`` or ``/media`` is the path of a URL."""
+    try:
+        status = userfiles.status(path)
+    except OSError:
+        return False
+    is_content = stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)
+    is_top = path.count("/") == 1 and status.st_uid == 0
+    return is_content and not is_top and not is_system_path(os.path.realpath(path))
+
+
+def _database_gaps(
+    name: str, project: Project, env: Mapping[str, str], known: Iterable[Login]
+) -> list[Gap]:
+    """Describe the databases that a site uses and ood doesn't know."""
+    logins = [(login.engine, login.host.lower(), login.database) for login in known]
+    found = list(references(env))
+    unknown = {
+        reference[1:]: reference
+        for reference in reversed(found)
+        if not any(reference.leads_to(*login) for login in logins)
+    }
+    gaps = [
+        _database_gap(name, reference.engine, f"the variable {reference.variable} leads to")
+        for reference in reversed(unknown.values())
+    ]
+    engines = {*(login[0] for login in logins), *(reference.engine for reference in found)}
+    if engines.isdisjoint({*SQL, MONGODB, ""}):
+        with suppress(BrokenPackageError):
+            needs = SiteDatabases(project).needs(())
+            needed = (*needs.engines, *([MONGODB] if needs.mongodb else ()))
+            gaps += [
+                _database_gap(name, engine, "its packages show that it uses")
+                for engine in needed
+                if engine in {*SQL, MONGODB}
+            ]
+    return gaps
+
+
+def _database_gap(name: str, engine: str, source: str) -> Gap:
+    title = {**TITLES, MONGODB: "MongoDB"}.get(engine, engine)
+    text = f"{source} a database{f' in {title}' if title else ''} that ood doesn't save"
+    hint = f"put its URL into a file, and run: ood database add {quote(name)} --url-file FILE"
+    if engine and engine not in TITLES:
+        hint = "back it up with its own tools"
+    return Gap(app=name, text=text, hint=hint)

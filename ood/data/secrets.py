@@ -1,0 +1,96 @@
+"""The secrets that connect a site to its repository: its deploy key, and its webhook's."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+from shlex import quote
+
+import msgspec
+
+from ood.common.atomic import replace_file
+from ood.model.document import App
+from ood.model.pushes import PushSecret, derived_secret
+from ood.procmon.core.releases import GitSource, is_ssh, parse_source
+from ood.procmon.releases.deploykeys import key_path
+
+DIRECTORY = "secrets"
+"""Their directory in a saved site."""
+PUSH, DEPLOY_KEY = "push.json", "deploy-key"
+KEY_FILES = ("", ".pub")
+"""Suffixes of a key's files."""
+
+
+class SiteSecrets:
+    """:param directory: holds the keys; only ood's user can read it.
+    :param key: this machine's key, from which webhooks' secrets are derived.
+    """
+
+    def __init__(self, directory: Path, key: bytes) -> None:
+        self._directory = directory
+        self._key = key
+
+    def push(self, name: str) -> PushSecret:
+        """Return the secrets of a site's webhook; a restored site keeps those that it had."""
+        return _read(self._push_file(name)) or derived_secret(self._key, name)
+
+    def _push_file(self, name: str) -> Path:
+        return self._directory / f"{name}.{PUSH}"
+
+    def _deploy_key(self, app: App) -> Path | None:
+        with suppress(ValueError):
+            source = parse_source(app.source or "", app.ref)
+            if isinstance(source, GitSource) and is_ssh(source.url):
+                return key_path(self._directory, source.url)
+        return None
+
+    def save(self, name: str, app: App, saved: Path) -> None:
+        """Copy the secrets into a saved site."""
+        target, key = saved / DIRECTORY, self._deploy_key(app)
+        target.mkdir(mode=0o700)
+        replace_file(target / PUSH, msgspec.json.encode(self.push(name)), durable=False)
+        for suffix in KEY_FILES if key is not None else ():
+            with suppress(FileNotFoundError):
+                content = Path(f"{key}{suffix}").read_bytes()
+                replace_file(target / f"{DEPLOY_KEY}{suffix}", content, durable=False)
+
+    def restore(self, name: str, app: App, saved: Path) -> Iterator[str]:
+        """Give a site that is new on this machine its secrets; yield what the user has to do."""
+        source, key = saved / DIRECTORY, self._deploy_key(app)
+        self._directory.mkdir(mode=0o700, exist_ok=True)
+        push = _read(source / PUSH)
+        if push is None and app.on_push:
+            yield (
+                "this older backup lacks the URL and secret of its webhook, which differ on a new "
+                f"machine; to show them: ood deploy {quote(name)} --on-push"
+            )
+        elif push is not None and push != self.push(name):
+            replace_file(self._push_file(name), msgspec.json.encode(push))
+        if key is None:
+            return
+        saved_key = source / DEPLOY_KEY
+        if saved_key.exists() and not key.exists():
+            for suffix in reversed(KEY_FILES):
+                replace_file(Path(f"{key}{suffix}"), Path(f"{saved_key}{suffix}").read_bytes())
+        elif not saved_key.exists() and not key.exists():
+            yield (
+                "no deploy key was saved with it; if its repository needs one, this shows a new "
+                f"key: ood update {quote(name)}"
+            )
+        elif saved_key.exists() and saved_key.read_bytes() != key.read_bytes():
+            yield (
+                "this machine has another deploy key for its repository; if that has no access, "
+                f"this shows it: ood update {quote(name)}"
+            )
+
+    def forget(self, name: str) -> None:
+        """Remove what belongs to a purged site; a deploy key may serve others."""
+        self._push_file(name).unlink(missing_ok=True)
+
+
+def _read(path: Path) -> PushSecret | None:
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=PushSecret)  # noqa: TID251 - ood's own record
+    except (OSError, msgspec.DecodeError):
+        return None
