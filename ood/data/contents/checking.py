@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import os
 import tempfile
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from pathlib import Path
 from threading import Event
-from urllib.parse import unquote_to_bytes
 
 from ood.common.userfiles import remove_tree
 from ood.data.contents import sqlite
-from ood.data.contents.copying import TreeCopy
+from ood.data.contents.copying import TreeCopy, check_databases
 from ood.data.contents.directories import opened
 from ood.data.contents.saved import SavedDatabase, SavedDirectory
 from ood.data.inventory import CWD, DATA, RELEASE
@@ -54,13 +52,10 @@ def _check_tree(saved: SavedDirectory, tree: str, directory: str, interrupt: Eve
     found = work.copied
     if found.files != recorded.files:
         raise DamagedError(f"the saved {tree} has {found.files} files instead of {recorded.files}")
-    for path, rows in recorded.databases.items():
-        name = os.fsdecode(unquote_to_bytes(path))
-        try:
-            exact = {table: (count, count) for table, count in rows.items()}
-            check_rows(path, exact, sqlite.counts(f"{directory}/{name}"))
-        except sqlite.DamagedDatabaseError as error:
-            raise DamagedError(f"the saved database {path} is damaged: {error}") from None
+    try:
+        check_databases(directory, recorded)
+    except sqlite.DamagedDatabaseError as error:
+        raise DamagedError(error.message) from None
 
 
 def check_rows(

@@ -168,7 +168,7 @@ class Saver:
             engine=login.engine,
             name=login.database,
             rows={table: (count, after.get(table, 0)) for table, count in before.items()},
-            external=login if login.external else None,
+            external=login.stored() if login.external else None,
         )
 
     @staticmethod
