@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import hmac
 from base64 import b64encode
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from urllib.parse import parse_qsl
 
 from ood.model.logins import Login
@@ -17,9 +17,39 @@ PARAMETERS = frozenset({"sslmode", "sslrootcert", "sslnegotiation", "channel_bin
 NO_VERIFY = "no-verify"
 """The Node driver's equivalent of ``sslmode=require``."""
 
+RESERVED_ROLES = ("public", "none")
+RESERVED_PREFIX = "pg_"
+"""Names that PostgreSQL refuses for roles."""
+OWN_ROLE = "for"
+OWN_CONNECTIONS_MAX = 5
+"""Limit for ood's work on one site: a dump, a load and a query may overlap."""
+CONNECTIONS_PERCENT = 85
+"""A site's share of the server's connections. Of the usual 100 it leaves enough for eight workers
+with the usual pool of 10, and 15 for all others.
+"""
+SESSION = {
+    "statement_timeout": "0",
+    "idle_in_transaction_session_timeout": "0",
+    "default_transaction_read_only": "off",
+    "client_encoding": "UTF8",
+    "standard_conforming_strings": "on",
+}
+"""Settings of ood's sessions, whatever a site has set for its database."""
+ADMINISTRATION = {
+    **SESSION,
+    "search_path": "pg_catalog",
+    "role": "none",
+    "client_min_messages": "error",
+    "bytea_output": "hex",
+    "lock_timeout": "0",
+}
+"""Settings of the superuser's sessions, which must never find a site's functions."""
+
 TAKEN = """\
 SELECT datname FROM pg_database UNION SELECT rolname FROM pg_roles;
 """
+
+VERSION = "SELECT pg_catalog.current_setting('server_version_num')::int / 10000;\n"
 
 ENCODING = """\
 SELECT pg_encoding_to_char(encoding) FROM pg_database WHERE datname = 'template1';
@@ -38,39 +68,34 @@ WITH RECURSIVE extensions(id) AS (
         WHERE classid = 'pg_extension'::regclass AND refclassid = classid
 ), schemas(id) AS (
     SELECT extnamespace FROM pg_extension JOIN extensions ON oid = id
+    UNION SELECT oid FROM pg_namespace WHERE NOT pg_has_role(nspowner, 'USAGE')
+        AND nspname NOT LIKE 'pg\\_%' AND nspname <> 'information_schema'
     UNION SELECT objid FROM pg_depend JOIN extensions ON refobjid = id
         WHERE classid = 'pg_namespace'::regclass AND refclassid = 'pg_extension'::regclass
 )
 """
-"""Extensions that an administrator has created, those that they need, and their schemas. A load
-keeps them, because the site's role may be unable to create them again.
+"""Extensions that an administrator has created, those that they need, and the schemas of these or
+of other roles. A load in place keeps them, because the site's role may be unable to create them.
 """
 
-KEPT_ENTRIES = f"""{_KEPT}\
-SELECT 'COMMENT - EXTENSION ' || extname FROM pg_extension JOIN extensions ON oid = id
-UNION ALL SELECT kind || nspname FROM pg_namespace JOIN schemas ON oid = id,
-    unnest(ARRAY['SCHEMA - ', 'COMMENT - SCHEMA ']) AS kind
-UNION ALL SELECT 'TABLE DATA ' || nspname || ' ' || relname
-    FROM pg_extension JOIN extensions ON pg_extension.oid = id
+KEPT_TABLES = f"""{_KEPT}\
+SELECT format('%I.%I', nspname, relname) FROM pg_extension JOIN extensions ON oid = id
     JOIN pg_class ON pg_class.oid = ANY(extconfig)
-    JOIN pg_namespace ON pg_namespace.oid = relnamespace;
+    JOIN pg_namespace ON pg_namespace.oid = relnamespace
 """  # noqa: S608 - constants
-"""Prints the entries of a dump that belong to those extensions, as pg_restore lists them."""
+"""The tables of those extensions for which dumps have rows."""
 
 EMPTY = f"""\
-BEGIN;
-SET LOCAL lock_timeout = '{{seconds}}s';
-SET client_min_messages = error;
 DO $$
-DECLARE one record; kept_extensions oid[]; kept_schemas oid[];
+DECLARE entry record; kept_extensions oid[]; kept_schemas oid[];
 BEGIN
     {_KEPT} SELECT ARRAY(TABLE extensions), ARRAY(TABLE schemas) INTO kept_extensions, kept_schemas;
-    FOR one IN SELECT nspname FROM pg_namespace WHERE oid <> ALL(kept_schemas)
+    FOR entry IN SELECT nspname FROM pg_namespace WHERE oid <> ALL(kept_schemas)
         AND nspname NOT LIKE 'pg\\_%' AND nspname <> 'information_schema'
     LOOP
-        EXECUTE format('DROP SCHEMA IF EXISTS %I CASCADE', one.nspname);
+        EXECUTE format('DROP SCHEMA IF EXISTS %I CASCADE', entry.nspname);
     END LOOP;
-    FOR one IN SELECT classid, objid FROM pg_depend AS member
+    FOR entry IN SELECT classid, objid FROM pg_depend AS member
         WHERE refclassid = 'pg_namespace'::regclass AND refobjid = ANY(kept_schemas)
         AND deptype = 'n'
         AND NOT (classid = 'pg_extension'::regclass AND objid = ANY(kept_extensions))
@@ -79,29 +104,39 @@ BEGIN
             AND (refclassid, refobjid) <> (classid, objid))
     LOOP
         CONTINUE WHEN NOT EXISTS (SELECT FROM pg_depend
-            WHERE classid = one.classid AND objid = one.objid);
+            WHERE classid = entry.classid AND objid = entry.objid);
         EXECUTE (SELECT format('DROP %s %s CASCADE', replace(type, ' object', ''), identity)
-            FROM pg_identify_object(one.classid, one.objid, 0));
+            FROM pg_identify_object(entry.classid, entry.objid, 0));
     END LOOP;
-    PERFORM lo_unlink(oid) FROM pg_largeobject_metadata;
+    FOR entry IN SELECT pubname FROM pg_publication WHERE pg_has_role(pubowner, 'USAGE') LOOP
+        EXECUTE format('DROP PUBLICATION %I', entry.pubname);
+    END LOOP;
     IF to_regnamespace('public') IS NULL THEN
         CREATE SCHEMA public;
     END IF;
-END $$;
+END $$
 """  # noqa: S608 - constants
-"""Starts a transaction that replaces all content."""
+"""Removes all content but large objects."""
 
-WITHOUT_OWNERS = (
-    "/usr/bin/awk",
-    r"""
-/^COPY .* FROM stdin;$/ { data = 1 }
-/^\\\.$/ { data = 0 }
-!data && /^(ALTER .* OWNER TO |GRANT |REVOKE |ALTER DEFAULT PRIVILEGES |BEGIN;|COMMIT;)/ { next }
-!data && /^COMMENT ON EXTENSION .*';$/ { next }
-{ print }
-""",
-)
-"""Filters a dump in SQL: removes rights of unknown users."""
+FULL_PATH = """\
+SELECT set_config('search_path', string_agg(quote_ident(nspname), ',' ORDER BY nspname <> 'public'),
+    false)
+FROM pg_namespace WHERE nspname NOT LIKE 'pg\\_%' AND nspname <> 'information_schema'
+"""
+
+LIMIT_CONNECTIONS = """\
+SELECT format('ALTER ROLE %I CONNECTION LIMIT %s', rolname, greatest(usable * {percent} / 100,
+    least((SELECT count(*) FROM pg_stat_activity WHERE usename = rolname), usable - {own})))
+FROM pg_roles, (SELECT current_setting('max_connections')::int
+    - current_setting('superuser_reserved_connections')::int AS usable) AS server
+WHERE rolname = {role} AND rolconnlimit = -1 \\gexec
+"""
+"""Sets a limit unless there is one; a site that uses more at the moment keeps these if it can."""
+
+CONNECTIONS = """\
+SELECT count(*) FROM pg_stat_activity WHERE usename = {role} AND backend_type = 'client backend';
+SELECT coalesce(max(greatest(rolconnlimit, 0)), 0) FROM pg_roles WHERE rolname = {role};
+"""
 
 COUNTS = """\
 BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY;
@@ -110,6 +145,7 @@ SELECT format('SELECT json_build_array(%L, count(*)) FROM ONLY %I.%I',
     CASE nspname WHEN 'public' THEN relname ELSE nspname || '.' || relname END, nspname, relname)
 FROM pg_class JOIN pg_namespace ON pg_namespace.oid = relnamespace
 WHERE relkind = 'r' AND relpersistence <> 't'
+    AND has_schema_privilege(relnamespace, 'USAGE') AND has_table_privilege(pg_class.oid, 'SELECT')
     AND nspname NOT LIKE 'pg\\_%' AND nspname <> 'information_schema'
     AND NOT EXISTS (SELECT FROM pg_depend
         WHERE classid = 'pg_class'::regclass AND objid = pg_class.oid AND deptype = 'e')
@@ -125,57 +161,134 @@ def identifier(name: str) -> str:
     return '"' + name.replace('"', '""') + '"'
 
 
-def new_role(login: Login, verifier: str) -> str:
-    """Return the statement that creates a user without revealing its password."""
-    return f"CREATE ROLE {identifier(login.user)} LOGIN PASSWORD '{verifier}';\n"
+def literal(text: str) -> str:
+    """Quote a string for SQL, whatever the session's settings are."""
+    return "E'" + text.replace("\\", "\\\\").replace("'", "''") + "'"
 
 
-def new_database(login: Login, encoding: str) -> str:
-    """Return the statements that create a database that only its user can access.
+def own_name(purpose: str, name: str) -> str:
+    """Return the name of a role or database of ood's that belongs to the site's ``name``.
 
-    :param encoding: encoding of the server's locale, which is used if it can represent all
-        characters.
+    No site's name has a hyphen, and the hash tells apart long names that begin alike.
     """
-    name = identifier(login.database)
-    locale = "" if encoding == "UTF8" else " LOCALE 'C.UTF-8'"
-    owner = f"OWNER {identifier(login.user)} TEMPLATE template0 ENCODING 'UTF8'{locale}"
-    return f"CREATE DATABASE {name} {owner};\nREVOKE ALL ON DATABASE {name} FROM PUBLIC;\n"
+    return f"ood-{purpose}-{name[:28]}-{hashlib.sha256(name.encode()).hexdigest()[:10]}"
 
 
-def grant_schema(login: Login) -> str:
-    return GRANT_SCHEMA.replace("{name}", identifier(login.user))
+def own_role(login: Login) -> str:
+    """Return the role for ood's work. It has the site's rights and password, but connections of its
+    own.
+    """
+    return own_name(OWN_ROLE, login.user)
 
 
-def emptying(lock_seconds: int) -> str:
-    return EMPTY.replace("{seconds}", str(lock_seconds))
+def new_role(login: Login, verifier: str) -> str:
+    """Return the statement that creates a missing user, without revealing its password."""
+    return _if_missing(login.user, f"LOGIN PASSWORD '{verifier}'")
 
 
-def without_entries(listing: str, entries: Collection[str]) -> str:
-    """Remove entries from a dump's table of contents, in which they follow three numbers."""
-    starts = tuple(f"{entry} " for entry in entries)
-    lines = (f"{line} \n" for line in listing.splitlines())
-    return "".join(line for line in lines if not line.split(" ", 3)[-1].startswith(starts))
+def _if_missing(role: str, options: str) -> str:
+    create = literal(f"CREATE ROLE {identifier(role)} {options}")
+    return f"SELECT {create} WHERE to_regrole({literal(identifier(role))}) IS NULL \\gexec\n"
+
+
+def prepare_roles(login: Login, verifier: str) -> str:
+    """Return the statements that limit a site's connections, and set up :func:`own_role`."""
+    site, own = identifier(login.user), identifier(own_role(login))
+    options = f"LOGIN CONNECTION LIMIT {OWN_CONNECTIONS_MAX} PASSWORD '{verifier}'"
+    limit = LIMIT_CONNECTIONS.format(
+        role=literal(login.user), percent=CONNECTIONS_PERCENT, own=OWN_CONNECTIONS_MAX
+    )
+    return (
+        f"BEGIN;\n{_if_missing(own_role(login), '')}ALTER ROLE {own} {options};\n"
+        f"GRANT {site} TO {own};\nALTER ROLE {own} SET role = {site};\n{limit}COMMIT;\n"
+    )
+
+
+def default_locale(encoding: str) -> str:
+    """Return options of CREATE DATABASE.
+
+    :param encoding: that of the server's locale, which is used if it can represent all characters.
+    """
+    return "ENCODING 'UTF8'" if encoding == "UTF8" else "ENCODING 'UTF8' LOCALE 'C.UTF-8'"
+
+
+def new_database(name: str, locale: str) -> str:
+    """Return the statements that create a database that only the administrator can enter."""
+    name = identifier(name)
+    return (
+        f"CREATE DATABASE {name} TEMPLATE template0 ALLOW_CONNECTIONS false {locale};\n"
+        f"REVOKE ALL ON DATABASE {name} FROM PUBLIC;\n"
+        f"ALTER DATABASE {name} ALLOW_CONNECTIONS true;\n"
+    )
+
+
+def hand_over(login: Login) -> str:
+    """Return the statements, to be run in a new database, that give it to its site."""
+    role = identifier(login.user)
+    owner = f"ALTER DATABASE {identifier(login.database)} OWNER TO {role};\n"
+    return GRANT_SCHEMA.format(name=role) + owner
+
+
+def drop_database(name: str) -> str:
+    """Return statements that also work if the site has made its database a template."""
+    ordinary = literal(f"ALTER DATABASE {identifier(name)} IS_TEMPLATE false")
+    return (
+        f"SELECT {ordinary} FROM pg_database WHERE datname = {literal(name)} AND datistemplate"  # noqa: S608 - quoted
+        f" \\gexec\nDROP DATABASE IF EXISTS {identifier(name)} WITH (FORCE);\n"
+    )
+
+
+def drop_roles(login: Login) -> str:
+    return f"DROP ROLE IF EXISTS {identifier(own_role(login))}, {identifier(login.user)};\n"
+
+
+def as_hex(query: str) -> str:
+    """Print a query's only value on one line, whatever it contains."""
+    return f"SELECT encode(convert_to(({query})::text, 'UTF8'), 'hex');\n"
+
+
+def options(settings: Mapping[str, str]) -> str:
+    """Return the value of ``PGOPTIONS``."""
+    return " ".join(f"-c {name}={value}" for name, value in settings.items())
+
+
+def load_settings(lock_seconds: int) -> Iterator[str]:
+    """Yield statements for the start of a load; older servers lack some of these settings."""
+    newer = {"transaction_timeout": "0", "idle_session_timeout": "0"}
+    waiting = {"lock_timeout": f"{lock_seconds}s", "client_connection_check_interval": "1s"}
+    for name, value in {**SESSION, **newer, **waiting}.items():
+        yield f"SET {name} = '{value}'"
+
+
+def truncate_large_object(number: int) -> str:
+    writing = 0x20000
+    return (
+        "SELECT pg_catalog.lo_truncate(descriptor, 0), pg_catalog.lo_close(descriptor)"  # noqa: S608 - numbers
+        f" FROM pg_catalog.lo_open({number}, {writing}) AS descriptor"
+    )
+
+
+def missing_role(role: str) -> str:
+    """Return the remark for a role that a dump names."""
+    return (
+        f"this server has no role {role}, so its privileges, policies and settings were left out;"
+        f" to get them, run CREATE ROLE {identifier(role)} and load again"
+    )
 
 
 def counts(lock_seconds: int) -> str:
     return COUNTS.replace("{seconds}", str(lock_seconds))
 
 
-def removal(login: Login) -> str:
-    return (
-        f"DROP DATABASE IF EXISTS {identifier(login.database)} WITH (FORCE);\n"
-        f"DROP ROLE IF EXISTS {identifier(login.user)};\n"
-    )
-
-
-def connection(login: Login) -> str:
-    """Return libpq's connection string without the password, for a command line."""
+def connection(login: Login, **others: str) -> str:
+    """Return libpq's connection string; unless ``others`` has it, without the password."""
     values = {
         "host": login.host,
         "port": str(login.port),
         "dbname": login.database,
         "user": login.user,
         **dict(_parameters(login)),
+        **others,
     }
     return _words(values)
 

@@ -2,245 +2,248 @@
 
 from __future__ import annotations
 
-import os
-import pwd
-import re
 import secrets
-import signal
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import BinaryIO
 
+from msgspec.structs import replace
+from twisted.internet.defer import DeferredLock
+from twisted.logger import Logger
 from zope.interface import implementer
 
+from ood.common.background import Background
 from ood.data.clients import (
     CONNECT_SECONDS,
     COUNT_SECONDS,
     LOCK_SECONDS,
     QUERY_SECONDS,
+    Clients,
+    DatabaseError,
     TakenError,
-    check_complete,
-    open_dump,
+    client_user,
     undoing,
-    unprivileged,
 )
 from ood.data.core import postgres as sql
-from ood.data.engines.shared import ManagedServer, Server, SharedServerEngine
-from ood.data.logins import LOOPBACK, database_name, new_login
-from ood.data.serverprocess import account
-from ood.errors import MissingPackagesError, UnavailableError
-from ood.interfaces.data import IDatabaseEngine
+from ood.data.core.postgresdigest import differences
+from ood.data.core.postgresproperties import Companion
+from ood.data.engines.postgresdumps import DUMP, Dump, write_companion
+from ood.data.engines.postgresserver import (
+    ADMINISTRATOR,
+    PACKAGES,
+    PROGRAMS,
+    QUERY,
+    USUAL_PORT,
+    ManagedPostgres,
+    Superuser,
+    SystemPostgres,
+    pg_dump,
+    program,
+)
+from ood.data.engines.postgresstaging import Staging
+from ood.data.engines.shared import SharedServerEngine
+from ood.data.logins import database_name, new_login
+from ood.errors import OodError
+from ood.interfaces.data import IStagingEngine
 from ood.model.logins import SECRET_FILE, ClientProgram, Login
 from ood.text.jsontext import parse_json
 
-PROGRAMS = Path("/usr/lib/postgresql")
-"""Directory of Debian's programs, by major version."""
-SOCKETS = Path("/var/run/postgresql")
-ADMINISTRATOR = "postgres"
-"""Debian's administrator of PostgreSQL, both as a system user and as a role."""
-PACKAGES = ("postgresql",)
-USUAL_PORT = 5432
-ADMINISTRATION = "postgres"
-"""Database for administrative connections."""
-CUSTOM_FORMAT = b"PGDMP"
-"""Magic bytes of a dump in PostgreSQL's custom format."""
-FIRST_LINE, LAST_LINE = b"-- PostgreSQL database dump", b"-- PostgreSQL database dump complete"
-"""First and last comments of a complete dump in SQL."""
+__all__ = [
+    "ADMINISTRATOR",
+    "PROGRAMS",
+    "ManagedPostgres",
+    "PostgresEngine",
+    "SystemPostgres",
+    "program",
+]
+
 SALT_BYTES = 16
-QUERY = ("--no-psqlrc", "--quiet", "--no-align", "--tuples-only", "--set=ON_ERROR_STOP=1")
-RESTORE = ("--no-owner", "--no-privileges", "--exit-on-error", "--file=-")
-REPLACING = 'echo "$1"; shift; "$@" && echo "COMMIT;"'
-"""Shell script that commits the transaction only if the whole dump was read."""
+WAITING = f"--lock-wait-timeout={LOCK_SECONDS}s"
+ARCHIVE = ("--format=custom", "--compress=0", WAITING)
+"""Options of pg_dump. The dump isn't compressed, so that backups can deduplicate it."""
+DIFFERENCES_MAX = 5
+"""More objects than these don't make a message more useful."""
 
 
-def program(name: str, version: str = "") -> str:
-    """Return one of PostgreSQL's programs, by default of the newest version.
-
-    Newer clients can talk to older servers, and read their dumps.
-
-    :raises MissingPackagesError: it isn't installed.
-    """
-    found = {path.parent.parent.name: path for path in PROGRAMS.glob(f"*/bin/{name}")}
-    if not found:
-        raise MissingPackagesError("PostgreSQL", PACKAGES)
-    if version and version not in found:
-        raise MissingPackagesError(f"PostgreSQL {version}", (f"postgresql-{version}",))
-    return str(found[version or max(found, key=_numbers)])
-
-
-def _numbers(version: str) -> list[int]:
-    return [int(number) for number in re.findall(r"\d+", version)]
-
-
-class SystemPostgres(Server):
-    """The server of Debian's package; root switches to its administrator."""
-
-    sockets = SOCKETS
-    role = ADMINISTRATOR
-
-    @property
-    def user(self) -> pwd.struct_passwd:
-        return account(ADMINISTRATOR, "PostgreSQL", PACKAGES)
-
-    async def reach(self, port: int = 0) -> int:
-        """Return the port of a running server.
-
-        :param port: selects one of several servers; 0 means the default.
-        """
-        program("postgres")
-        found = [int(path.suffix[1:]) for path in self.sockets.glob(".s.PGSQL.*[0-9]")]
-        if port in found:
-            return port
-        if port or not found:
-            which = f" on port {port}" if port else ""
-            raise UnavailableError(
-                f"PostgreSQL doesn't run{which}", "start it: sudo systemctl start postgresql"
-            )
-        return USUAL_PORT if USUAL_PORT in found else min(found)
-
-
-class ManagedPostgres(ManagedServer):
-    title = "PostgreSQL"
-    packages = PACKAGES
-    usual_port = USUAL_PORT
-    stop = signal.SIGINT  # SIGTERM would wait for the clients
-
-    @property
-    def sockets(self) -> Path:
-        return self.data
-
-    def init_command(self) -> tuple[str, ...]:
-        options = ("--auth-local=peer", "--auth-host=scram-sha-256", "--encoding=UTF8")
-        others = ("--locale=C.UTF-8", f"--username={self.role}", "--no-instructions")
-        return (program("initdb"), *options, *others, f"--pgdata={self.data}")
-
-    def command(self) -> Sequence[str]:
-        """Return the server's command, in the version that has created the data directory."""
-        version = (self.data / "PG_VERSION").read_text("ascii").strip()
-        settings = {
-            "port": self.port,
-            "listen_addresses": LOOPBACK,
-            "unix_socket_directories": self.sockets,
-            "unix_socket_permissions": "0700",
-        }
-        words = [word for key, value in settings.items() for word in ("-c", f"{key}={value}")]
-        return (program("postgres", version), "-D", str(self.data), *words)
-
-    def ping_command(self) -> tuple[str, ...]:
-        return (program("pg_isready"), f"--host={self.sockets}", f"--port={self.port}")
-
-
-@implementer(IDatabaseEngine)
+@implementer(IStagingEngine)
 class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
     name = "postgres"
     title = "PostgreSQL"
     packages = PACKAGES
     schemes = ("postgres", "postgresql")
     port = USUAL_PORT
-    file = "postgres.dump"
+    file = DUMP
+    transactional = True
+    log = Logger()
+
+    def __init__(self, clients: Clients, server: SystemPostgres | ManagedPostgres) -> None:
+        super().__init__(clients, server)
+        self._background = Background()
+        self._roles_lock = DeferredLock()
+        self._versions: dict[tuple[str, int], int] = {}
+        self._prepared: set[tuple[int, str]] = set()
+
+    def start(self, logins: Sequence[Login]) -> None:
+        super().start(logins)
+        self._background.run("limiting the connections of sites", self._prepare_all(logins))
+
+    async def leave(self) -> None:
+        await self._background.stop()
+        await super().leave()
+
+    async def end(self) -> None:
+        await self._background.stop()
+        await super().end()
+
+    async def _superuser(self, port: int = 0) -> Superuser:
+        return Superuser(self._clients, self._server, await self._server.reach(port))
+
+    async def _prepare_all(self, logins: Sequence[Login]) -> None:
+        for login in filter(self.can_stage, logins):
+            try:
+                await self._prepare(login)
+            except OodError as error:  # its next dump tries again
+                self.log.info("{login} isn't limited yet: {why}", login=login, why=str(error))
+
+    async def _prepare(self, login: Login, *, create: bool = False) -> Superuser:
+        """Limit a site's connections, and set up the role for ood's own.
+
+        :param create: whether to create the site's role if it is missing.
+        """
+        superuser = await self._superuser(login.port)
+        verifier = sql.scram_verifier(login.password, secrets.token_bytes(SALT_BYTES))
+        text = sql.prepare_roles(login, verifier) + sql.VERSION
+        async with self._roles_lock:
+            (version,) = await superuser.run(
+                (sql.new_role(login, verifier) if create else "") + text
+            )
+        self._versions[login.host, login.port] = int(version)
+        self._prepared.add((login.port, login.user))
+        return superuser
+
+    def _for_ood(self, login: Login) -> Login:
+        """Return a login that works even if the site uses all of its connections."""
+        if login.external or (login.port, login.user) not in self._prepared:
+            return login
+        return replace(login, user=sql.own_role(login))
 
     async def login(self, name: str) -> Login:
-        port = await self._server.reach()
-        taken = await self._administer(port, sql.TAKEN)
+        superuser = await self._superuser()
+        taken = {*await superuser.run(sql.TAKEN), *sql.RESERVED_ROLES}
         free = database_name(name, taken, sql.NAME_BYTES_MAX)
-        return new_login(self.name, port, free, free)
+        if free.startswith(sql.RESERVED_PREFIX):
+            free = database_name(f"db_{name}", taken, sql.NAME_BYTES_MAX)
+        return new_login(self.name, superuser.port, free, free)
 
     async def create(self, login: Login) -> None:
-        port = await self._server.reach(login.port)
-        taken = await self._administer(port, sql.TAKEN)
-        if {login.database, login.user} & {*taken}:
+        superuser = await self._superuser(login.port)
+        if {login.database, login.user} & {*await superuser.run(sql.TAKEN)}:
             raise TakenError(f"PostgreSQL already has a database or user {login.database}")
-        verifier = sql.scram_verifier(login.password, secrets.token_bytes(SALT_BYTES))
-        await self._administer(port, sql.new_role(login, verifier))
         async with undoing(lambda: self.drop(login)):
-            (encoding,) = await self._administer(port, sql.ENCODING)
-            await self._administer(port, sql.new_database(login, encoding))
-            await self._administer(port, sql.grant_schema(login), login.database)
+            await self._prepare(login, create=True)
+            await superuser.run(sql.new_database(login.database, await superuser.default_locale()))
+            await superuser.run(sql.hand_over(login), login.database)
 
     async def drop(self, login: Login) -> None:
-        """Remove the database and its user, if they exist and were created by ood."""
+        """Remove what exists of the database, its staged and old content, and its users."""
         if not login.external:
-            port = await self._server.reach(login.port)
-            await self._administer(port, sql.removal(login))
+            superuser = await self._superuser(login.port)
+            await Staging(superuser, login).drop_all()
+            async with self._roles_lock:
+                await superuser.run(sql.drop_roles(login))
+            self._prepared.discard((login.port, login.user))
 
     def shell(self, login: Login) -> ClientProgram:
-        return _as_site(login, "psql")
+        return _as_site(login, program("psql"), "--set=ON_ERROR_STOP=1")
 
     def dumping(self, login: Login) -> ClientProgram:
-        """Return a command that writes a dump to its standard output.
+        return _as_site(self._for_ood(login), self._pg_dump(login), *ARCHIVE)
 
-        The dump isn't compressed, so that backups can deduplicate it.
-        """
-        waiting = f"--lock-wait-timeout={LOCK_SECONDS}s"
-        return _as_site(login, "pg_dump", "--format=custom", "--compress=0", waiting)
+    def _pg_dump(self, login: Login) -> str:
+        return pg_dump(self._versions.get((login.host, login.port), 0))
 
     async def check(self, login: Login) -> None:
-        await self._query(login, "SELECT 1;")
+        (version,) = await self._query(login, sql.VERSION)
+        self._versions[login.host, login.port] = int(version)
+
+    async def connections(self, login: Login) -> tuple[int, int]:
+        """Return the number of connections that a site uses, and its limit; 0 if there is none."""
+        if login.external:
+            return 0, 0
+        superuser = await self._prepare(login)
+        used, limit = await superuser.run(sql.CONNECTIONS.format(role=sql.literal(login.user)))
+        return int(used), int(limit)
+
+    async def _reader(self, login: Login, *options: str) -> tuple[ClientProgram, Superuser | None]:
+        """Return a pg_dump that reads everything, and the superuser if it has to run as that.
+
+        The site may be unable to read an administrator's tables, or rows that a policy hides.
+        pg_dump runs nothing that a site has defined.
+        """
+        if login.external:
+            await self.check(login)
+            client = _as_site(login, self._pg_dump(login), *options)
+            return replace(client, env={**client.env, "PGTZ": "UTC"}), None
+        superuser = await self._prepare(login)
+        return superuser.client(self._pg_dump(login), login.database, *options), superuser
 
     async def dump(self, login: Login, directory: Path) -> None:
-        await self._clients.dump_to(self.dumping(login), directory / self.file)
+        client, superuser = await self._reader(login, *ARCHIVE)
+        if superuser is None:
+            await self._clients.dump_to(client, directory / self.file, user=client_user(login))
+            write_companion(directory, Companion(role=login.user))
+        else:
+            await self._clients.dump_to(client, directory / self.file, user=superuser.user)
+            write_companion(directory, await Staging(superuser, login).describe())
 
     async def load(self, login: Login, directory: Path) -> None:
-        """Replace the whole content of the database by a dump, in one transaction.
+        if self.can_stage(login):
+            remarks = await self.stage(login, directory)
+            async with undoing(lambda: self.unstage(login)):
+                await self.switch(login, keep_old=False)
+        else:
+            dump = Dump(self._clients, login, directory)
+            remarks = await dump.load(await dump.summary(), login)
+        for remark in remarks:
+            self.log.warn("{login}: {remark}", login=login, remark=remark)
 
-        Dumps in SQL are also accepted.
-        """
-        with open_dump(directory / self.file) as dump:
-            is_custom = os.pread(dump.fileno(), len(CUSTOM_FORMAT), 0) == CUSTOM_FORMAT
-            if is_custom:
-                reader = await self._restoring(login, dump)
-            else:
-                check_complete(dump, FIRST_LINE, LAST_LINE)
-                reader = ClientProgram(arguments=sql.WITHOUT_OWNERS)
-            script = ("/bin/sh", "-c", REPLACING, "sh", sql.emptying(LOCK_SECONDS))
-            await self._clients.pipe(
-                ClientProgram(arguments=(*script, *reader.arguments), secret=reader.secret),
-                _as_site(login, "psql", *QUERY, "--output=/dev/null"),
-                stdin=dump,
-            )
+    def can_stage(self, login: Login) -> bool:
+        return not login.external
 
-    async def _restoring(self, login: Login, dump: BinaryIO) -> ClientProgram:
-        """Return a command that prints a dump as SQL, without the extensions that stay."""
-        restore = program("pg_restore")
-        kept = await self._query(login, sql.KEPT_ENTRIES)
-        if not kept:
-            return ClientProgram(arguments=(restore, *RESTORE))
-        listing = await self._clients.run(
-            ClientProgram(arguments=(restore, "--list")), user=unprivileged(), stdin=dump.fileno()
-        )
-        os.lseek(dump.fileno(), 0, os.SEEK_SET)
-        return ClientProgram(
-            arguments=(restore, *RESTORE, f"--use-list={SECRET_FILE}"),
-            secret=sql.without_entries(listing, kept),
-        )
+    async def stage(self, login: Login, directory: Path) -> Sequence[str]:
+        staging = Staging(await self._prepare(login, create=True), login)
+        return await staging.stage(Dump(self._clients, login, directory))
+
+    async def switch(self, login: Login, *, keep_old: bool) -> str:
+        return await Staging(await self._superuser(login.port), login).switch(keep_old=keep_old)
+
+    async def unstage(self, login: Login) -> None:
+        await Staging(await self._superuser(login.port), login).discard()
+
+    async def compare(self, login: Login, directory: Path) -> None:
+        dump = Dump(self._clients, login, directory)
+        present = await dump.digest_of(*await self._reader(login, WAITING))
+        if different := differences(await dump.digest(), present):
+            more = ", and more" if len(different) > DIFFERENCES_MAX else ""
+            listed = ", ".join(different[:DIFFERENCES_MAX])
+            raise DatabaseError(f"the database differs from the dump in {listed}{more}")
 
     async def counts(self, login: Login) -> Mapping[str, int]:
-        lines = await self._query(login, sql.counts(LOCK_SECONDS), COUNT_SECONDS)
+        lines = await self._query(self._for_ood(login), sql.counts(LOCK_SECONDS), COUNT_SECONDS)
         return dict(parse_json(line.encode()) for line in lines)
 
     async def _query(
         self, login: Login, text: str, seconds: float = QUERY_SECONDS
     ) -> Sequence[str]:
-        """Run a query and return its lines. It runs as the site's role, because a database may
+        """Run a query and return its lines. It runs with the site's rights, because a database may
         contain malicious functions.
         """
-        client = _as_site(login, "psql", *QUERY)
-        return await self._clients.query(client, text, unprivileged(), seconds)
-
-    async def _administer(
-        self, port: int, text: str, database: str = ADMINISTRATION
-    ) -> Sequence[str]:
-        server = self._server
-        connection = (f"--host={server.sockets}", f"--port={port}", f"--username={server.role}")
-        client = ClientProgram(
-            arguments=(program("psql"), *QUERY, *connection, f"--dbname={database}")
-        )
-        return await self._clients.query(client, text, server.user)
+        client = _as_site(login, program("psql"), *QUERY)
+        return await self._clients.query(client, text, client_user(login), seconds)
 
 
-def _as_site(login: Login, name: str, *options: str) -> ClientProgram:
+def _as_site(login: Login, path: str, *options: str) -> ClientProgram:
     return ClientProgram(
-        arguments=(program(name), *options, "--no-password", f"--dbname={sql.connection(login)}"),
+        arguments=(path, *options, "--no-password", f"--dbname={sql.connection(login)}"),
         env={"PGPASSFILE": SECRET_FILE, "PGCONNECT_TIMEOUT": str(CONNECT_SECONDS)},
         secret=sql.password_file(login),
     )

@@ -1,0 +1,248 @@
+"""Loads a dump into a new PostgreSQL database, and exchanges it with a site's by renaming both.
+
+The names hold the state. A database is *loading* until it is complete, and then *staged*. One
+transaction gives it the site's name, and makes the site's database *replaced*, which is dropped, or
+*old*, which stays.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import TypeVar
+
+from msgspec.structs import replace
+from twisted.internet.defer import Deferred
+
+from ood.data.clients import DatabaseError, undoing
+from ood.data.core import postgres as sql
+from ood.data.core import postgresproperties as properties
+from ood.data.core.postgres import identifier, literal
+from ood.data.core.postgresoutline import Summary
+from ood.data.core.postgresproperties import Additions, Companion, Locale, Properties
+from ood.data.engines.postgresdumps import Dump
+from ood.data.engines.postgresloader import not_installed
+from ood.data.engines.postgresserver import Superuser
+from ood.model.logins import Login
+
+T = TypeVar("T")
+
+TEMPLATE = "template1"
+"""Where an administrator creates the extensions for databases that don't exist yet."""
+END_SESSIONS = """\
+SELECT pg_terminate_backend(pid) FROM pg_stat_activity JOIN pg_database ON oid = datid
+WHERE (oid, pg_database.datname) IN ({databases});
+SELECT pg_sleep(0.05);
+"""
+"""Goes by id and name, so that it spares those who connect once the names have changed."""
+
+
+class Staging:
+    """The databases that belong to one site's login."""
+
+    def __init__(self, superuser: Superuser, login: Login) -> None:
+        self._superuser = superuser
+        self._login = login
+        self._loading, self._staged, self._replaced, self._old = (
+            sql.own_name(purpose, login.database)
+            for purpose in ("loading", "staged", "replaced", "old")
+        )
+
+    async def _existing(self) -> Mapping[str, str]:
+        """Return the object ids of all databases by name."""
+        query = "SELECT jsonb_object_agg(datname, oid::text) FROM pg_database"
+        return await self._superuser.read(dict[str, str], query) or {}
+
+    async def _drop(self, *names: str) -> None:
+        await self._superuser.run("".join(map(sql.drop_database, names)))
+
+    async def drop_all(self) -> None:
+        old = [name for name in await self._existing() if name.startswith(f"{self._old}-")]
+        await self._drop(self._loading, self._staged, self._replaced, *old, self._login.database)
+
+    async def discard(self) -> None:
+        await self._drop(self._loading, self._staged)
+
+    async def describe(self) -> Companion:
+        """Return what the live database has besides its content."""
+        login = self._login
+        return Companion(
+            role=login.user,
+            properties=await self._properties(),
+            additions=await self._additions(login.database),
+        )
+
+    async def _properties(self) -> Properties | None:
+        login = self._login
+        names = {"role": literal(login.user), "database": literal(login.database)}
+        return await self._superuser.read(Properties, properties.PROPERTIES.format(**names))
+
+    async def _additions(self, database: str) -> Additions:
+        query = properties.ADDITIONS.format(role=literal(self._login.user))
+        return await self._superuser.read(Additions, query, database) or Additions()
+
+    async def stage(self, dump: Dump) -> Sequence[str]:
+        await self.discard()
+        with suppress(DatabaseError):  # left by an interrupted switch, and in nobody's way yet
+            await self._drop(self._replaced)
+        summary = await dump.summary()
+        async with undoing(self.discard):
+            return await self._fill(dump, summary)
+
+    async def _fill(self, dump: Dump, summary: Summary) -> Sequence[str]:
+        superuser, role = self._superuser, self._login.user
+        loading = replace(self._login, database=self._loading)
+        live = await self._properties()
+        saved = dump.companion.properties if dump.companion else None
+        wanted = saved or live
+        remarks = await self._create(_wanted_locale(saved, live, summary), live)
+        additions = await self._wanted_additions(dump, summary)
+        roles = await self._roles(dump.former_role(summary), live)
+        grants = [grant for known in (saved, live) if known for grant in known.grants]
+        preparation = [
+            "BEGIN;",  # the site can't enter before the extensions' scripts have run
+            sql.hand_over(loading),
+            *properties.create_additions(additions, role),
+            properties.configuration_tables(role, writable=True),
+            *properties.grant(grants, self._loading, roles),
+            *(properties.set_properties(wanted, self._loading, roles) if wanted else ()),
+            "COMMIT;",
+        ]
+        await superuser.run("\n".join(preparation), self._loading)
+        remarks += await dump.load(summary, replace(loading, user=sql.own_role(loading)), superuser)
+        ending = [
+            properties.configuration_tables(role, writable=False),
+            *properties.grant(additions.grants, self._loading, roles),
+        ]
+        await superuser.run("\n".join(ending), self._loading)
+        # The role's settings are in use, so they wait for the switch in a comment.
+        pending = "NULL" if saved is None else literal(json.dumps(saved.role_settings))
+        limit = wanted.connection_limit if wanted else -1
+        await self._rename(
+            [self._loading],
+            f"ALTER DATABASE {identifier(self._loading)} CONNECTION LIMIT {limit};\n"
+            f"COMMENT ON ROLE {identifier(sql.own_role(loading))} IS {pending};\n"
+            + _renaming(self._loading, self._staged),
+        )
+        named = {grant.role for grant in grants} - {*roles, properties.EVERYBODY}
+        remarks += [sql.missing_role(name) for name in sorted(named)]
+        remarks += [
+            f"the replication slot {slot} can't follow the new content: create it again"
+            for slot in (live.slots if live else ())
+        ]
+        return list(dict.fromkeys(remarks))
+
+    async def _create(self, wanted: Locale | None, live: Properties | None) -> list[str]:
+        """Create the database in the wanted locale, or else in the usual one; return remarks."""
+        superuser = self._superuser
+        for locale in filter(None, (wanted, live and live.locale)):
+            with suppress(DatabaseError):  # the last attempt reports other causes
+                await superuser.run(
+                    sql.new_database(self._loading, properties.locale_options(locale))
+                )
+                if locale == wanted:
+                    return []
+                break
+        else:
+            await superuser.run(sql.new_database(self._loading, await superuser.default_locale()))
+        if wanted is None:
+            return []
+        return [
+            f"this server lacks the locale {wanted.name or wanted.collate}, so text may be sorted "
+            "differently; to add locales: sudo dpkg-reconfigure locales"
+        ]
+
+    async def _wanted_additions(self, dump: Dump, summary: Summary) -> Additions:
+        """Return what the administrator has added, now or when ood made the dump.
+
+        :raises OodError: an extension isn't installed.
+        """
+        found = [dump.companion.additions] if dump.companion else []
+        with suppress(DatabaseError):  # it is damaged or gone
+            found.append(await self._additions(self._login.database))
+        if summary.extensions:
+            offered = (await self._additions(TEMPLATE)).extensions
+            needed = [extension for extension in offered if extension.name in summary.extensions]
+            found.append(Additions(extensions=tuple(needed)))
+        additions = properties.merged(found)
+        if additions.extensions:
+            available = await self._superuser.run("SELECT name FROM pg_available_extensions;")
+            for extension in additions.extensions:
+                if extension.name not in available:
+                    raise not_installed(extension.name, await self._superuser.version())
+        return additions
+
+    async def _roles(self, former: str, live: Properties | None) -> Mapping[str, str]:
+        """Return the present names of the roles that may get access.
+
+        A role of the dump may share its name with another site's on this machine, which only counts
+        if it has access already.
+        """
+        query = "SELECT jsonb_agg(rolname) FROM pg_roles"
+        names = {*(await self._superuser.read(list[str], query) or ())}
+        admitted = {self._login.user, *(grant.role for grant in (live.grants if live else ()))}
+        sites = {name for name in names if sql.own_name(sql.OWN_ROLE, name) in names}
+        return {name: name for name in names - (sites - admitted)} | {former: self._login.user}
+
+    async def switch(self, *, keep_old: bool) -> str:
+        live, existing = self._login.database, await self._existing()
+        # Named after its successor, so that a repeated call finds it.
+        kept = f"{self._old}-{existing.get(self._staged) or existing.get(live)}"
+        if self._staged in existing:
+            text = await self._role_settings() + _renaming(self._staged, live)
+            if live in existing:
+                aside = kept if keep_old or self._replaced in existing else self._replaced
+                text = _renaming(live, aside) + text
+            await self._rename([name for name in (live, self._staged) if name in existing], text)
+        with suppress(DatabaseError):  # the switch is complete, and the next load tries again
+            await self._drop(self._replaced)
+        return kept if kept in await self._existing() else ""
+
+    async def _role_settings(self) -> str:
+        own = sql.own_role(self._login)
+        query = f"SELECT shobj_description(to_regrole({literal(identifier(own))}), 'pg_authid')"
+        settings = await self._superuser.read(list[str], query)
+        if settings is None:
+            return ""
+        forget = f"COMMENT ON ROLE {identifier(own)} IS NULL;\n"
+        return properties.set_role_settings(self._login.user, settings) + forget
+
+    async def _rename(self, names: Sequence[str], text: str) -> None:
+        """Run a transaction that renames databases, and end their sessions while it waits for that.
+
+        Its lock keeps new sessions out, so there is no state that a crash could leave behind.
+        """
+        existing = await self._existing()
+        databases = ", ".join(f"({existing.get(name, 0)}, {literal(name)})" for name in names)
+        ended: list[object] = []
+        renaming = Deferred.fromCoroutine(self._superuser.run(f"BEGIN;\n{text}COMMIT;\n"))
+
+        def note(result: T) -> T:
+            ended.append(result)
+            return result
+
+        _ = renaming.addBoth(note)
+        try:
+            while not ended:
+                await self._superuser.run(END_SESSIONS.format(databases=databases))
+        except BaseException:
+            _ = renaming.addErrback(lambda _: None)
+            renaming.cancel()
+            raise
+        await renaming
+
+
+def _renaming(old: str, new: str) -> str:
+    return f"ALTER DATABASE {identifier(old)} RENAME TO {identifier(new)};\n"
+
+
+def _wanted_locale(
+    saved: Properties | None, live: Properties | None, summary: Summary
+) -> Locale | None:
+    """A foreign dump doesn't change a database to an encoding with fewer characters."""
+    if saved is not None:
+        return saved.locale
+    present = live.locale if live else None
+    encodings = {"UTF8", present.encoding if present else ""}
+    return summary.locale if summary.locale and summary.locale.encoding in encodings else present
