@@ -32,7 +32,7 @@ from ood.control.statuses import AppStatuses
 from ood.errors import ConflictError, OodError
 from ood.interfaces import IController, ILogs, Notified
 from ood.model.apptypes import NODE
-from ood.model.copies import KeptCopy
+from ood.model.copies import KeptCopy, Replaced
 from ood.model.death import DeathList
 from ood.model.document import App, Document
 from ood.model.nodeversions import NodeUpdate, NodeUse
@@ -245,17 +245,18 @@ class Controller:
     def rollback(
         self, name: str, release: str | None, copy: str | None = None, *, overwrite: bool = False
     ) -> Deferred[AppStatus]:
-        if copy is None:
-            here = partial(self._deployments.rollback, name, release)
-            return self._execute(name, "rollback", here, release=release)
-
-        async def take_back() -> AppStatus:
-            replaced = await self._deployments.take_back(name, copy, overwrite=overwrite)
+        async def here() -> AppStatus:
+            if copy is None:
+                notes = await self._deployments.rollback(name, release)
+                replaced = Replaced(notes=tuple(notes)) if notes else None
+            else:
+                replaced = await self._deployments.take_back(name, copy, overwrite=overwrite)
             return structs.replace(self._with_missed(self._statuses.of(name)), replaced=replaced)
 
-        body = {"copy": copy, "overwrite": True} if overwrite else {"copy": copy}
+        body: dict[str, object] = {"release": release} if copy is None else {"copy": copy}
+        body |= {"overwrite": True} if overwrite else {}
         ask = RemoteRequest("POST", f"/apps/{name}/rollback", body)
-        return Deferred.fromCoroutine(self.machines.execute(name, take_back, ask, AppStatus))
+        return Deferred.fromCoroutine(self.machines.execute(name, here, ask, AppStatus))
 
     @deferred
     async def copies(self, name: str) -> list[KeptCopy]:

@@ -141,18 +141,19 @@ class Deployments:
                     if new is not None:
                         await self._releases.remove(part, new)
 
-    async def rollback(self, name: str, release: str | None) -> None:
-        """Roll back to an earlier release, and roll the site's parts back to match."""
+    async def rollback(self, name: str, release: str | None) -> list[str]:
+        """Roll a site back to an earlier release, and its parts to match; return remarks."""
         parts = self._of_same_source(name)
         async with self.locked(name, *parts):
-            await self._rollback(name, release)
+            notes = await self._rollback(name, release)
             now = next((one.time for one in self.listed(name) if one.current), "")
             for part in parts:
                 # Each update deploys the parts first.
                 releases = (one.name for one in self.listed(part) if one.time <= now)
                 wanted = next(releases, None)
                 if wanted not in {None, self._app(part).release}:
-                    await self._rollback(part, wanted)
+                    notes += await self._rollback(part, wanted)
+        return notes
 
     async def take_back(self, name: str, copy: str, *, overwrite: bool) -> Replaced:
         """Return a site and its parts to a copy, with its releases and data."""
@@ -208,19 +209,22 @@ class Deployments:
         user = await self._data.make_user(name)
         await self._store.update(lambda document: changed(document, name, user=user))
 
-    async def _rollback(self, name: str, release: str | None) -> None:
-        """Activate an earlier release."""
+    async def _rollback(self, name: str, release: str | None) -> list[str]:
+        """Activate an earlier release; return remarks."""
         check_has_files(name, self._app(name))
         await self._copies.resumed(name)
         wanted = self._earlier(name, release)
         with self._publishing(name, "rollback", "roll-back"):
-            await to_the_end(self._activate_earlier(name, wanted), final=True)
+            return await to_the_end(self._activate_earlier(name, wanted), final=True)
 
-    async def _activate_earlier(self, name: str, release: str | None) -> None:
+    async def _activate_earlier(self, name: str, release: str | None) -> list[str]:
+        remarks: list[str] = []
         record = None if release is None else self.record(name, release)
-        if record is not None:
-            await self._share_data(name, record, None, lambda _: None)
-        await self._switch(name, record)
+        async with self._handing_over(name, remarks.append):
+            if record is not None:
+                await self._share_data(name, record, None, remarks.append)
+            await self._switch(name, record)
+        return remarks
 
     def listed(self, name: str) -> list[Release]:
         """Return an app's releases, newest first."""
@@ -289,13 +293,14 @@ class Deployments:
             _, overruled = on_release(name, self._app(name), record, order)
             for note in notes(name, record, overruled):
                 progress.note(note)
-            await self._share_data(name, record, order, progress.note)
-            app = self._app(name)
-            starting = STARTING if app.overlaps else REPLACING
-            step = starting if app.running and app.has_workers else SWITCHING
-            progress.step(step)
-            with self._restart_progress(name, lambda doing: progress.step(step, doing)):
-                await self._switch(name, record, order)
+            async with self._handing_over(name, progress.note):
+                await self._share_data(name, record, order, progress.note)
+                app = self._app(name)
+                starting = STARTING if app.overlaps else REPLACING
+                step = starting if app.running and app.has_workers else SWITCHING
+                progress.step(step)
+                with self._restart_progress(name, lambda doing: progress.step(step, doing)):
+                    await self._switch(name, record, order)
         except BaseException:
             with suppress(OodError):  # the rest is removed with the next deployment
                 await self._releases.remove(name, release)
@@ -303,6 +308,21 @@ class Deployments:
         progress.step(REMOVING)
         with suppress(OodError):
             await self._releases.prune(name, release)
+        await self._gather(name, None, progress.note)  # tells what was saved from those releases
+
+    @asynccontextmanager
+    async def _handing_over(self, name: str, note: Callable[[str], None]) -> AsyncIterator[None]:
+        """Keep what workers write during a switch of releases, whether it succeeds or not."""
+        before = self._app(name)
+        await self._gather(name, None, note)  # an earlier switch may have been interrupted
+        try:
+            yield
+        finally:
+            await self._gather(name, before, note)
+
+    async def _gather(self, name: str, before: App | None, note: Callable[[str], None]) -> None:
+        for text in await self._data.gather(name, self._app(name), before):
+            note(text)
 
     @contextmanager
     def _restart_progress(self, name: str, report: Callable[[str], None]) -> Iterator[None]:

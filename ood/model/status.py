@@ -227,7 +227,7 @@ class AppStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar maintenance: set during maintenance.
     :ivar advice: recommendations.
     :ivar parts: other apps that belong to it.
-    :ivar replaced: only in the answer to a rollback with data: how to undo it.
+    :ivar replaced: only in the answer to a rollback: remarks on its data, and how to undo it.
     :ivar job: its runs, if it is of type job.
     :ivar cache: the use of its cache, if it has one.
     """

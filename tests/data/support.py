@@ -72,6 +72,8 @@ class LineEngine:
         fresh.rename(self.directory / login.database)
 
     async def counts(self, login: Login) -> Mapping[str, int]:
+        if not (self.directory / login.database).exists():
+            raise UnavailableError("there is no such database")
         return Counter((self.directory / login.database).read_text().split())
 
 
@@ -134,6 +136,9 @@ class LineDatabases:
             return ()
         login = Login(engine="lines", host="", port=0, database=app, user=app, password="secret")
         return [msgspec.structs.replace(login, external=self.external)]
+
+    def remarks(self, app: str, login: Login) -> Sequence[str]:
+        return ()
 
     def engines(self, app: str) -> Sequence[str]:
         return [login.engine for login in self.of(app)]

@@ -104,7 +104,7 @@ class Planner:
             notes += _remarks(name, app, saved)
         else:
             app = self._over(name, present, app, saved)
-        if app.is_program or app.release is not None:
+        if app.is_program or app.release is not None or saved.tree(DATA).is_dir():
             await self.data.prepare(name, app)
         if self.builds(saved):
             return await self._built(name, app, saved, site)
@@ -167,7 +167,8 @@ class Planner:
         :param former: its last settings, if they are known.
         """
         app = planned if former is None else former
-        complete = [release.name for release in self.releases.listed(name, None)]
+        files = ReleaseFiles(self.apps)
+        complete = [entry for entry in sorted(files.entries(name))[::-1] if files.read(name, entry)]
         if app.release is not None and (former is None or app.release not in complete):
             app = msgspec.structs.replace(app, release=next(iter(complete), planned.release))
         return msgspec.structs.replace(app, user=planned.user, group=planned.group)

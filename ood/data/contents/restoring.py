@@ -219,6 +219,8 @@ class Restoration:
             self._record(target)
             target.is_paused = True
             await self._replacer.pause(target.name)
+            if target.work.directories:  # or a later update would bring newer files back
+                target.notes += await self._tools.planner.data.gather(target.name, target.before)
 
     # -- the copy
 

@@ -126,9 +126,21 @@ class SiteData(TaskService):
         """Finish or undo interrupted replacements."""
         super().startService()  # type: ignore[no-untyped-call]
         self._recovery.start()
+        for name, app in self._store.document.apps.items():
+            if app.release is not None:
+                self._background.run(f"gathering the files of {name}", self._gather(name))
         remains = list(self._copies.directory.glob(f"{TEMPORARY}*"))
         if remains:
             self._background.run("removing temporary copies", self._remove(remains))
+
+    async def _gather(self, name: str) -> None:
+        """Pass on what workers wrote during an update that was interrupted."""
+        with suppress(OodError):  # it doesn't start, or was deleted
+            await self._replacer.apps.find(name).settled()
+        async with self._locks[name]:
+            app = self._store.document.apps.get(name)
+            if app is not None and not self._recovery.is_pending(name):
+                _ = await self._planner.data.gather(name, app)
 
     async def _remove(self, remains: Iterable[Path]) -> None:
         for path in remains:

@@ -17,8 +17,8 @@ async function runAction(name, doing, done, command) {
   work.set(name, doing);
   redraw();
   try {
-    await command();
-    toast(`${name} ${done}`);
+    const answer = await command();
+    toast(`${name} ${done}`, "ok", answer?.replaced?.notes.join(" ") ?? "");
     return true;
   } catch (problem) {
     showError(problem);
@@ -36,9 +36,22 @@ export const stop = (name) => runAction(name, "Stopping", "stopped", post(name, 
 export const restart = (name) => runAction(name, "Restarting", "restarted", post(name, "restart"));
 export const scale = (name, instances) =>
   runAction(name, "Scaling", "scaled", post(name, "scale", { instances }));
-/** `copy` optionally names a data copy to restore as well. */
-export const rollback = (name, release, copy) =>
-  runAction(name, "Rolling back", `now runs ${release}`, post(name, "rollback", copy ? { copy } : { release }));
+export const rollback = (name, release) =>
+  runAction(name, "Rolling back", `now runs ${release}`, post(name, "rollback", { release }));
+
+/** Restore a copy; ask again if the service names a risk. */
+export function restoreCopy(name, copy, overwrite = false) {
+  const done = copy.partial ? "has its earlier database" : `now runs ${copy.release || "cwd"} with its earlier data`;
+  const ask = (problem) => {
+    if (problem.code !== "unsafe") throw problem;
+    dialog({
+      title: "Restore anyway?", body: h("p", problem.message), ok: "Restore anyway", tone: "danger",
+      submit: async () => void restoreCopy(name, copy, true),
+    });
+    throw new DOMException("asked again", "AbortError");
+  };
+  return runAction(name, "Restoring", done, () => post(name, "rollback", { copy: copy.name, overwrite })().catch(ask));
+}
 
 export function confirmStop(name) {
   dialog({

@@ -1,11 +1,11 @@
-// The Releases tab: deploy, list and roll back.
+// The Releases tab: deploy, list and roll back, also to copies of the data.
 
 import * as actions from "./actions.js";
 import { appPath, request } from "./api.js";
 import { buildList, jobView } from "./builds.js";
 import { archive, deploy, sourceOf } from "./deploying.js";
 import { h, icon, show } from "./dom.js";
-import { dateTime } from "./format.js";
+import { bytes, dateTime } from "./format.js";
 import { redraw, reloadOn } from "./live.js";
 import { ariaDisable, button, clearErrors, customCell, dialog, empty, field, grid, showError, showFaults, textInput } from "./ui.js";
 
@@ -49,19 +49,56 @@ const origin = customCell(({ source, commit }) => {
   return [[h("span", commit.message || "no message"), h("small.reason", `${commit.author}, ${commit.name.slice(0, 7)} of ${source}`)], null];
 });
 
+const REPLACING = "Newer data is replaced, but ood keeps a copy of it. Visitors wait during the restore.";
+const reason = (copy) => `before ${copy.reason || "an update or a restore"}`;
+
+function content(name, copy) {
+  const parts = copy.apps.filter((app) => app !== name);
+  if (copy.partial) return parts.length ? `the database of ${parts.join(", ")}` : "its database";
+  return [copy.apps.includes(name) && (copy.release || "its own directory"), ...parts].filter(Boolean).join(", ");
+}
+
+function copyList(name) {
+  const confirm = (copy) => dialog({
+    title: "Restore this copy?", ok: "Restore", tone: "danger",
+    body: h("div", h("p", `${name} goes back to ${dateTime(copy.time)}, ${reason(copy)}. ${REPLACING}`),
+      copy.gaps.map((gap) => h("p", `Not in that copy: ${gap.text}.`))),
+    submit: async () => void actions.restoreCopy(name, copy),
+  });
+  const rowActions = customCell((copy) => {
+    const act = button("Restore", () => confirm(copy), { "aria-label": `Restore the copy ${copy.name}` });
+    return [[act], () => {
+      act.disabled = actions.work.has(name);
+    }];
+  });
+  const table = grid("Copies", "", [["Copy", "name", (copy) => copy.name], ["Made", "", (copy) => dateTime(copy.time)],
+    ["Reason", "", reason], ["Content", "", (copy) => content(name, copy)], ["Size", "", (copy) => bytes(copy.size)],
+    ["", "acts", rowActions]], (copy) => copy.name);
+  const node = show(h("section", h("div.heading", h("h2", "Copies of its data")), table.node), false);
+  return {
+    node,
+    draw(copies) {
+      table.update(copies);
+      show(node, copies.length > 0);
+    },
+  };
+}
+
 export async function releasesTab(root, name) {
   const form = deployForm(name);
   const job = jobView(name);
   const buildHistory = buildList(name);
+  const kept = copyList(name);
   const none = show(empty("No releases yet: the app runs from its own directory."), false);
   const confirmRollback = (release, label) => {
-    const copy = copies.find((item) => (item.release || "cwd") === release);
+    const fitting = copies.filter((item) => !item.partial && (item.release || "cwd") === release);
+    const copy = fitting.find((item) => item.previous) ?? fitting[0];
     const data = copy && field("data", "Also restore its data", h("input", { type: "checkbox" }),
-      `As of ${dateTime(copy.time)}. Newer data is replaced, but ood keeps a copy of it. Visitors wait during the restore.`);
+      `As of ${dateTime(copy.time)}, ${reason(copy)}. ${REPLACING}`);
     dialog({
       title: "Roll back?", ok: "Roll back", fields: data ? [data] : [],
       body: h("p", `${name} switches to ${label} without interruption.`),
-      submit: async () => void actions.rollback(name, release, data?.control.checked ? copy.name : null),
+      submit: async () => void (data?.control.checked ? actions.restoreCopy(name, copy) : actions.rollback(name, release)),
     });
   };
   const rowActions = customCell(({ name: release }) => {
@@ -77,7 +114,7 @@ export async function releasesTab(root, name) {
     ["Source", "source", origin], ["", "acts", rowActions]], (item) => item.name);
   const cwd = button("Run from its own directory", () => confirmRollback("cwd", "its own directory"), { hidden: true });
   root.append(form.node, job.node,
-    h("div.heading", h("h2", "Releases"), h("div.actions", cwd)), table.node, none, buildHistory.node);
+    h("div.heading", h("h2", "Releases"), h("div.actions", cwd)), table.node, none, kept.node, buildHistory.node);
   let releases = null;
   let copies = [];
   let directory = "";
@@ -103,6 +140,7 @@ export async function releasesTab(root, name) {
       job.draw();
       // null until loaded, so that "No releases" isn't shown too early.
       if (releases) table.update(releases);
+      kept.draw(copies);
       show(none, releases?.length === 0);
       show(cwd, app.release && directory);
       cwd.disabled = actions.work.has(name);

@@ -1,0 +1,208 @@
+"""Which copies of a site are kept, and what replacing its data does when a step fails."""
+
+from __future__ import annotations
+
+import errno
+from pathlib import Path
+from typing import Any
+
+from msgspec.structs import replace
+from twisted.internet.defer import Deferred
+from twisted.trial.unittest import SynchronousTestCase
+
+from ood.data.contents.directories import ReplaceableDirectory
+from ood.data.contents.recovery import RETRY_SECONDS
+from ood.data.core.copies import KEPT, before_last_update, retained
+from ood.errors import ConflictError, UnavailableError, UnsafeError
+from ood.model.copies import FAILED, REPLACED, UNSTARTED, UPDATE, KeptCopy
+from ood.model.logins import Login
+from tests.data.support import NEW, OLD, Machine
+from tests.data.test_sitedata import SiteDataCase
+
+
+def history(*kinds: str) -> list[KeptCopy]:
+    """Make a copy of each kind in turn, pruning after each; return what is left, newest first."""
+    copies: list[KeptCopy] = []
+    for number, kind in enumerate(kinds):
+        copies.insert(
+            0, KeptCopy(name=str(number), time="2026-01-02", release="", size=1, kind=kind)
+        )
+        copies = [copy for copy in copies if copy.name in retained(copies)]
+    return copies
+
+
+class RetentionTests(SynchronousTestCase):
+    def test_retries_never_push_out_the_copy_from_before_the_first_failure(self) -> None:
+        copies = history(UPDATE, FAILED, *[FAILED, UNSTARTED] * 20)
+        self.assertEqual(before_last_update(copies).name, "1")
+        self.assertIn("0", retained(copies))
+        self.assertIn("1", retained(copies, disk_is_full=True))
+        self.assertLessEqual(len(copies), sum(KEPT.values()))
+
+    def test_undos_never_push_out_the_data_from_before_the_first_restore(self) -> None:
+        names = {copy.name for copy in history(UPDATE, *[REPLACED] * 40)}
+        self.assertLessEqual({"0", "1", "40"}, names)
+        self.assertEqual(len(names), KEPT[REPLACED] + 2)
+
+    def test_updates_never_push_out_replaced_data(self) -> None:
+        self.assertIn("0", retained(history(REPLACED, *[UPDATE] * 20), disk_is_full=True))
+
+    def test_rollback_ends_a_series_of_failures(self) -> None:
+        self.assertEqual(before_last_update(history(FAILED, REPLACED, FAILED, FAILED)).name, "2")
+
+
+class UndoTests(SiteDataCase):
+    def setUp(self) -> None:
+        super().setUp()
+        self.sites, self.engine = self.machine.sites, self.machine.databases.engine("lines")
+        self.old = self.machine.state()
+        self.save()
+        self.ruin()
+        self.new = self.machine.state()
+
+    def undo(self, copy: str) -> Any:
+        return self.done(self.sites.take_back("shop", [("shop", copy)]))
+
+    def test_first_undo_still_brings_todays_data_back_after_many_restores(self) -> None:
+        first = self.done(self.sites.load("shop", self.saved))
+        self.assertEqual(first.undo, f"ood rollback shop --copy {first.copy}")
+        for _ in range(KEPT[REPLACED] + 1):
+            self.done(self.sites.load("shop", self.saved))
+        self.undo(first.copy)
+        self.assertEqual(self.machine.state(), self.new)
+
+    def test_failed_load_neither_pauses_the_site_nor_leaves_a_copy(self) -> None:
+        documents = []
+        self.machine.store.subscribe(documents.append)
+        self.engine.broken = True
+        self.refused(self.sites.load("shop", self.saved), UnavailableError)
+        self.assertTrue(all(document.apps["shop"].running for document in documents))
+        self.assertEqual((self.machine.state(), self.sites.copies("shop")), (self.new, []))
+
+    def test_site_stays_as_it_was_if_its_part_cannot_be_restored(self) -> None:
+        self.machine.make("api", port=3002, part_of="shop")
+        occasion = self.sites.occasion("the update")
+        for name in ("shop", "api"):
+            self.done(self.sites.keep(name, occasion))
+            (self.machine.home / "databases" / name).write_text("today\n")
+        today = [self.machine.state(name) for name in ("shop", "api")]
+        dump = self.machine.home / "copies/api" / occasion.name / "databases/0/dump"
+        hidden, both = (
+            dump.rename(self.top / "dump"),
+            [("shop", occasion.name), ("api", occasion.name)],
+        )
+        self.refused(self.sites.take_back("shop", both), UnavailableError)
+        self.assertEqual([self.machine.state(name) for name in ("shop", "api")], today)
+        hidden.rename(dump)
+        undo = self.done(self.sites.take_back("shop", both)).copy
+        self.assertEqual(self.machine.state("api")["database"], [OLD])
+        self.done(self.sites.take_back("shop", [("shop", undo), ("api", undo)]))
+        self.assertEqual([self.machine.state(name) for name in ("shop", "api")], today)
+
+    def test_undo_of_a_loaded_dump_leaves_newer_files_alone(self) -> None:
+        loaded = self.done(self.sites.load_dump("shop", "lines", self.saved / "databases/0"))
+        self.assertEqual(self.machine.state(), {**self.new, "database": [OLD]})
+        self.machine.write(self.machine.apps / "shop/data/notes.txt", "later")
+        self.undo(loaded.copy)
+        self.assertEqual(self.machine.state(), {**self.new, "notes": "later"})
+
+    def test_removed_database_comes_back_with_its_variables(self) -> None:
+        app = self.machine.make(release=NEW, env={"URL": "{lines.url}"})
+        kept = self.done(self.sites.keep_database("shop", "lines"))
+        self.done(self.machine.databases.remove("shop"))
+        self.machine.store.update(lambda document: document.with_app("shop", replace(app, env={})))
+        self.undo(kept.copy)
+        self.assertEqual(self.machine.state()["database"], [NEW])
+        self.assertEqual(self.machine.store.document.app("shop").env, app.env)
+
+    def test_undo_brings_back_what_a_deleted_site_had_left(self) -> None:
+        self.machine.write(self.machine.apps / f"shop/releases/{NEW}/upload", "unshared")
+        self.sites.remember("shop", self.machine.store.document.app("shop"))
+        self.machine.store.update(lambda document: document.without_app("shop"))
+        self.undo(self.done(self.sites.load("shop", self.saved)).copy)
+        self.assertEqual(self.machine.state(), self.new)
+        self.assertTrue((self.machine.apps / f"shop/releases/{NEW}/upload").exists())
+
+    def break_dumps(self) -> None:
+        async def damaged(_login: Login, _directory: Path) -> None:
+            raise UnavailableError("a table is corrupt")
+
+        self.patch(self.engine, "dump", damaged)
+
+    def test_damaged_database_is_restored_and_stays_in_the_server(self) -> None:
+        self.break_dumps()
+        restored = self.done(self.sites.load("shop", self.saved))
+        self.assertEqual(self.machine.state(), self.old)
+        self.assertIn("stays in the server as shop_old", " ".join(restored.notes))
+        self.assertEqual((self.machine.home / "databases/shop_old").read_text(), f"{NEW}\n")
+
+    def test_external_database_that_cannot_be_dumped_needs_a_confirmation(self) -> None:
+        self.machine.databases.external = True
+        self.break_dumps()
+        self.assertIn(
+            "would be lost", self.refused(self.sites.load("shop", self.saved), UnsafeError)
+        )
+        self.assertEqual(self.machine.state(), self.new)
+        self.done(self.sites.load("shop", self.saved, overwrite=True))
+        self.assertEqual(self.machine.state(), self.old)
+
+    def test_dump_is_tried_here_before_it_overwrites_an_external_database(self) -> None:
+        self.machine.databases.external, self.engine.broken = True, True
+        self.refused(self.sites.load("shop", self.saved), UnavailableError)
+        self.assertEqual(self.machine.state(), self.new)
+
+    def test_undo_that_keeps_failing_ends_and_is_told(self) -> None:
+        self.machine.databases.external = True
+        load, attempts = self.engine.load, []
+
+        async def failing(login: Login, directory: Path) -> None:
+            self.engine.broken = login.external
+            attempts.extend([login] if login.external else [])
+            await load(login, directory)
+
+        patch = self.patch(self.engine, "load", failing)
+        self.assertIn(
+            "can't undo", self.refused(self.sites.load("shop", self.saved), UnavailableError)
+        )
+        self.machine.clock.pump([3600] * 20)
+        self.assertEqual(len(attempts), 2 + len(RETRY_SECONDS))
+        (copy,), (alert,) = self.sites.copies("shop"), self.machine.alerts
+        self.assertIn(f"ood rollback shop --copy {copy.name}", alert)
+        self.assertEqual(self.machine.state()["running"], (False, None))
+        self.assertIn("may be incomplete", Machine(self.machine.home).sites.trouble("shop")[0])
+        self.refused(self.sites.save("shop", self.top / "backup"), ConflictError)
+        patch.restore()
+        self.engine.broken = False
+        self.undo(copy.name)
+        self.assertEqual(
+            (self.machine.state()["database"], self.sites.trouble("shop")), ([NEW], ())
+        )
+
+    def test_half_replaced_site_is_neither_saved_nor_started(self) -> None:
+        def broken(_directory: ReplaceableDirectory) -> None:
+            raise OSError(errno.EIO, "Input/output error")
+
+        patch = self.patch(ReplaceableDirectory, "replace", broken)
+        self.refused(self.sites.load("shop", self.saved), UnavailableError)
+        self.machine.clock.pump([3600] * 20)
+        self.assertIn("ood start shop", self.machine.alerts[0])
+        self.refused(self.sites.save("shop", self.top / "backup"), ConflictError)
+        self.refused(self.sites.resumed("shop"), ConflictError)
+        patch.restore()
+        self.done(self.sites.resumed("shop"))
+        self.assertEqual(self.machine.state(), self.old)
+
+    def test_start_waits_until_the_data_is_replaced(self) -> None:
+        dump, dumped = self.engine.dump, Deferred()
+
+        async def slow(login: Login, directory: Path) -> None:
+            await dumped
+            await dump(login, directory)
+
+        self.patch(self.engine, "dump", slow)
+        loading = Deferred.fromCoroutine(self.sites.load("shop", self.saved))
+        starting = Deferred.fromCoroutine(self.sites.resumed("shop"))
+        self.assertNoResult(starting)
+        dumped.callback(None)
+        self.successResultOf(loading)
+        self.successResultOf(starting)

@@ -1,0 +1,146 @@
+"""Restoring sites that run in a directory of their own, which may not be theirs alone."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from pathlib import Path
+
+from ood.errors import ConflictError, UnavailableError, UnsafeError
+from ood.model.apptypes import STATIC
+from tests.data.support import NEW, Machine
+from tests.data.test_sitedata import SiteDataCase
+
+
+class DirectoryTests(SiteDataCase):
+    def setUp(self) -> None:
+        super().setUp()
+        self.sites, self.cwd = self.machine.sites, self.top / "srv/blog"
+        self.file = self.cwd / "rows.txt"
+        self.machine.write(self.file, "saved")
+        self.add("blog", self.cwd)
+        self.done(self.sites.save("blog", self.saved))
+        self.machine.write(self.file, "today")
+
+    def add(self, name: str, cwd: Path, **values: object) -> None:
+        port = 3001 + len(self.machine.store.document.apps)
+        self.machine.make(name, release=None, source=None, cwd=str(cwd), port=port, **values)
+
+    def undo(self, copy: str, *, overwrite: bool = False) -> None:
+        self.done(self.sites.take_back("blog", [("blog", copy)], overwrite=overwrite))
+
+    def new_machine(self) -> Machine:
+        shutil.rmtree(self.top / "srv")
+        return Machine(self.top / "other")
+
+    def test_directory_is_replaced_and_can_come_back(self) -> None:
+        self.machine.write(self.cwd / "more/file", "today")
+        restored = self.done(self.sites.load("blog", self.saved))
+        self.assertEqual((os.listdir(self.cwd), self.file.read_text()), (["rows.txt"], "saved"))
+        self.undo(restored.copy)
+        self.assertEqual((self.cwd / "more/file").read_text(), "today")
+
+    def test_missing_directory_is_created_for_the_sites_user(self) -> None:
+        other = self.new_machine()
+        self.assertEqual(self.done(other.sites.load("blog", self.saved)).undo, "")
+        blog = other.store.document.app("blog")
+        self.assertEqual((blog.cwd, blog.release), (str(self.cwd), None))
+        self.assertEqual(self.file.read_text(), "saved")
+        self.assertEqual(self.cwd.stat().st_uid, (other.apps / "blog/data").stat().st_uid)
+
+    def test_static_site_comes_back_to_its_directory(self) -> None:
+        self.add("docs", self.cwd, type=STATIC, user=None)
+        self.done(self.sites.save("docs", self.top / "docs"))
+        other = self.new_machine()
+        self.done(other.sites.load("docs", self.top / "docs"))
+        self.assertIsNone(other.store.document.app("docs").release)
+        self.assertEqual(self.file.read_text(), "today")
+
+    def test_failed_restore_leaves_no_directory(self) -> None:
+        other = self.new_machine()
+        other.databases.engine("lines").broken = True
+        self.refused(other.sites.load("blog", self.saved), UnavailableError)
+        self.assertFalse((self.top / "srv").exists())
+        self.assertFalse(other.sites.has_traces("blog"))
+
+    def test_others_files_are_replaced_only_after_a_confirmation_and_a_copy(self) -> None:
+        other = Machine(self.top / "other")
+        self.assertIn(
+            str(self.cwd), self.refused(other.sites.load("blog", self.saved), UnsafeError)
+        )
+        self.refused(other.sites.rehearse("blog", self.saved), ConflictError)
+        self.assertEqual((self.file.read_text(), other.sites.has_traces("blog")), ("today", False))
+        restored = self.done(other.sites.load("blog", self.saved, overwrite=True))
+        self.done(other.sites.take_back("blog", [("blog", restored.copy)]))
+        self.assertEqual(self.file.read_text(), "today")
+
+    def test_deleted_site_finds_its_own_directory_again(self) -> None:
+        self.sites.remember("blog", self.machine.store.document.app("blog"))
+        self.machine.store.update(lambda document: document.without_app("blog"))
+        restored = self.done(self.sites.load("blog", self.saved))
+        self.assertEqual(self.file.read_text(), "saved")
+        self.undo(restored.copy)
+        self.assertEqual(self.file.read_text(), "today")
+
+    def test_shared_nested_and_linked_directories_are_refused(self) -> None:
+        (self.top / "link").symlink_to(self.cwd)
+        for cwd in (self.cwd, self.cwd / "inner", self.cwd.parent, self.top / "link"):
+            self.add("neighbour", cwd)
+            self.assertIn(
+                "neighbour", self.refused(self.sites.load("blog", self.saved), UnsafeError)
+            )
+            self.assertEqual(self.file.read_text(), "today")
+
+    def test_neighbours_pause_while_their_files_are_replaced_after_a_confirmation(self) -> None:
+        self.add("job", self.cwd)
+        seen = set()
+        self.machine.store.subscribe(lambda document: seen.add(document.app("job").running))
+        restored = self.done(self.sites.load("blog", self.saved, overwrite=True))
+        self.assertEqual(seen, {False, True})
+        self.assertEqual(self.machine.store.document.app("job").running, True)
+        self.assertTrue(restored.undo.endswith("--overwrite"))
+
+    def test_apps_that_are_restored_together_may_share_a_directory(self) -> None:
+        self.add("job", self.cwd)
+        self.done(self.sites.save("job", self.top / "job"))
+        other = self.new_machine()
+        for _ in range(2):
+            occasion = other.sites.occasion("the restore", apps=("blog", "job"))
+            self.done(other.sites.load("blog", self.saved, occasion=occasion))
+            self.done(other.sites.load("job", self.top / "job", occasion=occasion))
+            self.assertEqual(self.file.read_text(), "saved", "it is replaced once")
+
+    def test_directory_around_oods_home_is_never_replaced(self) -> None:
+        self.add("blog", self.top)
+        text = self.refused(self.sites.load("blog", self.saved, overwrite=True), ConflictError)
+        self.assertIn("ood's own files", text)
+
+    def test_directory_of_a_site_that_runs_a_release_now_is_copied_first(self) -> None:
+        self.machine.make("blog", release=NEW, source=None, cwd=str(self.cwd), port=3002)
+        restored = self.done(self.sites.load("blog", self.saved))
+        self.assertIsNone(self.machine.store.document.app("blog").release)
+        self.undo(restored.copy)
+        self.assertEqual(self.machine.store.document.app("blog").release, NEW)
+        self.assertEqual(self.file.read_text(), "today")
+
+    def test_site_comes_back_as_what_it_was_and_keeps_its_guards(self) -> None:
+        self.machine.make("blog", release=NEW, port=3002, allow=("10.0.0.0/8",))
+        shutil.rmtree(self.cwd)
+        restored = self.done(self.sites.load("blog", self.saved))
+        blog = self.machine.store.document.app("blog")
+        self.assertEqual(
+            (blog.cwd, blog.source, blog.allow), (str(self.cwd), None, ("10.0.0.0/8",))
+        )
+        self.undo(restored.copy)
+        blog = self.machine.store.document.app("blog")
+        self.assertEqual((blog.cwd, blog.source, blog.release), ("", "/srv/shop", NEW))
+
+    def test_unload_leaves_the_machine_as_it_was(self) -> None:
+        other = self.new_machine()
+        occasion = other.sites.occasion("the move")
+        self.done(other.sites.load("blog", self.saved, occasion=occasion))
+        self.done(other.sites.unload("blog", "another occasion"))
+        self.assertTrue(self.file.exists())
+        self.done(other.sites.unload("blog", occasion.name))
+        self.assertEqual((other.store.document.apps, other.databases.of("blog")), ({}, ()))
+        self.assertFalse((self.top / "srv").exists())

@@ -1,0 +1,141 @@
+"""All that a site needs is saved, or named."""
+
+from __future__ import annotations
+
+import shutil
+import tempfile
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from ood.data.core import gaps as gaps_module
+from ood.data.inventory import take_inventory
+from ood.errors import UnsafeError
+from ood.model.document import Settings
+from ood.model.logins import Login
+from ood.model.notify import NotifyTarget
+from ood.procmon.releases.deploykeys import key_path
+from tests.data.support import OLD, Machine
+from tests.data.test_sitedata import SiteDataCase
+
+URL = "postgres://legacy:se@cret@127.0.0.1:5432/legacy?sslmode=disable"
+LOGIN = Login(
+    engine="postgres", host="localhost", port=5432, database="legacy", user="", password=""
+)
+
+
+class GapTests(SiteDataCase):
+    def gaps(self, *known: Login, **values: object) -> list[str]:
+        app = replace(self.machine.store.document.app("shop"), **values)
+        gaps = take_inventory(self.machine.apps, "shop", app, (), known).gaps
+        return [f"{gap.text}: {gap.hint}" for gap in gaps]
+
+    def write(self, name: str, text: str) -> None:
+        self.machine.write(self.machine.apps / "shop/releases" / OLD / name, text)
+
+    def test_site_with_only_oods_own_database_has_no_gap(self) -> None:
+        self.write("package.json", '{"dependencies": {"pg": "8"}}')
+        env = {"DATABASE_URL": "{postgres.url}", "PGHOST": "{postgres.host}", "BASE": "/home"}
+        self.assertEqual(self.gaps(LOGIN, env=env), [])
+
+    def test_database_of_its_own_variable_is_named_without_the_password(self) -> None:
+        (gap,) = self.gaps(env={"DATABASE_URL": URL, "DIRECT_URL": URL})
+        self.assertRegex(gap, "DATABASE_URL .* PostgreSQL .* ood database add shop --url-file")
+        self.assertNotIn("cret", gap)
+        self.assertEqual(self.gaps(LOGIN, env={"DATABASE_URL": URL}), [])
+
+    def test_another_database_beside_oods_own_is_named(self) -> None:
+        (gap,) = self.gaps(replace(LOGIN, database="shop"), env={"OLD": URL})
+        self.assertIn("OLD", gap)
+
+    def test_databases_in_env_files_and_host_variables_are_named(self) -> None:
+        self.write(".env.production", 'export STORE="mongodb+srv://a:b@db.example/x" # main\r\n')
+        mongodb, mysql = self.gaps(env={"MYSQL_HOST": "db.example"})
+        self.assertRegex(mongodb, "STORE .* MongoDB .* its own tools")
+        self.assertRegex(mysql, "MYSQL_HOST .* MariaDB")
+
+    def test_database_that_only_its_packages_show_is_named(self) -> None:
+        self.write("package.json", '{"dependencies": {"mysql2": "3"}}')
+        (gap,) = self.gaps()
+        self.assertIn("its packages", gap)
+
+    def test_directory_that_a_variable_names_is_named(self) -> None:
+        uploads = Path(tempfile.mkdtemp(dir=self.top))
+        self.patch(gaps_module, "SYSTEM_DIRECTORIES", ("/usr/bin",))
+        env = {"UPLOADS": str(uploads), "OWN": "{data}", "SHELL": "/usr/bin/env", "NO": "/no/such"}
+        (gap,) = self.gaps(env=env)
+        self.assertIn(f"UPLOADS names {uploads}", gap)
+
+    def test_target_of_a_link_is_named_by_each_backup(self) -> None:
+        self.machine.write(self.top / "disk/1.png", "")
+        (self.machine.apps / "shop/data/uploads").symlink_to(self.top / "disk")
+        (gap,) = self.done(self.machine.sites.save("shop", self.saved))
+        self.assertIn(f"a link leads to {self.top}/disk", gap.text)
+
+
+class ExtraTests(SiteDataCase):
+    def test_files_that_settings_name_come_back_but_replace_nothing(self) -> None:
+        etc = self.top / "etc"
+        etc.mkdir()
+        for name in ("moved.csv", "503.html"):
+            (etc / name).write_text(name)
+        pages = {"503": f"{etc}/503.html", "404": f"{etc}/404.html"}
+        self.machine.make(
+            release="20260102-030405-0003", redirects_file=f"{etc}/moved.csv", error_pages=pages
+        )
+        (gap,) = self.done(self.machine.sites.save("shop", self.saved))
+        self.assertIn("404.html", gap.text)
+        (etc / "moved.csv").unlink()
+        (etc / "503.html").write_text("another")
+        notes = self.done(Machine(self.top / "other").sites.load("shop", self.saved)).notes
+        self.assertEqual((etc / "moved.csv").read_text(), "moved.csv")
+        self.assertEqual((etc / "503.html").read_text(), "another")
+        (note,) = (note for note in notes if "503.html" in note)
+        self.assertEqual(Path(note.split()[-2]).read_text(), "503.html")
+
+    def test_notify_program_comes_back_executable(self) -> None:
+        program = self.top / "local/bin/page"
+        program.parent.mkdir(parents=True)
+        program.write_text("#!/bin/sh\n")
+        program.chmod(0o750)
+        settings = Settings(notify=(NotifyTarget(command=(str(program),)),))
+        self.machine.store.update(lambda document: replace(document, settings=settings))
+        self.assertEqual(self.done(self.machine.sites.save_service_files(self.saved)), [])
+        shutil.rmtree(self.top / "local")
+        self.assertEqual(self.done(self.machine.sites.restore_service_files(self.saved)), [])
+        self.assertEqual(program.stat().st_mode & 0o777, 0o750)
+
+    def test_deploy_key_and_webhook_come_back_on_a_new_machine(self) -> None:
+        source = "git@git.example:shop.git"
+        self.machine.make(release="20260102-030405-0003", source=source, on_push=True)
+        key = key_path(self.machine.home / "keys", source)
+        key.parent.mkdir()
+        key.write_text("private")
+        key.with_suffix(".pub").write_text("public")
+        self.save()
+        other = Machine(self.top / "other")
+        self.assertNotEqual(other.secrets.push("shop"), self.machine.secrets.push("shop"))
+        self.assertEqual(self.done(other.sites.load("shop", self.saved)).notes, ())
+        self.assertEqual(other.secrets.push("shop"), self.machine.secrets.push("shop"))
+        self.assertEqual(key_path(other.home / "keys", source).read_text(), "private")
+
+    def test_older_backup_says_that_it_lacks_key_and_webhook(self) -> None:
+        self.machine.make(
+            release="20260102-030405-0003", source="git@git.example:a.git", on_push=True
+        )
+        self.save()
+        shutil.rmtree(self.saved / "secrets")
+        webhook, key = self.done(Machine(self.top / "other").sites.load("shop", self.saved)).notes
+        self.assertIn("ood deploy shop --on-push", webhook)
+        self.assertIn("ood update shop", key)
+
+    def test_external_database_that_is_gone_is_replaced_by_a_new_one_on_request(self) -> None:
+        self.machine.databases.external = True
+        self.save()
+        other = Machine(self.top / "other")
+        self.assertIn(
+            "doesn't answer", self.refused(other.sites.load("shop", self.saved), UnsafeError)
+        )
+        notes = self.done(other.sites.load("shop", self.saved, overwrite=True)).notes
+        self.assertIn("a new database on this machine", " ".join(notes))
+        self.assertEqual(other.state(), self.machine.state())
