@@ -208,8 +208,9 @@ class IAppData(Interface):
     def gather(name: str, app: App, before: App | None = None) -> Deferred[Sequence[str]]:
         """Bring into the app's release what workers of another one wrote since :meth:`share`.
 
-        Call it when they have ended, whether the switch succeeded or not.  Fires with notes for the
-        admin: files that were set aside or left behind since the last call, or why it failed.
+        Call it after a switch, successful or not.  It waits for the workers of a failed release,
+        and continues in the background while those of a replaced one drain.  Fires with notes for
+        the admin: files that were set aside or left behind since the last call, or an error.
 
         :param before: the app before the switch.
         """

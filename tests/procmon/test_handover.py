@@ -6,19 +6,26 @@ import json
 import os
 import shutil
 import sqlite3
+import subprocess
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from threading import Event, Thread
 
 import msgspec
 from msgspec.structs import replace
+from twisted.internet import reactor
+from twisted.internet.defer import maybeDeferred
+from twisted.internet.threads import deferToThread
 
+from ood.common.clock import MonotonicClock
 from ood.errors import ReleaseError
 from ood.model.release import Release
 from ood.procmon.appdata.release import ASIDE, CACHE_SIGNATURE
-from ood.procmon.appdata.store import rescue
+from ood.procmon.appdata.store import AppData, rescue
 from ood.procmon.core.written import SIBLINGS_MAX
 from tests.procmon.test_appdata import AppDataCase
+from tests.procmon.test_releases import run
+from tests.support.ood import wait_until
 
 STANDALONE = ".next/standalone"
 NEXT = (
@@ -152,10 +159,10 @@ class WhatIsDataTests(HandoverCase):
     def test_locks_do_not_block_the_next_release(self) -> None:
         release = self.update()
         put(release, "app.pid", text="4711\n")
-        put(release, "job.lock", text="a lock, or perhaps an upload")
+        put(release, "job.lock", text="mine")
         self.update()
         self.assert_lacks("app.pid", "job.lock")
-        self.assert_set_aside({"job.lock": "a lock, or perhaps an upload"})
+        self.assert_set_aside({"job.lock": "mine"})
 
     def test_shipped_database_with_writes_only_in_its_log_is_kept(self) -> None:
         for number in (self.build(), self.build()):
@@ -198,6 +205,16 @@ class CodeWinsTests(HandoverCase):
         self.assert_has(*shipped, text="version 2")
         self.assert_set_aside(dict.fromkeys(shipped, "edited"))
 
+    def test_packages_are_those_of_the_new_release(self) -> None:
+        shipped = ("node_modules/wiki/package.json", "node_modules/wiki/index.js")
+        release = self.update(*shipped)
+        put(release, shipped[1], "node_modules/@a/b/package.json", "node_modules/@a/b/logo.png")
+        self.update(*shipped)
+        self.assert_has(*shipped, text="version 2")
+        self.assert_lacks("node_modules/@a")
+        self.assert_set_aside({shipped[1]: "written"})
+        self.assertIn("node_modules/@a/b", self.notes)
+
     def test_output_built_at_the_start_is_not_linked(self) -> None:
         put(self.update(), "dist/main.js", "dist/routes/a.js", "dist/uploads/a.png")
         self.update()
@@ -236,6 +253,16 @@ class StandaloneTests(HandoverCase):
         self.assert_set_aside({})
         self.update(".next/BUILD_ID", "public/logo.png")
         self.assert_has("uploads/a.png", "public/a.png")
+
+    def test_file_written_in_both_working_directories_is_not_overwritten(self) -> None:
+        self.app = replace(self.app, shared=("db.json",))
+        release = self.update(*NEXT)
+        for directory, text in ((release, "of a job"), (release / STANDALONE, "written")):
+            put(directory, "new", text=text)
+            (directory / "new").rename(directory / "db.json")
+        self.update(*NEXT)
+        self.assert_has(f"{STANDALONE}/db.json")
+        self.assert_set_aside({"db.json": "of a job"})
 
     def test_shared_is_linked_where_the_server_of_a_workspace_runs(self) -> None:
         self.app = replace(self.app, directory="web", shared=("uploads",))
@@ -340,6 +367,55 @@ class DuringTheSwitchTests(HandoverCase):
         self.assert_set_aside({})
 
 
+class LingeringWorkerTests(HandoverCase):
+    """Workers that outlast the restart."""
+
+    def start_upload(self, release: Path) -> subprocess.Popen[bytes]:
+        """Start a worker that completes an upload when its input is closed."""
+        line = "printf written >a.tmp; echo; cat; mkdir uploads; mv a.tmp uploads/a.png"
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+        worker = subprocess.Popen(["sh", "-c", line], cwd=release, **pipes)
+        self.addCleanup(self.keeper.stopService)
+        self.addCleanup(worker.__exit__, None, None, None)
+        worker.stdout.readline()
+        return worker
+
+    async def until_uploaded(self) -> None:
+        await deferToThread(wait_until, (self.current / "uploads/a.png").exists, "it is uploaded")
+        self.assert_has("uploads/a.png")
+        self.assert_lacks("a.tmp")
+
+    @run
+    async def test_upload_that_ends_after_the_update_arrives(self) -> None:
+        worker = self.start_upload(self.update())
+        self.update()
+        worker.communicate()
+        await self.until_uploaded()
+
+    @run
+    async def test_upload_that_outlasts_the_service_arrives(self) -> None:
+        worker = self.start_upload(self.update())
+        self.update()
+        await self.keeper.stopService()
+        worker.communicate()
+        restarted = AppData(reactor, MonotonicClock(reactor), self.apps, maybeDeferred)
+        self.addCleanup(restarted.stopService)
+        await restarted.gather("shop", self.app)
+        await self.until_uploaded()
+
+    @run
+    async def test_failed_release_is_not_given_up_while_a_worker_runs_in_it(self) -> None:
+        self.update()
+        candidate = replace(self.app, release=self.path(self.build()).name)
+        await self.keeper.share("shop", candidate, self.app, ())
+        worker = self.start_upload(self.path(2))
+        gathered = self.keeper.gather("shop", self.app, self.app)
+        self.assertNoResult(gathered)
+        worker.communicate()
+        await gathered
+        self.assert_has("uploads/a.png")
+
+
 class RemovalTests(HandoverCase):
     def test_only_copy_is_set_aside_before_its_release_is_removed(self) -> None:
         first = self.update()
@@ -354,6 +430,8 @@ class RemovalTests(HandoverCase):
         put(first, "a.png")
         (self.data / ASIDE).symlink_to(self.apps)
         self.assertRaises(ReleaseError, self.remove, 1)
+        (note,) = self.successResultOf(self.keeper.gather("shop", self.app))
+        self.assertRegex(note, f"^not removed.*{first.name}$")
 
 
 class OwnDirectoryTests(HandoverCase):

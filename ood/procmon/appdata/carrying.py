@@ -117,21 +117,26 @@ def forget_deleted(release: ReleaseTree) -> list[str]:
     deleted = []
     for path in missing:
         key = release.key(path)
-        was_file = linked.pop(path) is not None
+        del linked[path]
         is_file = site.data.is_real(key) and not site.data.is_directory(key)
-        if was_file and is_file and key not in renamed and release.resolve(path)[0] is release.tree:
+        if is_file and key not in renamed and release.resolve(path)[0] is release.tree:
             site.set_aside(site.data, key, DELETED, move=True)
             deleted.append(path)
     return deleted
 
 
-def gather(source: ReleaseTree, target: ReleaseTree, *, replaced: bool, static: bool) -> None:
-    """Bring what the ended workers of ``source`` have written into the current release.
+def gather(
+    source: ReleaseTree, target: ReleaseTree, *, replaced: bool, static: bool, ended: bool
+) -> None:
+    """Bring what the workers of ``source`` have written into the current release.
 
     :param replaced: whether ``source`` was current. What a failed release has deleted stays.
+    :param ended: whether those workers have all ended.
     """
     site, changes = source.site, source.changes
     unsettled = {path for path in changes.files if not source.is_settled(path)}
+    if not ended:
+        unsettled -= changes.unfinished
     for path in sorted(unsettled if static else unsettled & changes.aside):
         source.set_aside(path, STATIC if static else CODE_WINS)
     if not static:
@@ -178,7 +183,13 @@ def rescue(home: Path, name: str) -> None:
             for path in (home / "releases").iterdir()
             if path.name != name and path.is_dir()
         ]
-        for path in sorted(release.changes.files):
-            elsewhere = (_is_joined(release.tree, path, other, path) for other in others)
-            if not release.is_settled(path) and not any(elsewhere):
-                release.set_aside(path, REMOVED)
+        try:
+            for path in sorted(release.changes.files):
+                elsewhere = (_is_joined(release.tree, path, other, path) for other in others)
+                if not release.is_settled(path) and not any(elsewhere):
+                    release.set_aside(path, REMOVED)
+        except OSError as error:
+            site.tell(f"not removed, because its files can't be saved ({error.strerror})", name)
+            raise
+        finally:
+            release.save()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import posixpath
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
@@ -12,12 +13,14 @@ from pathlib import Path
 
 from ood.common.clock import wall_time
 from ood.detect.core.running import working_directory
+from ood.model.document import App
 from ood.model.release import Release
 from ood.procmon.appdata import records
 from ood.procmon.appdata.records import INSTALLED, Handover, Pending, is_installed
 from ood.procmon.appdata.tree import DIRECTORY_MODE, Tree, change_owner
 from ood.procmon.core.written import (
     CODE,
+    LOCKS,
     Changes,
     Files,
     Version,
@@ -40,6 +43,9 @@ NAMED_MAX = 8
 """Paths to name in one note; more would bury the rest of the output."""
 PASSAGE_MODE = 0o711
 """Mode of the parent directories: the app's user can traverse but not list them."""
+
+_PROCESS_ID = re.compile(rb"\d{0,7}\s?")
+"""Content of a lock file that means nothing once its process has ended."""
 
 
 def prepare(home: Path, account: SystemUser) -> None:
@@ -107,6 +113,12 @@ class SiteFiles:
     def has(self, release: str | None) -> bool:
         """Whether the files of a release are on this machine; a new machine has none."""
         return release is not None and (self.home / "releases" / release).is_dir()
+
+    def note_replaced(self, before: App) -> None:
+        """Remember that the release of ``before`` is being replaced."""
+        assert before.release is not None
+        self.pending.releases[before.release] = before.directory
+        self.pending.replaced = before.release
 
     def forget_removed(self) -> None:
         """Delete the records of releases that are gone."""
@@ -225,7 +237,9 @@ class ReleaseTree:
     def caches(self) -> list[str]:
         """The directories that are tagged as caches."""
         tags = (path for path in self.files if path.endswith(f"/{CACHE_TAG}"))
-        tagged = (tag for tag in tags if self.tree.starts_with(tag, CACHE_SIGNATURE))
+        tagged = (
+            tag for tag in tags if self.tree.head(tag, len(CACHE_SIGNATURE)) == CACHE_SIGNATURE
+        )
         roots = {self.workplace, self.directory, *parents(self.workplace)}
         return list(outermost({posixpath.dirname(tag) for tag in tagged} - roots))
 
@@ -239,7 +253,8 @@ class ReleaseTree:
         return self.files[path] in (self.handover.carried.get(path), self.handover.aside.get(path))
 
     def set_aside(self, path: str, why: str) -> None:
-        if not path.endswith("/"):
+        is_process_id = path.endswith(LOCKS) and _PROCESS_ID.fullmatch(self.tree.head(path, 32))
+        if not path.endswith("/") and not is_process_id:
             self.site.set_aside(self.tree, path, why)
             self.handover.aside[path] = self.files[path]
 

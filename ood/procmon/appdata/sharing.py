@@ -15,6 +15,7 @@ from ood.procmon.appdata.release import BESIDE, ReleaseTree, below
 from ood.procmon.core.written import (
     CODE,
     SQLITE_SIDECARS,
+    Version,
     belongs_to_release,
     database_of,
     is_below,
@@ -65,7 +66,9 @@ class Sharing:
         if old is not None:
             forget_deleted(old)
             for key in (path.rstrip("/") for path in self._paths):
-                for place in old.places(key):
+                for place in reversed(
+                    old.places(key)
+                ):  # the server's own file comes last, and wins
                     self._absorb(old, place, key, found=key in self._found)
             old.handover.carried = {}
             old.save()
@@ -96,7 +99,7 @@ class Sharing:
                 return
         elif not self._is_wanted(old, place, key, found=found):
             return
-        self._vacate(key, superseded=key in self._earlier and not old.tree.is_directory(place))
+        self._vacate(key, None if old.tree.is_directory(place) else old.handover.linked.get(place))
         sidecars = [end for end in SQLITE_SIDECARS if old.tree.is_real(place + end)]
         for end in sidecars:  # first, so that the database is never without them
             data.join(old.tree, place + end, key + end)
@@ -112,15 +115,15 @@ class Sharing:
         is_written = old.shipped.get(place) != old.tree.version(place)
         return not found and (is_written or not self._data.is_real(key))
 
-    def _vacate(self, key: str, *, superseded: bool) -> None:
+    def _vacate(self, key: str, superseded: Version | None) -> None:
         """Free ``key`` in the data directory.
 
-        :param superseded: whether the app has renamed a newer version over the link to it.
+        :param superseded: a version to drop, because the app renamed a newer one over its link.
         """
         data = self._data
         blocking = (above for above in parents(key) if not data.is_directory(above))
         for path in (*blocking, *(key + end for end in SQLITE_SIDECARS), key):
-            if path == key and superseded and not data.is_directory(key):
+            if path == key and superseded is not None and data.version(key) == superseded:
                 data.remove(key)
             elif data.is_real(path):
                 self._site.set_aside(data, path, CONFLICT, move=True)

@@ -4,7 +4,7 @@
 the next in three steps, so that it doesn't matter when a worker writes:
 
 1. :meth:`AppData.share` passes on what is there before the new workers start.
-2. :meth:`AppData.gather` passes on the rest when the workers of one release have ended.
+2. :meth:`AppData.gather` passes on the rest, until the workers of the other release have ended.
 3. :func:`rescue` sets aside what only a release has, before it is removed.
 """
 
@@ -20,21 +20,20 @@ from typing import Any
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
-from twisted.logger import Logger
 from zope.interface import implementer
 
-from ood.common.background import InThread, Pending
+from ood.common.background import InThread, Pending, deferred
 from ood.errors import ReleaseError, WorkerError
 from ood.interfaces import IAppData
 from ood.model.document import App
 from ood.model.release import data_directory
 from ood.model.written import Written
 from ood.procmon.appdata import carrying, owndirectory
+from ood.procmon.appdata.gathering import Gatherer
 from ood.procmon.appdata.release import BESIDE, ReleaseTree, SiteFiles, below, prepare
 from ood.procmon.appdata.sharing import Sharing
 from ood.procmon.appdata.tree import change_owner
 from ood.procmon.appdata.users import SystemUsers, home_of
-from ood.procmon.core.releases import began_ns
 from ood.procmon.core.usernames import PREFIX
 from ood.procmon.core.written import outermost
 from ood.procmon.system.accounts import find
@@ -49,8 +48,6 @@ class AppData(Service):
     :param in_thread: runs blocking functions.
     """
 
-    log = Logger()
-
     def __init__(
         self, reactor: IReactorProcess, clock: IReactorTime, apps: Path, in_thread: InThread
     ) -> None:
@@ -58,10 +55,12 @@ class AppData(Service):
         self._in_thread = in_thread
         self._users = SystemUsers(Runner(reactor, clock), clock, in_thread)
         self._pending = Pending()
+        self._gatherer = Gatherer(apps, clock, self._do)
 
     def stopService(self) -> Deferred[None]:
         _ = super().stopService()  # type: ignore[no-untyped-call]
-        return self._pending.ended()
+        stopped = Deferred.fromCoroutine(self._gatherer.stop())
+        return stopped.addCallback(lambda _: self._pending.ended())
 
     # -- IAppData
 
@@ -98,29 +97,22 @@ class AppData(Service):
     async def take_back(self, name: str, user: int) -> None:
         _ = await self._do(lambda: self._give(name, user))
 
-    def prepare(self, name: str, app: App) -> Deferred[None]:
-        return self._do(lambda: prepare(self._apps / name, find(app.user, app.group)))
+    @deferred
+    async def prepare(self, name: str, app: App) -> None:
+        await self._gatherer.pause(name)  # a restore is about to replace the files
+        await self._do(lambda: prepare(self._apps / name, find(app.user, app.group)))
 
     def written(self, name: str, app: App) -> Deferred[Written]:
         return self._do(lambda: self._written(name, app))
 
-    def share(
-        self, name: str, app: App, before: App | None, along: Iterable[str]
-    ) -> Deferred[None]:
-        return self._do(lambda: self._share(name, app, before, along))
+    @deferred
+    async def share(self, name: str, app: App, before: App | None, along: Iterable[str]) -> None:
+        await self._gatherer.pause(name)
+        await self._do(lambda: self._share(name, app, before, along))
 
-    def gather(self, name: str, app: App, before: App | None = None) -> Deferred[Sequence[str]]:
-        return Deferred.fromCoroutine(self._gathered(name, app, before))
-
-    async def _gathered(self, name: str, app: App, before: App | None) -> Sequence[str]:
-        notes: Sequence[str]
-        try:
-            notes = await self._do(lambda: self._gather(name, app, before))
-        except (ReleaseError, WorkerError) as error:
-            notes = [f"{error.message}; the files stay where they are until the next deployment"]
-        for note in notes:
-            self.log.warn("{app}: {note}", app=name, note=note)
-        return notes
+    @deferred
+    async def gather(self, name: str, app: App, before: App | None = None) -> Sequence[str]:
+        return await self._gatherer.gather(name, app, before)
 
     def _do(self, work: Any) -> Deferred[Any]:
         return self._pending.wait_for(self._in_thread(_explained, work))
@@ -169,67 +161,17 @@ class AppData(Service):
             carried = (posixpath.join(old.directory, path) for path in along) if old else ()
             Sharing(old, new, app.shared, () if before is None else before.shared).run(carried)
 
-    def _gather(self, name: str, app: App, before: App | None) -> Sequence[str]:
-        if not (self._apps / name).is_dir():
-            return ()
-        with self._opened(name, app) as site:
-            pending, had_notes = site.pending, bool(site.pending.notes)
-            if before is not None and before.release not in {None, app.release}:
-                _note_replaced(site, before)
-            changed = had_notes or bool(pending.releases)
-            if app.release is not None and site.has(app.release):
-                current = site.release(app.release, app.directory)
-                if before is not None and before.release != app.release:
-                    _leave_directory(site, before, current)
-                if pending.releases:
-                    _gather_into(current, static=not app.is_program)
-            notes = site.take_notes()
-            if changed:
-                site.save()
-            return notes
-
-
-def _note_replaced(site: SiteFiles, before: App) -> None:
-    assert before.release is not None
-    site.pending.releases[before.release] = before.directory
-    site.pending.replaced = before.release
-
 
 def _predecessor(site: SiteFiles, before: App, new: ReleaseTree) -> ReleaseTree | None:
     """Return the release that has the app's latest data, even if it runs in ``cwd`` now."""
     if before.release is not None:
-        _note_replaced(site, before)
+        site.note_replaced(before)
     name = site.pending.replaced
     if name is None or name == new.name or not site.has(name):
         return None
     old = site.release(name, site.pending.releases[name])
     old.adopt(new)
     return old
-
-
-def _gather_into(current: ReleaseTree, *, static: bool) -> None:
-    site, pending = current.site, current.site.pending
-    for name, directory in pending.releases.items():
-        if name != current.name and site.has(name):
-            source = site.release(name, directory)
-            source.adopt(current)
-            carrying.gather(source, current, replaced=name == pending.replaced, static=static)
-    current.handover.carried = {}  # it has the copies that count
-    current.save()
-    pending.releases, pending.replaced = {}, None
-    site.forget_removed()
-
-
-def _leave_directory(site: SiteFiles, before: App, current: ReleaseTree) -> None:
-    """Look for files that stay behind in ``cwd``, if the site ran there, or a copy of it."""
-    if not before.cwd:
-        return
-    if before.release is None:
-        owndirectory.catch_up(current, before.cwd, began_ns(current.name))
-    elif site.has(before.release):
-        old, new = site.release(before.release).record, current.record
-        if old is not None and new is not None and old.source == before.cwd != new.source:
-            owndirectory.catch_up(current, before.cwd, None)
 
 
 def rescue(apps: Path, name: str, release: str) -> None:

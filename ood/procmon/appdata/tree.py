@@ -197,12 +197,13 @@ class Tree:
         finally:
             os.close(descriptor)
 
-    def starts_with(self, path: str, start: bytes) -> bool:
+    def head(self, path: str, size: int) -> bytes:
+        """Return the first bytes of a regular file; none for anything else."""
         with _IfReachable(), self._pinned(path) as pinned:
             if pinned is not None:
                 with pinned.open("rb") as file:
-                    return file.read(len(start)) == start
-        return False
+                    return file.read(size)
+        return b""
 
     def has_same(self, path: str, other: Tree, other_path: str) -> bool:
         """Whether two files have the same content, or two links the same target."""

@@ -24,8 +24,6 @@ SIBLINGS_MAX = 32
 """Maximum number of new entries in an existing directory to share individually. A larger number
 suggests pictures and the like rather than settings or databases, so they are hard-linked.
 """
-LOCK_BYTES_MAX = 16
-"""Size of a lock file that holds no more than a process ID."""
 
 UNWATCHED = frozenset({"node_modules", ".git"})
 """Large directories that each release reinstalls; manifests don't list their files."""
@@ -56,6 +54,10 @@ DATABASES = (".db", ".sqlite", ".sqlite3")
 SQLITE_SIDECARS = ("-wal", "-shm", "-journal")
 """Suffixes of SQLite's auxiliary files, which belong with their database."""
 
+_PACKAGE_MANIFEST = re.compile(
+    r"(?P<package>(?P<owner>(?:[^/]+/)*?)node_modules/(?:\.pnpm/|@[^/]+/)?[^/]+)"
+    r"/(?:node_modules/.*/)?package\.json"
+)
 _NOT_TEXT = re.compile(r"[\x00-\x1f\x7f\ud800-\udfff]")
 """Control characters, and bytes that aren't UTF-8: the setting ``shared`` can't hold them."""
 
@@ -91,20 +93,18 @@ def written(
     is_cache = cache_test(before)
     changed = {path for path in now if not is_same(path, before.get(path), now[path])}
     changed |= {database for path in changed if (database := database_of(path, now))}
-    packages = _installed_packages(changed)
+    held = held_directories(before)
+    packages = _installed_packages(changed, before) - held
     left = {*caches, *packages}
     changed = {path for path in changed if not is_cache(path) and not is_below(path, left)}
-    changed -= {path for path in changed if _is_bare_lock(path, now[path])}
-
-    held = held_directories(before)
     built = _built_directories(changed, held)
     aside = {
         path
         for path in changed
         if (path in before and belongs_to_release(path, now[path]))
         or (posixpath.dirname(path) in built and path.endswith(CODE))
-        or (path.endswith(LOCKS) and posixpath.dirname(path) in held)
-        or _is_in_repository(path, held)
+        or path.rstrip("/").endswith(LOCKS)
+        or _changes_installation(path, held)
     }
     unfinished = {path for path in changed - aside if path.endswith(UNFINISHED)}
     data = changed - aside - unfinished
@@ -169,20 +169,19 @@ def database_of(path: str, files: Collection[str]) -> str | None:
     return database if path.endswith(SQLITE_SIDECARS) and database in files else None
 
 
-def _is_bare_lock(path: str, version: Version) -> bool:
-    return path.rstrip("/").endswith(LOCKS) and version[1] <= LOCK_BYTES_MAX
-
-
-def _is_in_repository(path: str, held: Collection[str]) -> bool:
-    return any(above in held and posixpath.basename(above) == ".git" for above in parents(path))
-
-
-def _installed_packages(changed: Iterable[str]) -> set[str]:
-    """Return the packages in the app's own ``node_modules`` whose manifest has changed."""
-    found = (
-        re.fullmatch(r"(node_modules/(@[^/]+/)?[^/]+)/package\.json", path) for path in changed
+def _changes_installation(path: str, held: Collection[str]) -> bool:
+    """Whether ``path`` is in the release's repository, or is code in one of its packages."""
+    tops = {posixpath.basename(above) for above in parents(path) if above in held}
+    is_code = path.endswith(CODE) or posixpath.basename(path) in MANIFESTS
+    return ".git" in tops or (
+        "node_modules" in tops and is_code and posixpath.dirname(path) in held
     )
-    return {package[1] for package in found if package}
+
+
+def _installed_packages(changed: Iterable[str], before: Files) -> set[str]:
+    """Return the packages with a new manifest in the ``node_modules`` of a shipped package."""
+    found = filter(None, map(_PACKAGE_MANIFEST.fullmatch, changed))
+    return {match["package"] for match in found if f"{match['owner']}package.json" in before}
 
 
 def _built_directories(changed: Iterable[str], held: Collection[str]) -> set[str]:
