@@ -13,7 +13,8 @@ from twisted.plugin import IPlugin
 from zope.interface import implementer
 
 from ood.data.clients import Clients
-from ood.data.engines.mariadb import USER, ManagedMariadb, MariadbEngine, SystemMariadb
+from ood.data.engines.mariadb import MariadbEngine
+from ood.data.engines.mariadb_server import USER, ManagedMariadb, SystemMariadb
 from ood.data.engines.postgres import ADMINISTRATOR, ManagedPostgres, PostgresEngine, SystemPostgres
 from ood.data.engines.redis import RedisEngine
 from ood.interfaces.data import IDatabaseEngine, IDatabaseEngineMaker

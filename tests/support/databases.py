@@ -15,9 +15,9 @@ from twisted.trial.unittest import TestCase
 
 from ood.common.clock import MonotonicClock
 from ood.data.clients import Clients, unprivileged
-from ood.data.engines.mariadb import QUERY, ManagedMariadb, MariadbEngine, SystemMariadb
 from ood.data.engines.postgres import PROGRAMS, ManagedPostgres, PostgresEngine, SystemPostgres
 from ood.data.engines.redis import RedisEngine
+from ood.data.engines.shared import ManagedServer
 from ood.model.logins import Login
 
 NO_POSTGRES = "" if any(PROGRAMS.glob("*/bin/postgres")) else "PostgreSQL (apt install postgresql)"
@@ -29,7 +29,7 @@ MEMORY = Path("/dev/shm")
 """Keep data in memory: the servers spend more time waiting for the disk than working."""
 clock = MonotonicClock(reactor)  # type: ignore[arg-type]
 
-S = TypeVar("S", ManagedPostgres, ManagedMariadb)
+S = TypeVar("S", bound=ManagedServer)
 
 
 def server_directory(case: TestCase) -> Path:
@@ -56,14 +56,11 @@ def postgres(case: TestCase) -> PostgresEngine:
     return PostgresEngine(Clients(reactor), managed(case, ManagedPostgres))
 
 
-def as_debian(server: ManagedPostgres | ManagedMariadb) -> PostgresEngine | MariadbEngine:
+def as_debian(server: ManagedPostgres) -> PostgresEngine:
     """Return an engine that treats a test's server as the system server from Debian's package."""
     administrator = {"user": server.user, "role": server.role}
-    if isinstance(server, ManagedPostgres):
-        system = type("Server", (SystemPostgres,), {"sockets": server.sockets, **administrator})
-        return PostgresEngine(Clients(reactor), system())
-    system = type("Server", (SystemMariadb,), {"socket": server.socket, **administrator})
-    return MariadbEngine(Clients(reactor), system(), server.directory, clock)
+    system = type("Server", (SystemPostgres,), {"sockets": server.sockets, **administrator})
+    return PostgresEngine(Clients(reactor), system())
 
 
 def redis(case: TestCase, directory: Path | None = None) -> RedisEngine:
@@ -85,10 +82,3 @@ async def psql(login: Login, text: str) -> str:
     shell = PostgresEngine.shell(cast(PostgresEngine, None), login)
     arguments = (*shell.arguments, "-XqAt", "--set=ON_ERROR_STOP=1")
     return await Clients(reactor).run(structs.replace(shell, arguments=arguments), text=text)
-
-
-async def mysql(engine: MariadbEngine, login: Login, text: str) -> str:
-    """Run ``text`` in the MariaDB client with a site's login; return the output."""
-    shell = engine.shell(login)
-    asked = structs.replace(shell, arguments=(*shell.arguments, *QUERY))
-    return "\n".join(await Clients(reactor).query(asked, text, unprivileged()))

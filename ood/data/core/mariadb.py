@@ -1,9 +1,10 @@
 """SQL and option files for MariaDB."""
+# ruff: noqa: S608 - every name and text is quoted
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from ood.model.logins import Login
 
@@ -15,34 +16,39 @@ HOSTS = ("localhost", "127.0.0.1")
 TAKEN = """\
 SELECT schema_name FROM information_schema.schemata UNION SELECT user FROM mysql.user;
 """
-CONTENTS = """\
-SELECT CONCAT('DROP ', IF(table_type = 'VIEW', 'VIEW', 'TABLE'), ' `',
-        REPLACE(table_name, '`', '``'), '`;')
-    FROM information_schema.tables WHERE table_schema = DATABASE()
-UNION ALL SELECT CONCAT('DROP ', routine_type, ' `', REPLACE(routine_name, '`', '``'), '`;')
-    FROM information_schema.routines WHERE routine_schema = DATABASE()
-UNION ALL SELECT CONCAT('DROP EVENT `', REPLACE(event_name, '`', '``'), '`;')
-    FROM information_schema.events WHERE event_schema = DATABASE();
+KNOWN_MODE = "SET sql_mode = 'NO_ENGINE_SUBSTITUTION';\n"
+"""Makes quotes mean the same, whatever the server's ``sql_mode`` is."""
+LAST_ZONE = "SELECT name FROM mysql.time_zone_name WHERE name IN ('Zulu', 'Etc/Zulu');\n"
+"""Finds a zone near the end of the list, so that an interrupted load is repeated."""
+SERVER = """\
+SELECT @@version; SELECT @@max_allowed_packet;
+SELECT * FROM information_schema.collation_character_set_applicability;
 """
-"""A query that prints the statements to empty a database, one per line."""
-WITHOUT_KEYS = "SET foreign_key_checks = 0;\n"
-
-TABLES = """\
-SELECT JSON_QUOTE(table_name) FROM information_schema.tables
-WHERE table_schema = DATABASE() AND table_type = 'BASE TABLE' ORDER BY table_name;
-"""
-
-WITHOUT_OWNERS = (
-    "/usr/bin/sed",
-    "-E",
-    r"/^(\/\*!5[0-9]{4}|CREATE) /s/DEFINER ?= ?`[^`]*`@`[^`]*`//g;/^(USE|CREATE DATABASE) /d",
-)
-"""Filters a dump: removes unknown users, and the database's previous name."""
+PACKET_BYTES_MAX = 1 << 30
+"""The largest value of ``max_allowed_packet``."""
+SPARE_CONNECTIONS = 100
+"""Connections that remain for other sites and for ood when a site has all of its own."""
+USUAL_CONNECTIONS = 151
+"""The default of ``max_connections``."""
 
 
 def identifier(name: str) -> str:
     """Quote a name for SQL."""
     return "`" + name.replace("`", "``") + "`"
+
+
+def literal(value: str) -> str:
+    """Quote a text for SQL."""
+    return "'" + value.replace("\\", "\\\\").replace("'", "''") + "'"
+
+
+def own_name(login: Login, purpose: str) -> str:
+    """Return the name of a database or user that ood keeps beside a site's.
+
+    The names of sites' databases have no ``$``, and their grants have no wildcards.
+    """
+    digest = hashlib.sha256(login.database.encode()).hexdigest()[:10]
+    return f"ood${login.database[:32]}${digest}${purpose}"
 
 
 def verifier(password: str) -> str:
@@ -51,37 +57,93 @@ def verifier(password: str) -> str:
     return "*" + hashlib.sha1(inner).hexdigest().upper()  # noqa: S324
 
 
-def creation(login: Login) -> str:
-    """Return the statements that create a database and its user, without revealing the password."""
-    name = identifier(login.database)
-    pattern = name.replace("_", r"\_")  # it is a wildcard in grants
-    users = [f"'{login.user}'@'{host}'" for host in HOSTS]
+def _accounts(user: str) -> list[str]:
+    return [f"{literal(user)}@'{host}'" for host in HOSTS]
+
+
+def _user(login: Login, rights: str) -> str:
+    """Return the statements that set up a user, without revealing the password."""
+    pattern = identifier(login.database).replace("_", r"\_")  # it is a wildcard in grants
     authentication = f"IDENTIFIED VIA mysql_native_password USING '{verifier(login.password)}'"
     return "".join(
+        f"CREATE USER IF NOT EXISTS {account} {authentication};\n"
+        f"ALTER USER {account} {authentication};\n"
+        f"GRANT {rights} ON {pattern}.* TO {account};\n"
+        for account in _accounts(login.user)
+    )
+
+
+def creation(login: Login) -> str:
+    """Return the statements that create a database and its user."""
+    database = f"CREATE DATABASE {identifier(login.database)} CHARACTER SET utf8mb4;\n"
+    return database + _user(login, "ALL PRIVILEGES")
+
+
+def reader(login: Login) -> str:
+    """Return the statements that set up a user that can dump a database, and change nothing."""
+    routines = f"GRANT SELECT ON mysql.proc TO {', '.join(_accounts(login.user))};\n"
+    return _user(login, "SELECT, SHOW VIEW, EXECUTE, TRIGGER, EVENT, LOCK TABLES") + routines
+
+
+def removal(databases: Iterable[str], users: Iterable[str] = ()) -> str:
+    return "".join(
         (
-            f"CREATE DATABASE {name} CHARACTER SET utf8mb4;\n",
-            *(f"CREATE USER {user} {authentication};\n" for user in users),
-            *(f"GRANT ALL PRIVILEGES ON {pattern}.* TO {user};\n" for user in users),
+            "SET foreign_key_checks = 0;\n",
+            *(f"DROP DATABASE IF EXISTS {identifier(name)};\n" for name in databases),
+            *(f"DROP USER IF EXISTS {', '.join(_accounts(user))};\n" for user in users),
         )
     )
 
 
-def removal(login: Login) -> str:
-    users = ", ".join(f"'{login.user}'@'{host}'" for host in HOSTS)
-    return f"DROP DATABASE IF EXISTS {identifier(login.database)};\nDROP USER IF EXISTS {users};\n"
+def databases_beside(login: Login) -> str:
+    """Return a query for the databases that ood keeps beside a site's."""
+    return (
+        "SELECT schema_name FROM information_schema.schemata "
+        f"WHERE LOCATE(BINARY {literal(own_name(login, ''))}, schema_name) = 1;\n"
+    )
+
+
+def disconnection(users: Sequence[str], database: str) -> str:
+    return f"""\
+DELIMITER //
+BEGIN NOT ATOMIC
+    DECLARE CONTINUE HANDLER FOR 1094 BEGIN END; -- it has ended by itself
+    FOR session IN (
+        SELECT id FROM information_schema.processlist WHERE id != CONNECTION_ID()
+        AND (BINARY db = {literal(database)} OR BINARY user IN ({", ".join(map(literal, users))}))
+    ) DO KILL CONNECTION session.id; END FOR;
+END//
+DELIMITER ;
+"""
+
+
+def connection_limits(users: Iterable[str]) -> str:
+    """Return the statements that keep some connections out of each user's reach.
+
+    The server forgets its raised limit when it restarts. A user's limit that an administrator has
+    set below the default stays.
+    """
+    return f"""\
+SELECT CAST(GREATEST({USUAL_CONNECTIONS},
+        @@max_connections + 0.0 - IF(global_value_origin = 'SQL', {SPARE_CONNECTIONS}, 0))
+        AS SIGNED)
+    INTO @allowed FROM information_schema.system_variables WHERE variable_name = 'MAX_CONNECTIONS';
+SET GLOBAL max_connections = @allowed + {SPARE_CONNECTIONS};
+DELIMITER //
+FOR account IN (
+    SELECT user, host FROM mysql.user WHERE user IN ({", ".join(map(literal, users)) or "NULL"})
+    AND max_user_connections NOT BETWEEN 1 AND {USUAL_CONNECTIONS - 1}
+    AND max_user_connections != @allowed
+) DO EXECUTE IMMEDIATE CONCAT('ALTER USER ', QUOTE(account.user), '@', QUOTE(account.host),
+    ' WITH MAX_USER_CONNECTIONS ', @allowed);
+END FOR//
+"""
 
 
 def counts(tables: Iterable[str]) -> str:
-    """Return a query that prints ``[table, rows]`` on each line."""
-    queries = (
-        f"SELECT JSON_ARRAY('{_text(table)}', COUNT(*)) FROM {identifier(table)};\n"  # noqa: S608 - quoted
-        for table in tables
-    )
+    """Return a query that prints the number of rows of each table."""
+    queries = (f"SELECT COUNT(*) FROM {identifier(table)};\n" for table in tables)
     return "".join(("START TRANSACTION WITH CONSISTENT SNAPSHOT;\n", *queries))
-
-
-def _text(value: str) -> str:
-    return value.replace("\\", "\\\\").replace("'", "''")
 
 
 def option_file(login: Login) -> str:

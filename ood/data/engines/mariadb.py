@@ -2,142 +2,66 @@
 
 from __future__ import annotations
 
-import os
-import shutil
+import re
+import secrets
 import tempfile
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import BinaryIO
 from urllib.parse import quote
 
+from msgspec.structs import replace
 from twisted.internet.defer import DeferredLock
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
-from twisted.internet.threads import deferToThread
 from twisted.logger import Logger
 from zope.interface import implementer
 
-from ood.common.atomic import sync_directory
 from ood.common.background import Background, to_the_end
-from ood.common.system import SYSTEM_PATH
-from ood.data.clients import (
-    CONNECT_SECONDS,
-    COUNT_SECONDS,
-    LOCK_SECONDS,
-    QUERY_SECONDS,
-    Clients,
-    TakenError,
-    check_complete,
-    open_dump,
-    undoing,
-    unprivileged,
-)
+from ood.data.clients import COUNT_SECONDS, Clients, TakenError, open_dump, undoing
 from ood.data.core import mariadb as sql
-from ood.data.engines.shared import ManagedServer, Server, SharedServerEngine
-from ood.data.logins import LOOPBACK, database_name, new_login
-from ood.errors import MissingPackagesError, OodError, UnavailableError
-from ood.interfaces.data import IDatabaseEngine
-from ood.model.logins import SECRET_FILE, ClientProgram, Login
-from ood.text.jsontext import parse_json
-
-SOCKET = Path("/run/mysqld/mysqld.sock")
-"""Socket of Debian's service."""
-USER = "mysql"
-"""User of Debian's service."""
-PACKAGES = ("mariadb-server",)
-TITLE = "MariaDB"
-USUAL_PORT = 3306
-QUERY = ("--batch", "--raw", "--skip-column-names", "--default-character-set=utf8mb4")
-CONNECTING = f"--connect-timeout={CONNECT_SECONDS}"
-LOCKING = f"--init-command=SET lock_wait_timeout = {LOCK_SECONDS}"
-DUMPING = (
-    *("--single-transaction", "--quick", "--routines", "--triggers", "--events", "--hex-blob"),
-    *("--no-tablespaces", "--skip-dump-date", "--default-character-set=utf8mb4"),
+from ood.data.core import mariadb_catalog as objects
+from ood.data.core.mariadb_translation import Events
+from ood.data.engines import mariadb_dumps as dumps
+from ood.data.engines.mariadb_dumps import Details, Session, client
+from ood.data.engines.mariadb_server import (
+    PACKAGES,
+    TITLE,
+    USUAL_PORT,
+    WITHOUT_COMMANDS,
+    Administrator,
+    ManagedMariadb,
+    SystemMariadb,
 )
-FIRST_LINE, LAST_LINE = b"-- M", b"-- Dump completed"
-"""Parts of the first and last lines of a complete dump."""
+from ood.data.engines.mariadb_staging import Staging
+from ood.data.engines.shared import SharedServerEngine
+from ood.data.logins import PASSWORD_BYTES, database_name, new_login
+from ood.errors import OodError
+from ood.interfaces.data import IStagingEngine
+from ood.model.logins import ClientProgram, Login
+
+STAGED = "staged"
+"""Directory for the records of staged loads."""
 BEFORE = "before"
-"""Directory for databases' previous content while a dump is loaded."""
-PRIVATE_DIRECTORY = 0o700
-RETRY_SECONDS = 2.0
-"""Retry interval for restoring the previous content: the server may be restarting."""
-REPLACING = 'printf "%s" "$1"; shift; exec "$@"'
-"""Shell script that prints its first argument, then runs the rest as a command."""
+"""Directory in which older versions kept a database's content while they loaded a dump."""
+RECOVERY_ATTEMPTS = 5
+RECOVERY_SECONDS = 5.0
+"""Pause before that content is loaded again: the server may be starting."""
+SETTINGS_SECONDS = 300.0
+"""Interval at which the server gets its settings again, because a restart resets them."""
+TRIAL = re.compile(r"ood_check(_[0-9a-f]+)?")
+"""Names of the databases in which backups are tested; their events must never run."""
 
 
-def program(name: str) -> str:
-    """Return the path of one of MariaDB's programs.
-
-    :raises MissingPackagesError: it isn't installed.
-    """
-    found = shutil.which(name, path=SYSTEM_PATH)
-    if found is None:
-        raise MissingPackagesError(TITLE, PACKAGES)
-    return found
-
-
-class SystemMariadb(Server):
-    """The server of Debian's package, whose administrator is the system's root."""
-
-    socket = SOCKET
-    user = None
-    role = "root"
-
-    async def reach(self) -> None:
-        """Check that the server is running."""
-        program("mariadbd")
-        if not self.socket.exists():
-            raise UnavailableError(f"{TITLE} doesn't run", "start it: sudo systemctl start mariadb")
-
-
-class ManagedMariadb(ManagedServer):
-    title = TITLE
-    packages = PACKAGES
-    usual_port = USUAL_PORT
-
-    @property
-    def socket(self) -> Path:
-        return self.data / "socket"
-
-    def init_command(self) -> tuple[str, ...]:
-        program("mariadbd")
-        authentication = (
-            "--auth-root-authentication-method=socket",
-            f"--auth-root-socket-user={self.role}",
-        )
-        return (
-            program("mariadb-install-db"),
-            "--no-defaults",
-            f"--datadir={self.data}",
-            *authentication,
-            "--skip-test-db",
-        )
-
-    def command(self) -> Sequence[str]:
-        return (
-            program("mariadbd"),
-            "--no-defaults",
-            f"--datadir={self.data}",
-            f"--socket={self.socket}",
-            f"--port={self.port}",
-            f"--bind-address={LOOPBACK}",
-            f"--pid-file={self.data / 'pid'}",
-        )
-
-    def ping_command(self) -> tuple[str, ...]:
-        connection = (f"--socket={self.socket}", f"--user={self.role}")
-        return (program("mariadb-admin"), "--no-defaults", *connection, "ping")
-
-
-@implementer(IDatabaseEngine)
+@implementer(IStagingEngine)
 class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
     name = "mariadb"
     title = TITLE
     packages = PACKAGES
     schemes = ("mysql", "mariadb")
     port = USUAL_PORT
-    file = "mariadb.sql"
+    file = dumps.FILE
+    transactional = False
     log = Logger()
 
     def __init__(
@@ -147,158 +71,234 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
         directory: Path,
         clock: IReactorTime,
     ) -> None:
-        """:param directory: for databases' previous content while a dump is loaded."""
+        """:param directory: for the records of staged loads."""
         super().__init__(clients, server)
+        self._admin = Administrator(clients, server)
         self._directory = directory
         self._clock = clock
+        self._local: dict[str, Login] = {}
         self._locks: defaultdict[Path, DeferredLock] = defaultdict(DeferredLock)
-        self._rollbacks: defaultdict[Path, Background] = defaultdict(Background)
+        self._packets = DeferredLock()
+        self._background = Background()
+        self._settings = Background()
+        self._reader_password = secrets.token_urlsafe(PASSWORD_BYTES)
+
+    # -- the server
 
     def start(self, logins: Sequence[Login]) -> None:
-        """Start the server if ood manages it; roll back an earlier run's unfinished loads."""
         super().start(logins)
+        self._local |= {login.database: login for login in logins if not login.external}
+        if self._local:
+            self._keep_settings(0)
         for login in logins:
-            before = self._rollback_file(login)
-            if before.exists():
-                self._roll_back_later(login, before)
+            if self._left_behind(login).exists():
+                self._background.run(f"restoring {login}", self._recover(login))
 
     async def leave(self) -> None:
-        for work in self._rollbacks.values():
-            await work.stop()
+        await self._stop_work()
         await super().leave()
+
+    async def end(self) -> None:
+        await self._stop_work()
+        await super().end()
+
+    async def _stop_work(self) -> None:
+        await self._settings.stop()
+        await self._background.stop()
+
+    def _keep_settings(self, delay: float) -> None:
+        if not len(self._settings):
+            self._settings.run("setting up MariaDB", self._repeat_settings(delay))
+
+    async def _repeat_settings(self, delay: float) -> None:
+        failures = 0
+        while True:
+            await deferLater(self._clock, delay)
+            try:
+                await self._apply_settings()
+            except OodError as error:
+                failures += 1
+                if failures == RECOVERY_ATTEMPTS:
+                    self.log.warn("can't set up MariaDB: {error}", error=str(error))
+            else:
+                failures = 0
+            delay = RECOVERY_SECONDS if 0 < failures < RECOVERY_ATTEMPTS else SETTINGS_SECONDS
+
+    async def _apply_settings(self) -> None:
+        await self._server.reach()
+        await self._admin.limit_connections(self._local.values())
+        await self._admin.load_time_zones()
+
+    # -- databases
 
     async def login(self, name: str) -> Login:
         await self._server.reach()
-        (port,) = await self._administer("SELECT @@port;")
-        free = database_name(name, await self._administer(sql.TAKEN), sql.NAME_LENGTH_MAX)
+        (port,) = await self._admin.run("SELECT @@port;")
+        free = database_name(name, await self._admin.run(sql.TAKEN), sql.NAME_LENGTH_MAX)
         return new_login(self.name, int(port), free, free)
 
     async def create(self, login: Login) -> None:
         await self._server.reach()
-        if {login.database, login.user} & {*await self._administer(sql.TAKEN)}:
+        if {login.database, login.user} & {*await self._admin.run(sql.TAKEN)}:
             raise TakenError(f"MariaDB already has a database or user {login.database}")
         async with undoing(lambda: self.drop(login)):
-            await self._administer(sql.creation(login))
+            await self._admin.run(sql.creation(login))
+            self._local[login.database] = login
+            await self._apply_settings()
+        self._keep_settings(SETTINGS_SECONDS)
 
     async def drop(self, login: Login) -> None:
-        """Remove the database and its user, if they exist and were created by ood."""
-        if not login.external:
-            await self._server.reach()
-            await self._administer(sql.removal(login))
-        self._rollback_file(login).unlink(missing_ok=True)
+        """Remove the database, its user and all that ood keeps beside it, unless it is external."""
+        async with self._lock(login):
+            if not login.external:
+                await (await self._staging(login)).discard()
+                beside = await self._admin.run(sql.databases_beside(login))
+                users = (login.user, sql.own_name(login, "dump"))
+                await self._admin.disconnect(*users, database=login.database)
+                await self._admin.run(sql.removal([*beside, login.database], users))
+                self._local.pop(login.database, None)
+                self._given_up(login).unlink(missing_ok=True)
+                self._left_behind(login).unlink(missing_ok=True)
 
     def shell(self, login: Login) -> ClientProgram:
-        return _as_site(login, "mariadb", CONNECTING)
+        options = (*WITHOUT_COMMANDS, dumps.CONNECTING, dumps.LARGEST_PACKETS)
+        return client(login, "mariadb", *options, "--default-character-set=utf8mb4")
 
     def dumping(self, login: Login) -> ClientProgram:
-        return _as_site(login, "mariadb-dump", *DUMPING)
+        return client(login, "mariadb-dump", *dumps.DUMPING, dumps.SNAPSHOT, dumps.HISTORY)
 
     async def check(self, login: Login) -> None:
-        await self._query(login, "SELECT 1;")
+        await Session(self._clients, login).query("SELECT 1;")
+
+    async def counts(self, login: Login) -> Mapping[str, int]:
+        session = await self._reader(login)
+        tables = (await session.catalog()).names("BASE TABLE")
+        rows = await session.query(sql.counts(tables), COUNT_SECONDS)
+        return dict(zip(tables, map(int, rows), strict=True))
+
+    async def _reader(self, login: Login) -> Session:
+        """Return a session that reads a database even if its site has used up its connections.
+
+        Its user can see the routines of all sites, so no site's system user gets its password.
+        """
+        if login.external:
+            return Session(self._clients, login)
+        await self._server.reach()
+        reader = replace(login, user=sql.own_name(login, "dump"), password=self._reader_password)
+        await self._admin.run(sql.reader(reader))
+        return Session(self._clients, reader, self._admin.server_user)
+
+    # -- dumps
 
     async def dump(self, login: Login, directory: Path) -> None:
-        """Write a consistent state of the database into an empty directory.
+        async with self._lock(login):
+            details = await (await self._reader(login)).dump(directory)
+        for remark in details.remarks():
+            self.log.warn("in the dump of {database}, {remark}", database=login, remark=remark)
 
-        :raises UnavailableError: a dump is being loaded into it.
-        """
-        if self._rollback_file(login).exists():
-            reason = f"a dump is being loaded into the database {login.database}"
-            raise UnavailableError(reason, "try again when that has finished")
-        await self._clients.dump_to(self.dumping(login), directory / self.file)
+    async def compare(self, login: Login, directory: Path) -> None:
+        await (await self._reader(login)).compare(directory)
 
     async def load(self, login: Login, directory: Path) -> None:
         """Replace the whole content of the database by a dump.
 
-        MariaDB can't do that in one transaction. So the previous content is kept until the dump is
-        loaded, and restored after a failure, if necessary by the next ood.
+        An external database is emptied first, and stays incomplete if the dump fails.
         """
-        before = self._rollback_file(login)
-        with open_dump(directory / self.file) as dump:
-            check_complete(dump, FIRST_LINE, LAST_LINE)
-            async with self._locks[before]:
-                await self._rollbacks[before].stop()
-                if not before.exists():
-                    await self._save_for_rollback(login, before)
-                try:
-                    await to_the_end(self._replace(login, dump))
-                except BaseException:
-                    await self._roll_back(login, before)
-                    raise
-                before.unlink()
+        async with self._lock(login):
+            await self._load(login, directory, keep_old=False)
+            self._give_up(login)
 
-    def _rollback_file(self, login: Login) -> Path:
-        """Return the file with a database's previous content; it exists while a rollback may be
-        needed.
-        """
+    async def _load(self, login: Login, directory: Path, *, keep_old: bool) -> str:
+        if not self.can_stage(login):
+            await self._load_in_place(login, directory)
+            return ""
+        staging = await self._staging(login)
+        await staging.stage(directory)
+        return await to_the_end(staging.switch(_events(login), keep_old=keep_old))
+
+    async def _load_in_place(self, login: Login, directory: Path) -> None:
+        session, charset = Session(self._clients, login), Details.read(directory).charset
+        with open_dump(directory / self.file) as dump:
+            found = await dumps.inspect(self._clients, dump)
+            job = await session.loading(found.names, Events.KEEP)
+            await dumps.work_on(self._clients, dump, replace(job, rehearsal=True))
+            catalog = await session.catalog()
+            changed = all(charset) and charset != catalog.charset
+            first = [
+                *([objects.charset_change(login.database, charset)] if changed else []),
+                "SET foreign_key_checks = 0",
+                *catalog.removals(login.database, *objects.PROGRAMS, *objects.STORED),
+            ]
+            await to_the_end(dumps.work_on(self._clients, dump, replace(job, first=first)))
+
+    # -- IStagingEngine
+
+    def can_stage(self, login: Login) -> bool:
+        return not login.external
+
+    async def stage(self, login: Login, directory: Path) -> Sequence[str]:
+        return await (await self._staging(login)).stage(directory)
+
+    async def switch(self, login: Login, *, keep_old: bool) -> str:
+        async with self._lock(login):
+            self._give_up(login)
+            return await (await self._staging(login)).switch(_events(login), keep_old=keep_old)
+
+    async def unstage(self, login: Login) -> None:
+        if self.can_stage(login):
+            await (await self._staging(login)).unstage()
+
+    async def _staging(self, login: Login) -> Staging:
+        await self._server.reach()
+        return Staging(self._clients, self._admin, login, self._directory / STAGED, self._packets)
+
+    def _lock(self, login: Login) -> DeferredLock:
+        """Return the lock that keeps a database from being dumped while it is replaced."""
+        return self._locks[self._left_behind(login)]
+
+    # -- loads that older versions left unfinished
+
+    def _left_behind(self, login: Login) -> Path:
         name = quote(f"{login.host}:{login.port}:{login.database}", safe="")
         return self._directory / BEFORE / f"{name}.sql"
 
-    async def _save_for_rollback(self, login: Login, before: Path) -> None:
-        before.parent.mkdir(mode=PRIVATE_DIRECTORY, parents=True, exist_ok=True)
-        with tempfile.TemporaryDirectory(dir=before.parent) as directory:
-            await self.dump(login, Path(directory))
-            written = Path(directory, self.file)
-            with written.open("rb") as file:
-                await deferToThread(os.fsync, file.fileno())
-            written.rename(before)
-        sync_directory(before.parent)
+    def _given_up(self, login: Login) -> Path:
+        return self._left_behind(login).with_suffix(".kept.sql")
 
-    async def _roll_back(self, login: Login, before: Path) -> None:
-        """Restore a database's previous content, once the server runs."""
-        try:
-            await self._load_previous(login, before)
-        except OodError:
-            self._roll_back_later(login, before)
+    def _give_up(self, login: Login) -> None:
+        """Keep a file that was left behind, but never load it over newer data."""
+        if self._left_behind(login).exists():
+            self._left_behind(login).rename(self._given_up(login))
 
-    def _roll_back_later(self, login: Login, before: Path) -> None:
-        work = self._keep_trying(login, before)
-        self._rollbacks[before].run(f"restoring the database {login.database}", work)
-
-    async def _keep_trying(self, login: Login, before: Path) -> None:
-        while before.exists():
-            try:
-                await self._load_previous(login, before)
-            except OodError as error:
-                self.log.warn("{database} waits: {error}", database=login, error=str(error))
-                await deferLater(self._clock, RETRY_SECONDS)
-
-    async def _load_previous(self, login: Login, before: Path) -> None:
-        with open_dump(before) as old:
-            await to_the_end(self._replace(login, old))
-        before.unlink()
-
-    async def _replace(self, login: Login, dump: BinaryIO) -> None:
-        statements = await self._query(login, sql.CONTENTS)
-        emptying = sql.WITHOUT_KEYS + "".join(f"{one}\n" for one in statements)
-        script = ("/bin/sh", "-c", REPLACING, "sh", emptying, *sql.WITHOUT_OWNERS)
-        reader = ClientProgram(arguments=script)
-        await self._clients.pipe(reader, _batch(login), stdin=dump)
-
-    async def counts(self, login: Login) -> Mapping[str, int]:
-        tables = [str(parse_json(one.encode())) for one in await self._query(login, sql.TABLES)]
-        lines = await self._query(login, sql.counts(tables), COUNT_SECONDS)
-        return dict(parse_json(line.encode()) for line in lines)
-
-    async def _query(
-        self, login: Login, text: str, seconds: float = QUERY_SECONDS
-    ) -> Sequence[str]:
-        return await self._clients.query(_batch(login), text, unprivileged(), seconds)
-
-    async def _administer(self, text: str) -> Sequence[str]:
-        server = self._server
-        connection = ("--no-defaults", f"--socket={server.socket}", f"--user={server.role}")
-        client = ClientProgram(arguments=(program("mariadb"), *connection, *QUERY))
-        return await self._clients.query(client, text, server.user)
+    async def _recover(self, login: Login) -> None:
+        """Give a database the content that it had before a load; its file is the only copy."""
+        async with self._lock(login):
+            for attempt in range(1, RECOVERY_ATTEMPTS + 1):
+                try:
+                    with tempfile.TemporaryDirectory(prefix="ood-load") as directory:
+                        Path(directory, self.file).symlink_to(self._left_behind(login).absolute())
+                        kept = await self._load(login, Path(directory), keep_old=True)
+                except OodError as error:
+                    if attempt < RECOVERY_ATTEMPTS:
+                        await deferLater(self._clock, RECOVERY_SECONDS)
+                        continue
+                    self._give_up(login)
+                    self.log.error(
+                        "{database} is incomplete since a load failed, and can't be restored: "
+                        "{error}. Its content is in {path}; load it with ood database load",
+                        database=login,
+                        error=str(error),
+                        path=self._given_up(login),
+                    )
+                else:
+                    self._left_behind(login).unlink()
+                    self.log.warn(
+                        "{database} has the content from before an unfinished load again{kept}",
+                        database=login,
+                        kept=kept and f"; the tables that it had are in {kept}",
+                    )
+                return
 
 
-def _batch(login: Login) -> ClientProgram:
-    return _as_site(login, "mariadb", *QUERY, CONNECTING, LOCKING)
-
-
-def _as_site(login: Login, name: str, *options: str) -> ClientProgram:
-    connection = (f"--host={login.host}", f"--port={login.port}", f"--user={login.user}")
-    secret = f"--defaults-file={SECRET_FILE}"  # must be the first option
-    return ClientProgram(
-        arguments=(program(name), secret, "--protocol=TCP", *connection, *options, login.database),
-        secret=sql.option_file(login),
-    )
+def _events(login: Login) -> Events:
+    return Events.KEEP if TRIAL.fullmatch(login.database) else Events.RESUME

@@ -1,0 +1,191 @@
+"""The objects of a MariaDB database, and the statements that remove or move them."""
+# ruff: noqa: S608 - every name and text is quoted
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+
+from ood.data.core.mariadb import identifier, literal
+
+PENDING = "ood$pending"
+"""A table that leaves the staged database in the same statement as the staged tables."""
+DEFINITIONS = "ood$definitions"
+"""A table with the views, triggers, routines and events of a database that is kept."""
+MOVE_SECONDS = 600
+"""Time to wait for an earlier attempt to move tables, which itself waits only a minute."""
+STORED = ("BASE TABLE", "SYSTEM VERSIONED", "SEQUENCE")
+PROGRAMS = ("EVENT", "TRIGGER", "VIEW", "PROCEDURE", "FUNCTION", "PACKAGE")
+SNAPSHOT_ENGINES = ("InnoDB", "ROCKSDB")
+"""Engines that a transaction reads as of one moment."""
+
+
+@dataclass(frozen=True)
+class Entry:
+    """:ivar kind: a kind of object as the server names it, or a finding of :func:`query`."""
+
+    kind: str
+    name: str
+    detail: str
+
+
+def query(database: str) -> str:
+    """Return the queries for a :class:`Catalog`; they work on MySQL too."""
+    name = f"_utf8mb4 x'{database.encode().hex()}'"
+    columns = f"information_schema.columns WHERE table_schema = {name}"
+    engine = "IF(row_format IS NULL, NULL, engine)"  # the format is known if the table opens
+    sources = (
+        ("table_type", "table_name", engine, f"tables WHERE table_schema = {name}"),
+        ("'TRIGGER'", "trigger_name", "''", f"triggers WHERE trigger_schema = {name}"),
+        ("routine_type", "routine_name", "''", f"routines WHERE routine_schema = {name}"),
+        ("'EVENT'", "event_name", "''", f"events WHERE event_schema = {name}"),
+        ("'definition'", "table_name", "view_definition", f"views WHERE table_schema = {name}"),
+        (
+            *("'charset'", "default_character_set_name", "default_collation_name"),
+            f"schemata WHERE schema_name = {name}",
+        ),
+    )
+    return "".join(
+        (
+            *(
+                f"SELECT {kind}, HEX({named}), HEX(IFNULL({detail}, '')) "
+                f"FROM information_schema.{at};\n"
+                for kind, named, detail, at in sources
+            ),
+            f"SELECT DISTINCT 'readable', HEX(table_name), '' FROM {columns};\n",
+            f"SELECT 'transaction history', HEX(table_name), '' FROM {columns} "
+            "AND generation_expression = 'ROW START' AND data_type = 'bigint';\n",
+        )
+    )
+
+
+class Catalog:
+    def __init__(self, lines: Iterable[str]) -> None:
+        rows = (line.split("\t") for line in lines)
+        self._entries = [Entry(kind, _decoded(name), _decoded(more)) for kind, name, more in rows]
+
+    def of(self, *kinds: str) -> list[Entry]:
+        return [entry for kind in kinds for entry in self._entries if entry.kind == kind]
+
+    def names(self, *kinds: str) -> list[str]:
+        return [entry.name for entry in self.of(*kinds)]
+
+    @property
+    def charset(self) -> tuple[str, str]:
+        """Character set and collation; empty if the database doesn't exist."""
+        return next(((entry.name, entry.detail) for entry in self.of("charset")), ("", ""))
+
+    @property
+    def broken_views(self) -> dict[str, str]:
+        """The queries of the views that use something that doesn't exist."""
+        readable = set(self.names("readable"))
+        return {
+            view.name: view.detail for view in self.of("definition") if view.name not in readable
+        }
+
+    @property
+    def damaged_tables(self) -> list[str]:
+        """The tables that the server can't open."""
+        return [table.name for table in self.of(*STORED) if not table.detail]
+
+    @property
+    def has_snapshots(self) -> bool:
+        """Whether one transaction reads all tables as of the same moment."""
+        tables = self.of("BASE TABLE", "SYSTEM VERSIONED")
+        return all(table.detail in SNAPSHOT_ENGINES for table in tables)
+
+    def removals(self, database: str, *kinds: str) -> list[str]:
+        return [
+            f"DROP {'TABLE' if entry.kind in STORED else entry.kind} IF EXISTS "
+            + qualified(database, entry.name)
+            if entry.kind != "PACKAGE"  # the only mode that knows them
+            else "SET STATEMENT sql_mode = 'ORACLE' FOR EXECUTE IMMEDIATE "
+            + literal(f"DROP PACKAGE IF EXISTS {qualified(database, entry.name)}")
+            for entry in self.of(*kinds)
+        ]
+
+
+def _decoded(text: str) -> str:
+    return bytes.fromhex(text).decode("utf-8", "replace")
+
+
+def qualified(database: str, name: str) -> str:
+    return f"{identifier(database)}.{identifier(name)}"
+
+
+def script(statements: Iterable[str]) -> str:
+    return "".join(f"{statement};\n" for statement in statements)
+
+
+def charset_change(database: str, charset: Sequence[str]) -> str:
+    name, collation = map(identifier, charset)
+    return f"ALTER DATABASE {identifier(database)} CHARACTER SET {name} COLLATE {collation}"
+
+
+def renaming(*moves: tuple[Iterable[str], str, str]) -> str:
+    """Return one atomic statement that moves tables, each list from one database to another."""
+    pairs = (
+        f"{qualified(source, table)} TO {qualified(target, table)}"
+        for tables, source, target in moves
+        for table in tables
+    )
+    return f"RENAME TABLE {', '.join(pairs)}"
+
+
+def exclusively(database: str) -> str:
+    """Return a statement that waits for other connections that have run it, until they end.
+
+    The server finishes a statement even if its client has been killed.
+    """
+    return f"DO GET_LOCK({literal(database)}, {MOVE_SECONDS})"
+
+
+def clearing(table: str, database: str, kept: str) -> str:
+    """Return a statement that moves a damaged table away, or drops it if the server can't."""
+    attempt = (
+        "BEGIN NOT ATOMIC DECLARE EXIT HANDLER FOR SQLEXCEPTION "
+        f"DROP TABLE IF EXISTS {qualified(database, table)}; "
+        f"{renaming(([table], database, kept))}; END"
+    )
+    return f"EXECUTE IMMEDIATE {literal(attempt)}"
+
+
+def keeping_definitions(database: str, kept: str) -> str:
+    """Return the statement that copies the text of all that can't move to another database."""
+    name = literal(database)
+    return f"""\
+CREATE TABLE IF NOT EXISTS {qualified(kept, DEFINITIONS)} AS
+SELECT 'VIEW' AS kind, table_name AS name, '' AS head, BINARY view_definition AS body
+    FROM information_schema.views WHERE table_schema = {name}
+UNION ALL SELECT 'TRIGGER', trigger_name,
+    CONCAT_WS(' ', action_timing, event_manipulation, 'ON', event_object_table),
+    BINARY action_statement
+    FROM information_schema.triggers WHERE trigger_schema = {name}
+UNION ALL SELECT type, name, CONVERT(CONCAT('(', param_list, ') ', returns) USING utf8mb3), body
+    FROM mysql.proc WHERE db = {name}
+UNION ALL SELECT 'EVENT', name, CONCAT_WS(' ', execute_at, interval_value, interval_field), body
+    FROM mysql.event WHERE db = {name}"""
+
+
+def sequence_defaults(database: str) -> str:
+    """Return a query for the defaults of columns that name a sequence, and so its database."""
+    return f"""\
+SELECT HEX(table_name), HEX(column_name), HEX(column_default) FROM information_schema.columns
+    JOIN information_schema.tables USING (table_schema, table_name)
+    WHERE columns.table_schema = {literal(database)} AND tables.table_schema = {literal(database)}
+    AND table_type != 'VIEW' AND LOCATE({literal(identifier(database) + ".")}, column_default);
+"""
+
+
+def default_changes(lines: Iterable[str], staged: str, live: str) -> tuple[list[str], list[str]]:
+    """Return the statements that take these defaults from staged tables, and give them back."""
+    taking, giving = [], []
+    for line in lines:
+        table, column, default = map(_decoded, line.split("\t"))
+        alter = "SET STATEMENT system_versioning_alter_history = KEEP FOR ALTER TABLE {} ALTER {} "
+        taking.append(alter.format(qualified(staged, table), identifier(column)) + "DROP DEFAULT")
+        giving.append(
+            alter.format(qualified(live, table), identifier(column))
+            + f"SET DEFAULT ({default.replace(identifier(staged), identifier(live))})"
+        )
+    return taking, giving

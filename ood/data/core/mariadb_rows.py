@@ -1,0 +1,225 @@
+"""The rows in a dump for MariaDB: their digests, and values that need special care."""
+
+from __future__ import annotations
+
+import hashlib
+import re
+from collections import Counter
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+
+from ood.data.core.mariadb_lexer import DumpError, Lexer, Statement, Token, shown
+from ood.data.core.mariadb_statements import (
+    Definition,
+    Edit,
+    Insert,
+    columns_of,
+    definition_of,
+    edited,
+    event_status,
+    insert_of,
+    qualifiers,
+    subject_of,
+    unquoted,
+    without_definer,
+)
+
+LARGE_VALUE_BYTES = 4096
+"""Size from which a value of an oversized statement is sent on its own."""
+PIECE_BYTES = 256 << 10
+"""Part of a large value that one statement sends; in hex it fits into a packet of 1 MB."""
+
+_ROW = re.compile(rb"\([^'()]*(?:(?:'[^']*'|\([^()]*\))[^'()]*)*\)")
+_ROW_PART = re.compile(rb"'[^']*'|[(),]")
+_LITERAL = re.compile(rb"(_binary ?)?((?:'[^']*')+)|\b0x([0-9A-Fa-f]+)")
+_ESCAPE = re.compile(rb"(?s)\\.|''")
+_ESCAPED = {
+    b"\\0": b"\0",
+    b"\\b": b"\b",
+    b"\\n": b"\n",
+    b"\\r": b"\r",
+    b"\\t": b"\t",
+    b"\\Z": b"\x1a",
+    b"\\%": b"\\%",
+    b"\\_": b"\\_",
+}
+
+
+def _masked(statement: Statement) -> bytes:
+    """Return a text of the same length in which every quote begins or ends a string."""
+    if not statement.quoting.backslashes:
+        return statement.text
+    return statement.text.replace(b"\\\\", b"\\B").replace(b"\\'", b"\\Q")
+
+
+def _rows(statement: Statement, insert: Insert) -> list[bytes]:
+    return _ROW.findall(_masked(statement), insert.start)
+
+
+def _digest(text: bytes) -> int:
+    return int.from_bytes(hashlib.blake2b(text, digest_size=16).digest(), "big")
+
+
+@dataclass
+class Content:
+    """Digests of a dump that mariadb-dump wrote, each by the title of its object.
+
+    The digests of rows are added up, so that their order doesn't matter.
+    """
+
+    server: bytes = b""
+    definitions: dict[str, int] = field(default_factory=dict)
+    rows: Counter[str] = field(default_factory=Counter)
+    counts: Counter[str] = field(default_factory=Counter)
+
+
+def content_of(read: Callable[[int], bytes]) -> Content:
+    content, database = Content(), b""
+
+    def commented(text: bytes) -> None:
+        nonlocal database
+        if text.startswith(b"-- Host: "):
+            database = text.partition(b"Database: ")[2].strip()
+        elif text.startswith(b"-- Server version"):
+            content.server = text
+
+    for statement in Lexer(read, commented):
+        if insert := insert_of(statement):
+            title, rows = f"table {shown(insert.table)}", _rows(statement, insert)
+            content.rows[title] += sum(map(_digest, rows))
+            content.counts[title] += len(rows)
+        elif definition := definition_of(statement):
+            if definition.verb == b"CREATE":
+                text = _normalised(statement, definition, database)
+                content.definitions[definition.title] = _digest(text)
+        elif len(head := statement.head()) > 3 and head[1].key == b"SETVAL":
+            content.rows[f"sequence {shown(head[3].value)}"] = _digest(head[5].text)
+    return content
+
+
+def _normalised(statement: Statement, definition: Definition, database: bytes) -> bytes:
+    """Return a definition without the parts that depend on where it is loaded."""
+    tokens = list(statement.tokens())
+    edits: list[Edit] = [*without_definer(definition)]
+    edits += ((token.start, token.end + 1, b"") for token in qualifiers(tokens, database))
+    if definition.kind == b"EVENT":
+        edits.append((*event_status(tokens, definition)[:2], b""))
+    text = re.sub(rb" AUTO_INCREMENT=\d+", b"", edited(statement.text, edits))
+    return b" ".join(token.text for token in Statement(text, 0, statement.quoting).tokens())
+
+
+def differences(saved: Content, found: Content, *, only_counted: list[str]) -> Iterator[str]:
+    """Yield how a database differs from a dump.
+
+    :param only_counted: tables whose rows get new values when they are loaded.
+    """
+    for title in saved.definitions.keys() - found.definitions.keys():
+        yield f"the {title} is missing"
+    for title in found.definitions.keys() - saved.definitions.keys():
+        yield f"the {title} isn't in the dump"
+    for title, digest in saved.definitions.items():
+        if saved.counts[title] != found.counts[title]:
+            yield f"the {title} has {found.counts[title]} rows instead of {saved.counts[title]}"
+        elif saved.rows[title] != found.rows[title]:
+            if title.removeprefix("table ") not in only_counted:
+                yield f"the {title} has other values"
+        # Another version of the server may word the same definition differently.
+        elif saved.server == found.server and found.definitions.get(title, digest) != digest:
+            yield f"the {title} is defined differently"
+
+
+class EmptyEnums:
+    """Counts empty values in ENUM columns that have no such member.
+
+    MariaDB stores them for invalid values outside its strict mode. Loading them again is exact, but
+    causes the same warning as a value that is lost.
+    """
+
+    def __init__(self) -> None:
+        self._columns: dict[bytes, list[bytes]] = {}
+        self._enums: dict[bytes, set[bytes]] = {}
+
+    def define(self, statement: Statement, definition: Definition) -> None:
+        columns = columns_of(list(statement.tokens()), definition)
+        self._columns[definition.name] = [column[0].value for column in columns]
+        self._enums[definition.name] = {column[0].value for column in columns if _is_enum(column)}
+
+    def count(self, statement: Statement, insert: Insert) -> int:
+        enums = self._enums.get(insert.table)
+        if not enums or b"''" not in statement.text:
+            return 0
+        listed = [unquoted(name.strip()) for name in insert.columns.split(b",") if name]
+        columns = listed or self._columns[insert.table]
+        return sum(
+            value == b"''" and column in enums
+            for row in _rows(statement, insert)
+            if b"''" in row
+            for column, value in zip(columns, _values(row), strict=False)
+        )
+
+
+def _is_enum(column: list[Token]) -> bool:
+    members = column[: next((n for n, token in enumerate(column) if token.key == b")"), 0)]
+    return column[1].key == b"ENUM" and all(token.text != b"''" for token in members)
+
+
+def _values(row: bytes) -> Iterator[bytes]:
+    depth, start = 0, 1
+    for found in _ROW_PART.finditer(row):
+        depth += (found[0] == b"(") - (found[0] == b")")
+        if depth == 0 or (depth == 1 and found[0] == b","):
+            yield row[start : found.start()].strip()
+            start = found.end()
+
+
+def within_packets(statement: Statement, packet_bytes: int) -> Iterator[bytes]:
+    """Yield statements that do what one does that is too long for the server.
+
+    Its large values are assembled in variables: a dump needs up to twice their size.
+
+    :raises DumpError: that isn't enough.
+    """
+    insert = insert_of(statement)
+    edits: list[Edit] = []
+    for found in _LITERAL.finditer(_masked(statement), insert.start) if insert else ():
+        if found.end() - found.start() < LARGE_VALUE_BYTES:
+            continue
+        variable = b"@ood_value_%d" % len(edits)
+        value, binary = _value(statement, found)
+        if len(value) > packet_bytes:
+            raise _too_large(statement, len(value), packet_bytes)
+        yield b"SET %b = x''" % variable
+        for start in range(0, len(value), PIECE_BYTES):
+            piece = value[start : start + PIECE_BYTES].hex().encode()
+            yield b"SET %b = CONCAT(%b, x'%b')" % (variable, variable, piece)
+        edits.append(
+            (*found.span(), variable if binary else b"CONVERT(%b USING utf8mb4)" % variable)
+        )
+    text = edited(statement.text, edits)
+    if len(text) > packet_bytes - LARGE_VALUE_BYTES:
+        raise _too_large(statement, len(statement.text), packet_bytes)
+    yield text
+
+
+def _value(statement: Statement, found: re.Match[bytes]) -> tuple[bytes, bool]:
+    """Return the value of a literal, and whether it is binary."""
+    if found[3]:
+        return bytes.fromhex(found[3].decode()), True
+    text = statement.text[found.start(2) + 1 : found.end(2) - 1]
+    if statement.quoting.backslashes:
+        value = _ESCAPE.sub(lambda escape: _ESCAPED.get(escape[0], escape[0][1:]), text)
+    else:
+        value = text.replace(b"''", b"'")
+    try:
+        value.decode()
+    except UnicodeDecodeError:
+        return value, True
+    return value, bool(found[1])
+
+
+def _too_large(statement: Statement, size: int, packet_bytes: int) -> DumpError:
+    return DumpError(
+        f"line {statement.line} of the dump ({subject_of(statement)}) needs {size >> 20} MB, "
+        f"but the server's max_allowed_packet is {packet_bytes >> 20} MB",
+        "raise that setting of the server",
+    )

@@ -1,0 +1,161 @@
+"""Reads a dump for MariaDB from start to end, and refuses it if it can't be loaded as a whole."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+from ood.data.core.mariadb_lexer import DumpError, Lexer, Statement, incomplete, shown
+from ood.data.core.mariadb_statements import Definition, definition_of, insert_of
+
+NAMES_SHOWN = 20
+ENDINGS = {
+    re.compile(rb"-- (?:MySQL|MariaDB) dump \d"): re.compile(rb"-- Dump completed"),
+    re.compile(rb"-- Adminer \S+ .*dump"): re.compile(rb"-- \d{4}-\d\d-\d\d \d\d:"),
+}
+"""The first and the last comment of programs that mark the end of their dumps."""
+AMBIGUOUS_CHARSETS = frozenset({b"BIG5", b"CP932", b"GBK", b"GB18030", b"SJIS"})
+"""Character sets in which a part of a character can look like a backslash."""
+
+_DATABASE = re.compile(rb"-- Host: \S* +Database: (.*\S)|-- [^:`]{1,40}: `([^`]+)`\s*$")
+_PHPMYADMIN = b"-- phpMyAdmin SQL Dump"
+_SAVED = b"@OLD_CHARACTER_SET_CLIENT"
+
+
+@dataclass
+class Survey:
+    """:ivar names: names that the dump has for its database.
+    :ivar longest_bytes: the size of its longest statement.
+    """
+
+    names: set[bytes] = field(default_factory=set)
+    longest_bytes: int = 0
+
+
+def survey(read: Callable[[int], bytes]) -> Survey:
+    """:raises DumpError: the dump is empty or incomplete, or isn't one database of MariaDB."""
+    surveyor = _Surveyor()
+    for statement in Lexer(read, surveyor.comment):
+        surveyor.statement(statement)
+    return surveyor.finish()
+
+
+class _Surveyor:
+    def __init__(self) -> None:
+        self._longest = 0
+        self._used: dict[bytes, None] = {}
+        self._mentioned: dict[bytes, None] = {}
+        self._ending: re.Pattern[bytes] | None = None
+        self._completed = False
+        self._phpmyadmin = False
+        self._begun = False
+        self._creates = False
+        self._transaction = 0
+        self._unrestored = False
+        self._unended = 0
+
+    def comment(self, text: bytes) -> None:
+        if text.startswith(b"-- PostgreSQL database"):
+            raise _foreign("PostgreSQL")
+        self._phpmyadmin |= text.startswith(_PHPMYADMIN)
+        found = _DATABASE.match(text)
+        if found and found[1]:
+            self._mentioned[found[1]] = None
+        elif found and self._phpmyadmin and not (self._creates or self._mentioned):
+            self._mentioned[found[2]] = None  # the word in front of it is translated
+        if self._ending is not None and self._ending.match(text):
+            self._ending, self._completed = None, True
+        for first, last in ENDINGS.items():
+            if first.match(text):
+                self._check_ending()
+                self._ending = last
+
+    def statement(self, statement: Statement) -> None:
+        if not self._begun:
+            self._begun = True
+            _check_format(statement.text)
+        self._longest = max(self._longest, len(statement.text))
+        insert = insert_of(statement)
+        if not statement.ended and (insert or self._phpmyadmin):
+            self._unended = statement.line
+        if insert:
+            return
+        if definition := definition_of(statement):
+            self._definition(definition, statement.line)
+        else:
+            self._other(statement)
+
+    def _definition(self, definition: Definition, line: int) -> None:
+        if definition.kind != b"DATABASE":
+            self._creates |= definition.verb == b"CREATE"
+        elif definition.name:
+            self._used[definition.name] = None
+            if definition.verb == b"DROP" and self._creates and len(self._used) == 1:
+                reason = f"line {line} of the dump drops the database that it has begun to fill"
+                raise DumpError(reason, "remove the lines before it")
+
+    def _other(self, statement: Statement) -> None:
+        head = statement.head()
+        verb, second, *_ = *(token.key for token in head), b"", b""
+        if verb == b"USE" and len(head) > 1:
+            self._used[head[1].value] = None
+        elif (verb, second) == (b"START", b"TRANSACTION") or (
+            verb == b"BEGIN" and second != b"NOT"
+        ):
+            self._transaction = statement.line
+        elif verb in {b"COMMIT", b"ROLLBACK"}:
+            self._transaction = 0
+        elif verb == b"LOAD" and second in {b"DATA", b"XML"}:
+            reason = (
+                f"line {statement.line} of the dump reads another file with LOAD {shown(second)}"
+            )
+            raise DumpError(reason, "export the rows as INSERT statements")
+        elif verb == b"SET":
+            if _SAVED in statement.text:
+                self._unrestored = second == b"@" and _SAVED + b"=" in statement.text
+            self._check_charset(second, [token.value.upper() for token in head])
+
+    def _check_charset(self, second: bytes, values: list[bytes]) -> None:
+        if second == b"NAMES" and (named := AMBIGUOUS_CHARSETS.intersection(values)):
+            reason = f"the dump is written in the character set {shown(min(named)).lower()}"
+            raise DumpError(reason, "export it with --default-character-set=utf8mb4")
+
+    def _check_ending(self) -> None:
+        if self._ending is not None:
+            raise incomplete("its last line is missing")
+
+    def finish(self) -> Survey:
+        for names in (self._used, self._mentioned):
+            if len(names) > 1:
+                listed = ", ".join(map(shown, list(names)[:NAMES_SHOWN]))
+                raise DumpError(
+                    f"the dump has {len(names)} databases: {listed}",
+                    "a site has one; export only that: mysqldump --routines --events NAME",
+                )
+        self._check_ending()
+        if self._transaction:
+            raise incomplete(f"the transaction that line {self._transaction} starts has no COMMIT")
+        if self._unended:
+            raise incomplete(f"the statement in line {self._unended} doesn't end with a semicolon")
+        if self._unrestored:
+            raise incomplete("the SET statements with which it should end are missing")
+        if not self._begun:
+            raise DumpError("the dump is empty: it has no statement")
+        if not (self._creates or self._completed):
+            raise DumpError(
+                "the dump creates no table, so loading it would leave the database empty",
+                "to run statements in the database as it is: ood database shell",
+            )
+        return Survey({*self._used, *self._mentioned}, self._longest)
+
+
+def _check_format(start: bytes) -> None:
+    if start.startswith(b"PGDMP"):
+        raise _foreign("PostgreSQL")
+    if start.startswith((b"SQLite format", b"PRAGMA ")):
+        raise _foreign("SQLite")
+
+
+def _foreign(title: str) -> DumpError:
+    return DumpError(f"the dump is one of {title}, not of MariaDB or MySQL")

@@ -1,0 +1,190 @@
+"""Writes, loads and compares dumps of a MariaDB database, with the rights of a login."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Sequence
+from pathlib import Path
+from pwd import struct_passwd
+from typing import BinaryIO
+
+import msgspec
+
+from ood.common.atomic import write_file
+from ood.data.clients import (
+    CONNECT_SECONDS,
+    LOCK_SECONDS,
+    QUERY_SECONDS,
+    Clients,
+    DatabaseError,
+    client_user,
+    open_dump,
+)
+from ood.data.core import mariadb as sql
+from ood.data.core import mariadb_catalog as objects
+from ood.data.core.mariadb_catalog import Catalog
+from ood.data.core.mariadb_translation import Events
+from ood.data.engines import mariadb_program
+from ood.data.engines.mariadb_program import Compare, Inspect, Job, Load, Outcome
+from ood.data.engines.mariadb_server import LOCKING, QUERY, WITHOUT_COMMANDS, program
+from ood.model.logins import SECRET_FILE, ClientProgram, Login
+from ood.procmon.archives.unpack import separate
+from ood.procmon.system import accounts
+from ood.text.encoding import TextError
+from ood.text.jsontext import parse_json
+
+FILE = "mariadb.sql"
+DETAILS = "mariadb.json"
+"""File beside a dump with its :class:`Details`; dumps of older versions have none."""
+PRIVATE_FILE = 0o600
+CONNECTING = f"--connect-timeout={CONNECT_SECONDS}"
+LARGEST_PACKETS = f"--max-allowed-packet={sql.PACKET_BYTES_MAX}"
+DUMPING = (
+    *("--quick", "--routines", "--triggers", "--events", "--hex-blob", "--no-tablespaces"),
+    *("--skip-dump-date", "--default-character-set=utf8mb4", LARGEST_PACKETS),
+)
+SNAPSHOT, HISTORY = "--single-transaction", "--loose-dump-history"
+LOADING = (
+    *("--comments", "--show-warnings", "--quick", "--unbuffered", "--skip-reconnect"),
+    f"--init-command=SET lock_wait_timeout = {LOCK_SECONDS}, max_error_count = 65535, sql_mode = "
+    "REPLACE(REPLACE(@@sql_mode, 'NO_BACKSLASH_ESCAPES', ''), 'ANSI_QUOTES', '')",
+)
+
+
+class Details(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """What mariadb-dump doesn't say about a database.
+
+    :ivar charset: its character set and collation.
+    :ivar broken_views: the queries of views that aren't in the dump, by name.
+    :ivar without_history: system-versioned tables of which the dump has only the current rows.
+    """
+
+    charset: tuple[str, str] = ("", "")
+    broken_views: dict[str, str] = {}
+    without_history: list[str] = []
+
+    @classmethod
+    def of(cls, catalog: Catalog) -> Details:
+        # mariadb-dump saves the history of all tables or of none.
+        lost = catalog.names("SYSTEM VERSIONED") if catalog.of("transaction history") else []
+        return cls(charset=catalog.charset, broken_views=catalog.broken_views, without_history=lost)
+
+    @classmethod
+    def read(cls, directory: Path) -> Details:
+        try:
+            return msgspec.convert(parse_json((directory / DETAILS).read_bytes()), cls)
+        except FileNotFoundError:
+            return cls()
+        except (OSError, TextError, msgspec.ValidationError) as error:
+            raise DatabaseError(f"can't read {DETAILS} beside the dump: {error}") from None
+
+    def remarks(self) -> list[str]:
+        return [
+            *(
+                f"the view {name} is left out, because it uses a table, column or function that "
+                f"doesn't exist; {DETAILS} beside the dump has its query"
+                for name in self.broken_views
+            ),
+            *(
+                f"the history of the table {name} is left out, because the database has a table "
+                "that is versioned by transaction; version it by TIMESTAMP(6) instead"
+                for name in self.without_history
+            ),
+        ]
+
+
+def client(login: Login, name: str, *options: str) -> ClientProgram:
+    connection = (f"--host={login.host}", f"--port={login.port}", f"--user={login.user}")
+    secret = f"--defaults-file={SECRET_FILE}"  # must be the first option
+    return ClientProgram(
+        arguments=(program(name), secret, "--protocol=TCP", *connection, *options, login.database),
+        secret=sql.option_file(login),
+    )
+
+
+def _dumper(login: Login, catalog: Catalog, details: Details, *options: str) -> ClientProgram:
+    """Return the command that dumps all of a database that can be dumped, as of one moment."""
+    return client(
+        login,
+        "mariadb-dump",
+        *DUMPING,
+        SNAPSHOT if catalog.has_snapshots else "--lock-tables",
+        *([] if details.without_history else [HISTORY]),
+        *(f"--ignore-table={login.database}.{view}" for view in catalog.broken_views),
+        *options,
+    )
+
+
+class Session:
+    """A login, and the system user whose clients use it."""
+
+    def __init__(self, clients: Clients, login: Login, user: struct_passwd | None = None) -> None:
+        """:param user: None means the site's."""
+        self._clients = clients
+        self._login = login
+        self._user = user or client_user(login)
+        self._ids = None if self._user is None else (self._user.pw_uid, self._user.pw_gid)
+
+    def _client(self, *options: str) -> ClientProgram:
+        return client(self._login, "mariadb", *QUERY, *WITHOUT_COMMANDS, CONNECTING, *options)
+
+    async def query(self, text: str, seconds: float = QUERY_SECONDS) -> Sequence[str]:
+        return await self._clients.query(self._client(LOCKING), text, self._user, seconds)
+
+    async def catalog(self) -> Catalog:
+        return Catalog(await self.query(objects.query(self._login.database)))
+
+    async def dump(self, directory: Path, *options: str) -> Details:
+        catalog = await self.catalog()
+        details = Details.of(catalog)
+        dumper = _dumper(self._login, catalog, details, *options)
+        await self._clients.dump_to(dumper, directory / FILE, user=self._user)
+        write_file(
+            directory / DETAILS, msgspec.json.encode(details), mode=PRIVATE_FILE, durable=False
+        )
+        return details
+
+    async def loading(self, names: Sequence[bytes], events: Events) -> Load:
+        """Return the job that loads a dump into the login's database.
+
+        :param names: names that the dump has for its database.
+        """
+        version, packet_bytes, *collations = await self.query(sql.SERVER)
+        return Load(
+            client=self._client(*LOADING, LARGEST_PACKETS),
+            user=self._ids,
+            names=list(names),
+            database=self._login.database,
+            version=tuple(map(int, re.findall(r"\d+", version)[:2])),
+            collations=" ".join(collations).split(),
+            packet_bytes=int(packet_bytes),
+            events=events,
+        )
+
+    async def compare(self, directory: Path) -> None:
+        catalog, details = await self.catalog(), Details.read(directory)
+        if details == Details():  # older versions saved no history
+            details = Details(without_history=catalog.names("SYSTEM VERSIONED"))
+        dumper, only_counted = _dumper(self._login, catalog, details), details.without_history
+        job = Compare(client=dumper, user=self._ids, only_counted=only_counted)
+        with open_dump(directory / FILE) as dump:
+            await work_on(self._clients, dump, job)
+
+
+async def inspect(clients: Clients, dump: BinaryIO) -> Outcome:
+    return await work_on(clients, dump, Inspect())
+
+
+async def work_on(clients: Clients, dump: BinaryIO, job: Job) -> Outcome:
+    """Have another process do a job with a dump.
+
+    :raises DatabaseError: it failed.
+    """
+    command = separate(mariadb_program.__name__, accounts.find(None, None))
+    worker = ClientProgram(arguments=command.argv, secret=msgspec.json.encode(job).decode())
+    os.lseek(dump.fileno(), 0, os.SEEK_SET)
+    outcome = msgspec.convert(parse_json(await clients.run(worker, stdin=dump.fileno())), Outcome)
+    if outcome.error:
+        raise DatabaseError(outcome.error, outcome.hint)
+    return outcome

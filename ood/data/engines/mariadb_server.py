@@ -1,0 +1,142 @@
+"""MariaDB's server on this machine, and the settings that ood gives it."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Iterable, Sequence
+from pathlib import Path
+from pwd import struct_passwd
+
+from twisted.internet.defer import DeferredLock
+
+from ood.common.system import SYSTEM_PATH
+from ood.data.clients import COUNT_SECONDS, LOCK_SECONDS, Clients
+from ood.data.core import mariadb as sql
+from ood.data.engines.shared import ManagedServer, Server
+from ood.data.logins import LOOPBACK
+from ood.data.serverprocess import account
+from ood.errors import MissingPackagesError, UnavailableError
+from ood.model.logins import ClientProgram, Login
+
+SOCKET = Path("/run/mysqld/mysqld.sock")
+"""Socket of Debian's service."""
+USER = "mysql"
+"""User of Debian's service."""
+PACKAGES = ("mariadb-server",)
+TITLE = "MariaDB"
+USUAL_PORT = 3306
+QUERY = (
+    "--batch",
+    "--raw",
+    "--skip-column-names",
+    "--default-character-set=utf8mb4",
+    "--loose-skip-print-query-on-error",
+)
+WITHOUT_COMMANDS = ("--binary-mode", "--local-infile=0", "--loose-sandbox")
+"""Options with which the client's input can't run programs, nor read or write files."""
+LOCKING = f"--init-command=SET lock_wait_timeout = {LOCK_SECONDS}"
+ZONES = Path("/usr/share/zoneinfo")
+
+
+def program(name: str) -> str:
+    """Return the path of one of MariaDB's programs.
+
+    :raises MissingPackagesError: it isn't installed.
+    """
+    found = shutil.which(name, path=SYSTEM_PATH)
+    if found is None:
+        raise MissingPackagesError(TITLE, PACKAGES)
+    return found
+
+
+class SystemMariadb(Server):
+    """The server of Debian's package, whose administrator is the system's root."""
+
+    socket = SOCKET
+    user = None
+    role = "root"
+
+    async def reach(self) -> None:
+        """Check that the server is running."""
+        program("mariadbd")
+        if not self.socket.exists():
+            raise UnavailableError(f"{TITLE} doesn't run", "start it: sudo systemctl start mariadb")
+
+
+class ManagedMariadb(ManagedServer):
+    title = TITLE
+    packages = PACKAGES
+    usual_port = USUAL_PORT
+
+    @property
+    def socket(self) -> Path:
+        return self.data / "socket"
+
+    def init_command(self) -> tuple[str, ...]:
+        program("mariadbd")
+        authentication = (
+            "--auth-root-authentication-method=socket",
+            f"--auth-root-socket-user={self.role}",
+        )
+        return (
+            program("mariadb-install-db"),
+            "--no-defaults",
+            f"--datadir={self.data}",
+            *authentication,
+            "--skip-test-db",
+        )
+
+    def command(self) -> Sequence[str]:
+        return (
+            program("mariadbd"),
+            "--no-defaults",
+            f"--datadir={self.data}",
+            f"--socket={self.socket}",
+            f"--port={self.port}",
+            f"--bind-address={LOOPBACK}",
+            f"--pid-file={self.data / 'pid'}",
+        )
+
+    def ping_command(self) -> tuple[str, ...]:
+        connection = (f"--socket={self.socket}", f"--user={self.role}")
+        return (program("mariadb-admin"), "--no-defaults", *connection, "ping")
+
+
+class Administrator:
+    """Runs statements with all rights, over the server's socket."""
+
+    def __init__(self, clients: Clients, server: SystemMariadb | ManagedMariadb) -> None:
+        self._clients = clients
+        self._server = server
+        self._zones = DeferredLock()
+
+    @property
+    def server_user(self) -> struct_passwd | None:
+        """The system user of the server, which no site runs as."""
+        if isinstance(self._server, ManagedMariadb):
+            return self._server.user
+        return self._server.user or account(USER, TITLE, PACKAGES)
+
+    async def run(self, text: str) -> Sequence[str]:
+        """Return the lines of the result."""
+        server = self._server
+        connection = ("--no-defaults", f"--socket={server.socket}", f"--user={server.role}")
+        options = (*QUERY, *WITHOUT_COMMANDS, LOCKING)
+        client = ClientProgram(arguments=(program("mariadb"), *connection, *options))
+        return await self._clients.query(client, sql.KNOWN_MODE + text, server.user, COUNT_SECONDS)
+
+    async def disconnect(self, *users: str, database: str) -> None:
+        """End the connections of some users, and all that use a database."""
+        await self.run(sql.disconnection(users, database))
+
+    async def limit_connections(self, logins: Iterable[Login]) -> None:
+        """Give each site as many connections as the server was set up for, and the server more."""
+        await self.run(sql.connection_limits(login.user for login in logins))
+
+    async def load_time_zones(self) -> None:
+        """Fill the tables of time zones from the system's, unless that has been done."""
+        async with self._zones:
+            if ZONES.is_dir() and not await self.run(sql.LAST_ZONE):
+                reader = ClientProgram(arguments=(program("mariadb-tzinfo-to-sql"), str(ZONES)))
+                script = await self._clients.run(reader, user=self.server_user)
+                await self.run(f"USE mysql;\n{script}")

@@ -1,0 +1,237 @@
+"""Loads a dump beside a MariaDB database, and moves its tables into the database's place.
+
+MariaDB can't rename a database. It can move tables and sequences between databases in one atomic
+statement, but nothing else, so views, triggers, routines and events are created again afterwards.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+from typing import BinaryIO
+
+import msgspec
+from msgspec.structs import replace
+from twisted.internet.defer import DeferredLock
+from twisted.internet.threads import deferToThread
+
+from ood.common.atomic import replace_file, sync_directory
+from ood.data.clients import Clients, DatabaseError, open_dump, undoing
+from ood.data.core import mariadb as sql
+from ood.data.core import mariadb_catalog as objects
+from ood.data.core.mariadb_catalog import PENDING, PROGRAMS, STORED, Catalog
+from ood.data.core.mariadb_rows import LARGE_VALUE_BYTES
+from ood.data.core.mariadb_translation import Events
+from ood.data.engines.mariadb_dumps import FILE, Details, Session, inspect, work_on
+from ood.data.engines.mariadb_server import Administrator
+from ood.data.logins import new_login
+from ood.model.logins import Login
+
+PLAN = "plan.json"
+PRIVATE_DIRECTORY = 0o700
+
+
+class Plan(msgspec.Struct, frozen=True, kw_only=True):
+    """The record of a complete staged load; a dump of its programs lies beside it.
+
+    :ivar charset: character set and collation of the database.
+    :ivar defaults: statements that give columns the defaults that name a sequence.
+    :ivar old: the database for the previous tables; it is chosen when the switch begins.
+    """
+
+    charset: tuple[str, str]
+    defaults: list[str]
+    old: str = ""
+
+
+_decode = msgspec.json.Decoder(Plan).decode  # noqa: TID251 - ood's own file
+
+
+class Staging:
+    """The staged load of one database.
+
+    :param directory: for the records of all staged loads.
+    :param packets: held while the server accepts larger statements than usual.
+    """
+
+    def __init__(
+        self,
+        clients: Clients,
+        administrator: Administrator,
+        login: Login,
+        directory: Path,
+        packets: DeferredLock,
+    ) -> None:
+        self._clients = clients
+        self._admin = administrator
+        self._login = login
+        self._name = sql.own_name(login, "new")
+        self._directory = directory / login.database
+        self._packets = packets
+
+    async def stage(self, directory: Path) -> Sequence[str]:
+        await self.discard()
+        details = Details.read(directory)
+        password = new_login(self._login.engine, self._login.port, "", "").password
+        login = replace(self._login, database=self._name, user=self._name, password=password)
+        session = Session(self._clients, login)
+        with open_dump(directory / FILE) as dump:
+            async with undoing(self.discard):
+                remarks = await self._load(session, login, dump, details)
+                return [*details.remarks(), *remarks, *await self._prepare(session)]
+
+    async def _load(
+        self, session: Session, login: Login, dump: BinaryIO, details: Details
+    ) -> Sequence[str]:
+        found = await inspect(self._clients, dump)
+        await self._admin.run(sql.creation(login))
+        live = await self._catalog(self._login.database)
+        charset = details.charset if all(details.charset) else live.charset
+        first = [objects.charset_change(self._name, charset)] if all(charset) else []
+        async with self._packets_of(found.longest_bytes):
+            job = await session.loading(
+                found.names or [self._login.database.encode()], Events.SUSPEND
+            )
+            return (await work_on(self._clients, dump, replace(job, first=first))).remarks
+
+    @asynccontextmanager
+    async def _packets_of(self, size: int) -> AsyncIterator[None]:
+        """Let new connections send statements of a size; the server has no limit for just one."""
+        async with self._packets:
+            (usual,) = await self._admin.run("SELECT @@max_allowed_packet;")
+            if size > int(usual) - LARGE_VALUE_BYTES:
+                try:
+                    await self._admin.run(
+                        f"SET GLOBAL max_allowed_packet = {sql.PACKET_BYTES_MAX};"
+                    )
+                    yield
+                finally:
+                    with suppress(DatabaseError):  # a server that has ended has forgotten it
+                        await self._admin.run(f"SET GLOBAL max_allowed_packet = {usual};")
+                return
+        yield
+
+    async def _prepare(self, session: Session) -> Sequence[str]:
+        """Record all that can't be moved, and remove it from the staged database."""
+        self._directory.mkdir(mode=PRIVATE_DIRECTORY, parents=True)
+        details = await session.dump(self._directory, "--no-data", "--skip-lock-tables")
+        with open_dump(self._directory / FILE) as programs:
+            await deferToThread(os.fsync, programs.fileno())
+        staged = await self._catalog(self._name)
+        found = await self._admin.run(objects.sequence_defaults(self._name))
+        taking, giving = objects.default_changes(found, self._name, self._login.database)
+        marker = f"CREATE TABLE IF NOT EXISTS {objects.qualified(self._name, PENDING)} (id int)"
+        await session.query(
+            objects.script([*staged.removals(self._name, *PROGRAMS), *taking, marker])
+        )
+        self._write(Plan(charset=staged.charset, defaults=giving))
+        sync_directory(self._directory.parent)
+        return [
+            f"the view {name} is left out, because it uses something that the dump doesn't have"
+            for name in details.broken_views
+        ]
+
+    async def switch(self, events: Events, *, keep_old: bool) -> str:
+        plan = self._read()
+        if plan is None:
+            kept = await self._kept() if keep_old else []
+            return kept[-1] if kept else ""
+        await self._admin.run(objects.exclusively(self._name))
+        staged = await self._catalog(self._name)
+        pending = PENDING in staged.names(*STORED)
+        if not plan.old:
+            if not pending:
+                raise DatabaseError(f"the database {self._name} with the loaded dump is gone")
+            plan = replace(plan, old=await self._free_name())
+            self._write(plan)
+        await self._admin.disconnect(self._login.user, database=self._login.database)
+        if pending:
+            await self._move_tables(staged, plan.old)
+        await self._create_programs(plan, events)
+        spent = [self._name] if keep_old else [self._name, plan.old]
+        await self._admin.run(sql.removal(spent, [self._name]))
+        self._forget()
+        return plan.old if keep_old else ""
+
+    async def _move_tables(self, staged: Catalog, old: str) -> None:
+        name = self._login.database
+        live = await self._catalog(name)
+        tables = [table for table in staged.names(*STORED) if table != PENDING]
+        damaged = live.damaged_tables
+        intact = [table for table in live.names(*STORED) if table not in damaged]
+        statements = [
+            objects.exclusively(self._name),
+            f"TRUNCATE {objects.qualified(self._name, PENDING)}",  # fails if the move is done
+            "SET foreign_key_checks = 0",
+            f"CREATE DATABASE IF NOT EXISTS {sql.identifier(name)}",
+            f"CREATE DATABASE IF NOT EXISTS {sql.identifier(old)} CHARACTER SET utf8mb4",
+            objects.keeping_definitions(name, old),
+            *live.removals(name, *PROGRAMS),
+            *(objects.clearing(table, name, old) for table in damaged),
+            # InnoDB keeps the name of a table whose definition is lost.
+            *(
+                f"DROP TABLE IF EXISTS {objects.qualified(name, table)}"
+                for table in sorted({*tables} - {*intact})
+            ),
+            objects.renaming(
+                (intact, name, old),
+                (tables, self._name, name),
+                ([PENDING], self._name, old),
+            ),
+        ]
+        await self._admin.run(objects.script(statements))
+
+    async def _create_programs(self, plan: Plan, events: Events) -> None:
+        """Create views, triggers, routines and events, with the site's user as their definer."""
+        name = self._login.database
+        earlier = (await self._catalog(name)).removals(name, *PROGRAMS)
+        await self._admin.run(
+            objects.script([*earlier, objects.charset_change(name, plan.charset)])
+        )
+        job = await Session(self._clients, self._login).loading([self._name.encode()], events)
+        with open_dump(self._directory / FILE) as programs:
+            await work_on(
+                self._clients, programs, replace(job, first=plan.defaults, only_programs=True)
+            )
+
+    async def unstage(self) -> None:
+        plan = self._read()
+        if plan is None or not plan.old:
+            await self.discard()
+
+    async def discard(self) -> None:
+        """Remove the staged database; previous tables that a switch has put aside stay."""
+        self._forget()
+        await self._admin.disconnect(self._name, database=self._name)
+        await self._admin.run(sql.removal([self._name], [self._name]))
+
+    async def _kept(self) -> list[str]:
+        """Return the databases with previous tables, oldest first."""
+        names = await self._admin.run(sql.databases_beside(self._login))
+        return sorted((name for name in names if name != self._name), key=lambda n: (len(n), n))
+
+    async def _free_name(self) -> str:
+        kept = await self._kept()
+        last = int(kept[-1].rpartition("old")[2]) if kept else 0
+        return sql.own_name(self._login, f"old{last + 1}")
+
+    async def _catalog(self, database: str) -> Catalog:
+        return Catalog(await self._admin.run(objects.query(database)))
+
+    def _read(self) -> Plan | None:
+        try:
+            return _decode((self._directory / PLAN).read_bytes())
+        except FileNotFoundError:
+            return None
+
+    def _write(self, plan: Plan) -> None:
+        replace_file(self._directory / PLAN, msgspec.json.encode(plan))
+
+    def _forget(self) -> None:
+        if self._directory.exists():
+            (self._directory / PLAN).unlink(missing_ok=True)
+            sync_directory(self._directory)
+            shutil.rmtree(self._directory)
