@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import os
-import shutil
-import stat
-import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import contextmanager, nullcontext
 from functools import partial
 from pathlib import Path
-from shlex import quote
+from shlex import join, quote
 from typing import Any
 
 import click
@@ -20,28 +17,23 @@ import click
 from ood.api.types import app_path
 from ood.cli.access import ApiError
 from ood.cli.asking import choose, is_interactive, require_confirmation
-from ood.cli.input import STDIN, read_line
+from ood.cli.databaseclient import READ_BYTES, is_stream, run_shell, write_dump
+from ood.cli.databaseurl import read_url
+from ood.cli.input import STDIN
 from ood.cli.names import APP
 from ood.cli.output import is_terminal
+from ood.cli.rollback import OVERWRITE, overwriting, show_replaced
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, Invocation
-from ood.common import userfiles
-from ood.common.system import SYSTEM_PATH
+from ood.common.atomic import room_bytes
 from ood.detect.core.databases import TITLES, SiteDatabases, advice, question
 from ood.detect.core.project import Project
 from ood.detect.directory import Directory
-from ood.errors import ConflictError, NotFoundError, OodError
+from ood.errors import ConflictError, NotFoundError
 from ood.model.logins import NONE
 
-WITH_SECRET = 'secret=/proc/self/fd/$1; shift; exec "$@" 3<"$secret"'  # noqa: S105
-"""Shell script that opens the descriptor from which a database client reads its secret."""
-
-
-class ProgramError(OodError):
-    """A database client failed."""
-
-    code = "database"
-
+SPOOL = "/var/tmp"  # noqa: S108 - for files with random names
+"""Directory for a dump that comes through a pipe; /tmp may be in memory."""
 
 database = group(
     "database",
@@ -106,7 +98,7 @@ def _note(one: Mapping[str, Any]) -> str:
 @click.argument("app", type=APP)
 @ENGINE
 @click.option("--url", metavar="URL", help="Use an existing database; - reads it from stdin.")
-@click.option("--url-file", metavar="FILE", help="Read its URL from a file.")
+@click.option("--url-file", metavar="FILE", help="Read its URL from a file, such as .env.")
 def add(
     invocation: Invocation, app: str, engine: str | None, url: str | None, url_file: str | None
 ) -> None:
@@ -118,7 +110,7 @@ def add(
     if [engine, url, url_file].count(None) != 2:
         raise click.UsageError("specify either ENGINE, --url or --url-file")
     if url == STDIN or url_file is not None:
-        url = read_line(url_file or STDIN).strip()
+        url = read_url(url_file or STDIN)
     wanted = {"engine": engine} if url is None else {"url": url}
 
     async def work(session: CommandContext) -> None:
@@ -179,15 +171,20 @@ async def add_database(
     )
     name = "" if added["database"].isdecimal() else f"the database {added['database']} in "
     session.output.sentence(f"{app} has {name}{added['title']}{variables}")
+    for note in added.get("notes", ()):
+        session.output.sentence(note)
 
 
 @subcommand("shell", "ood database shell wiki.example")
 @click.argument("app", type=APP)
 @ENGINE
 def shell(invocation: Invocation, app: str, engine: str | None) -> None:
-    """Open the database's own command line, as the app's user."""
+    """Open the database's own command line, as the app's user.
+
+    SQL on stdin stops at the first error, and can't run other programs.
+    """
     invocation.require_local("database shell")
-    _run(_program(invocation, app, engine, dumps=False), None, interactive=True)
+    run_shell(_program(invocation, app, engine, dumps=False))
 
 
 @subcommand(
@@ -203,37 +200,9 @@ def dump(invocation: Invocation, app: str, file: str | None, engine: str | None)
     invocation.require_local("database dump")
     if file is None and is_terminal(sys.stdout):
         raise click.UsageError("specify a FILE: a dump can't be written to a terminal")
-    program = _program(invocation, app, engine, dumps=True)
-    if file is None:
-        _run(program, None)
-        return
-    if _is_stream(file):
-        with open(file, "wb") as stream:
-            _run(program, stream.fileno())
-        return
-    new = f"{file}.new"
-    with open(userfiles.open_file(new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "wb") as output:
-        try:
-            _run(program, output.fileno())
-        except BaseException:
-            os.unlink(new)
-            raise
-    os.replace(new, file)
-    invocation.output.say(f"Wrote {file}.")
-
-
-def _is_stream(file: str) -> bool:
-    """Whether a path names a pipe, a device or one of this process's descriptors.
-
-    Links elsewhere aren't followed, because a site may have created them.
-    """
-    if file in {"/dev/stdin", "/dev/stdout"} or file.startswith(("/dev/fd/", "/proc/self/fd/")):
-        return True
-    with suppress(OSError):
-        status = os.lstat(file)
-        is_special = stat.S_ISFIFO(status.st_mode) or stat.S_ISCHR(status.st_mode)
-        return is_special and userfiles.owner_of(file) in {0, os.geteuid()}
-    return False
+    write_dump(_program(invocation, app, engine, dumps=True), file)
+    if file is not None and not is_stream(file):
+        invocation.output.say(f"Wrote {file}.")
 
 
 def _program(
@@ -242,7 +211,7 @@ def _program(
     found: list[Mapping[str, Any]] = []
 
     async def work(session: CommandContext) -> None:
-        kind = await _engine(session, app, engine)
+        kind = (await _find(session, app, engine))["engine"]
         query = "?dumps=true" if dumps else ""
         found.append(await session.client.ask("GET", _path(app, kind, "program") + query))
 
@@ -250,16 +219,19 @@ def _program(
     return found[0]
 
 
-async def _engine(session: CommandContext, app: str, engine: str | None) -> str:
-    """Return the engine of an app's only database, or ``engine`` if the app has one there.
+async def _find(session: CommandContext, app: str, engine: str | None) -> Mapping[str, Any]:
+    """Return an app's only database, or the one in ``engine``.
 
     :raises OodError: no database matches, or several do.
     """
     answer = await session.client.ask("GET", "/databases")
-    engines = [str(one["engine"]) for one in answer["databases"] if one["app"] == app]
-    found = [one for one in engines if engine in {None, one}]
+    found: list[Mapping[str, Any]] = [
+        entry
+        for entry in answer["databases"]
+        if entry["app"] == app and engine in {None, entry["engine"]}
+    ]
     if len(found) > 1:
-        names = ", ".join(found)
+        names = ", ".join(entry["engine"] for entry in found)
         raise ConflictError(f"{app} has several databases", f"specify one of them: {names}")
     if not found:
         which = f" in {engine}" if engine else ""
@@ -268,74 +240,66 @@ async def _engine(session: CommandContext, app: str, engine: str | None) -> str:
     return found[0]
 
 
-def _run(program: Mapping[str, Any], output: int | None, *, interactive: bool = False) -> None:
-    """Run a database client, passing its secret in an anonymous file.
-
-    :param interactive: whether the client is interactive, so that the user sees its errors.
-    :raises ProgramError: the client failed.
-    """
-    secret = os.memfd_create("secret")
-    os.fchmod(secret, 0o600)
-    os.write(secret, program["secret"].encode())
-    env = {"PATH": SYSTEM_PATH, **os.environ, **program["env"]}
-    arguments = program["arguments"]
-    done = subprocess.run(  # noqa: S603 - no shell
-        ("/bin/sh", "-c", WITH_SECRET, "sh", str(secret), *arguments),
-        env=env,
-        stdout=output,
-        stderr=None if interactive else subprocess.PIPE,
-        pass_fds=[secret],
-        check=False,
-    )
-    os.close(secret)
-    if done.returncode:
-        stderr = " ".join((done.stderr or b"").decode("utf-8", "replace").split())
-        why = stderr or f"it exited with status {done.returncode}"
-        raise ProgramError(f"{os.path.basename(arguments[0])}: {why}")
-
-
 @subcommand(
     "load",
-    "ood database load wiki.example wiki.dump",
-    "zcat old.sql.gz | ood database load wiki.example - --yes",
+    "ood database load wiki.example wiki.sql.gz",
+    "ssh old-server pg_dump wiki | ood database load wiki.example - --yes",
 )
 @click.argument("app", type=APP)
 @click.argument("file")
 @ENGINE_OPTION
+@OVERWRITE
 @click.option("--yes", is_flag=True, help="Don't ask for confirmation.")
-def load(invocation: Invocation, app: str, file: str, engine: str | None, *, yes: bool) -> None:
+def load(
+    invocation: Invocation, app: str, file: str, engine: str | None, *, overwrite: bool, yes: bool
+) -> None:
     """Replace the contents of a database with a dump; - is stdin.
 
-    The dump can be one that ood wrote, or SQL from another machine. If it fails, nothing changes.
+    The dump can be one that ood wrote, or SQL from another machine, also compressed. If it fails,
+    nothing changes. Otherwise ood keeps a copy of the previous contents.
     """
     invocation.require_local("database load")
     if not yes:
-        command_line = f"ood database load {quote(app)} {quote(file)}"
-        require_confirmation(
-            invocation.output, f"Replace everything in the database of {app}?", command_line
-        )
+        words = ["ood", "database", "load", app, file, *(["--engine", engine] if engine else [])]
+        question = f"Replace everything in the database of {app}?"
+        require_confirmation(invocation.output, question, _line(words, overwrite=overwrite))
     with _on_disk(file) as path:
 
         async def work(session: CommandContext) -> None:
-            kind = await _engine(session, app, engine)
-            with session.waiting(f"loading {file}"):
-                await session.client.ask("POST", _path(app, kind, "load"), {"path": path})
-            session.output.say(f"Loaded {file} into the database of {app}.")
+            route = _path(app, (await _find(session, app, engine))["engine"], "content")
+
+            async def attempt(anyway: bool) -> Any:
+                with session.waiting(f"loading {file}"):
+                    body = {"path": path, "overwrite": anyway}
+                    return await session.client.ask("PUT", route, body)
+
+            replaced = await overwriting(session, overwrite, attempt)
+            source = "the dump" if file == STDIN else file
+            session.output.result(replaced, f"Loaded {source} into the database of {app}.")
+            show_replaced(session, replaced)
 
         invocation.run(work)
+
+
+def _line(words: list[str], *, overwrite: bool) -> str:
+    return join([*words, "--overwrite"] if overwrite else words)
 
 
 @contextmanager
 def _on_disk(file: str) -> Iterator[str]:
     """Provide a path that the service can open, since it can't read this process's pipes."""
-    if file != STDIN and not _is_stream(file):
+    if file != STDIN and not is_stream(file):
         yield os.path.abspath(file)
         return
     with (
         nullcontext(sys.stdin.buffer) if file == STDIN else open(file, "rb") as source,
-        tempfile.NamedTemporaryFile(dir="/var/tmp") as copy,
+        tempfile.NamedTemporaryFile(dir=SPOOL) as copy,
     ):
-        shutil.copyfileobj(source, copy)
+        while piece := source.read(READ_BYTES):
+            if room_bytes(os.fstatvfs(copy.fileno())) < len(piece):
+                reason = f"there isn't enough disk space for the dump in {SPOOL}"
+                raise ConflictError(reason, "save it as a file on another disk, and load that")
+            copy.write(piece)
         copy.flush()
         yield copy.name
 
@@ -343,18 +307,34 @@ def _on_disk(file: str) -> Iterator[str]:
 @subcommand("remove", "ood database remove wiki.example")
 @click.argument("app", type=APP)
 @ENGINE
+@OVERWRITE
 @click.option("--yes", is_flag=True, help="Don't ask for confirmation.")
-def remove(invocation: Invocation, app: str, engine: str | None, *, yes: bool) -> None:
-    """Remove an app's database with all its data."""
-    if not yes:
-        command_line = f"ood database remove {quote(app)}"
-        require_confirmation(
-            invocation.output, f"Remove the database of {app} with all its data?", command_line
-        )
+def remove(
+    invocation: Invocation, app: str, engine: str | None, *, overwrite: bool, yes: bool
+) -> None:
+    """Remove an app's database with all its data, after keeping a copy of it.
+
+    A database that was given by its URL is only forgotten.
+    """
 
     async def work(session: CommandContext) -> None:
-        kind = await _engine(session, app, engine)
-        await session.client.ask("DELETE", _path(app, kind))
-        session.output.say(f"{app} has no database in {kind} any more.")
+        found = await _find(session, app, engine)
+        name = "" if found["database"].isdecimal() else f" {found['database']}"
+        what = f"the {found['title']} database{name} of {app}"
+        if not yes:
+            words = ["ood", "database", "remove", app, *filter(None, [engine])]
+            question = f"Remove {what} with all its data{', for good' * found['deleted']}?"
+            question = f"Forget {what}?" if found["external"] else question
+            require_confirmation(session.output, question, _line(words, overwrite=overwrite))
+
+        async def attempt(anyway: bool) -> Any:
+            with session.waiting(f"removing {what}"):
+                route = _path(app, found["engine"], "remove")
+                return await session.client.ask("POST", route, {"overwrite": anyway})
+
+        removed = await overwriting(session, overwrite, attempt)
+        done = f"Forgot {what}." if found["external"] else f"Removed {what} with all its data."
+        session.output.result(removed, done)
+        show_replaced(session, removed)
 
     invocation.run(work)

@@ -27,7 +27,12 @@ def variables_in(path: str) -> dict[str, str]:
     :raises NotFoundError: the file can't be read.
     :raises InvalidError: a line is invalid, or the file sets no variables.
     """
-    text = re.sub("\r\n?", "\n", read_text(path))
+    return variables_of(read_text(path), path)
+
+
+def variables_of(content: str, path: str) -> dict[str, str]:
+    """Like :func:`variables_in`, for a file that has been read."""
+    text = re.sub("\r\n?", "\n", content)
     found: dict[str, str] = {}
     position = 0
     while position < len(text):

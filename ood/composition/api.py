@@ -25,6 +25,8 @@ from ood.control.metrics import (
     tls_metrics,
     traffic_metrics,
 )
+from ood.data.clients import Clients
+from ood.data.unpacking import DumpUnpacker
 from ood.interfaces import Histogram, IClusterFounder, Metric
 
 
@@ -57,6 +59,9 @@ def make_api(parts: Parts) -> Api:
             parts.databases,
             releases=parts.releases,
             configure=controller.configure,
+            locked=controller.locked,
+            copies=parts.sites,
+            unpacker=DumpUnpacker(Clients(base.reactor), base.home.path),
         ),
         search=LogSearch(controller, base.home.path, base.reactor).here,
         page=PageFiles(

@@ -2,26 +2,28 @@
 
 from __future__ import annotations
 
-import os
-import tempfile
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractAsyncContextManager, nullcontext
 from pathlib import Path
 from shlex import quote
 from typing import Any
 
+import msgspec
 from twisted.internet.defer import Deferred
 from zope.interface import implementer
 
-from ood.common import userfiles
 from ood.control.machines import Machines, RemoteRequest
+from ood.data.clients import client_user
 from ood.data.databases import Databases, RemoteDatabase
 from ood.data.logins import parse_url
+from ood.data.unpacking import DumpUnpacker
 from ood.detect.core.databases import SiteDatabases
 from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.directory import Directory
-from ood.errors import ConflictError, Fault, InvalidError, NotFoundError
+from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, OodError, UnsafeError
 from ood.interfaces import IReleases, IStore
-from ood.interfaces.data import IDatabaseAdmin
+from ood.interfaces.data import IDatabaseAdmin, ISiteCopies
+from ood.model.copies import Replaced
 from ood.model.document import App
 from ood.model.logins import ClientProgram, Database, Login
 from ood.model.placeholders import DATABASE
@@ -34,6 +36,7 @@ class DatabaseAdmin:
     """:param machines: the machines that run apps.
     :param releases: finds an app's files.
     :param configure: changes keys of an app.
+    :param locked: excludes deployments of an app during a block.
     """
 
     def __init__(
@@ -44,7 +47,13 @@ class DatabaseAdmin:
         *,
         releases: IReleases,
         configure: Configure,
+        locked: Callable[[str], AbstractAsyncContextManager[None]],
+        copies: ISiteCopies,
+        unpacker: DumpUnpacker,
     ) -> None:
+        self._locked = locked
+        self._copies = copies
+        self._unpacker = unpacker
         self._store = store
         self._machines = machines
         self._databases = databases
@@ -91,7 +100,7 @@ class DatabaseAdmin:
             where = ", ".join(site.machines)
             raise ConflictError(f"{app} runs on {where}", "repeat the command there")
         if url is not None:
-            login = self._login(url)
+            login = self._databases.for_site(app, self._login(url))
             await self._databases.engine(login.engine).check(login)
             await self._databases.keep(app, login)
         elif engine is not None:
@@ -105,10 +114,11 @@ class DatabaseAdmin:
         }
         if new:
             await self._configure(app, new)
-        return self._describe(app, login)
+        notes = tuple(self._databases.remarks(app, login))
+        return msgspec.structs.replace(self._describe(app, login), notes=notes)
 
     def _login(self, url: str) -> Login:
-        scheme = url.partition(":")[0]
+        scheme = url.partition(":")[0].lower()
         engines = [self._databases.engine(name) for name in self._databases.kinds()]
         found = next((one for one in engines if scheme in one.schemes), None)
         try:
@@ -128,44 +138,66 @@ class DatabaseAdmin:
         except BrokenPackageError as error:
             raise ConflictError(str(error)) from None
 
-    async def remove(self, app: str, engine: str) -> None:
-        """Remove a site's database; an external one is only forgotten."""
+    async def remove(self, app: str, engine: str, *, overwrite: bool = False) -> Replaced:
+        """Remove a site's database, after keeping a copy; an external one is only forgotten."""
         other = self._remote(app, engine)
         if other is not None:
-            path = f"/apps/{app}/databases/{engine}"
-            await self._machines.ask(other.machine, RemoteRequest("DELETE", path))
-            return
-        self._find(app, engine)
-        await self._databases.remove(app, engine)
+            return await self._remove_remote(app, other, overwrite=overwrite)
+        login = self._find(app, engine)
+        async with self._locked(app) if app in self._store.document.apps else nullcontext():
+            result = await self._secure(app, login, overwrite=overwrite)
+            await self._databases.remove(app, engine)
         site = self._store.document.apps.get(app)
         gone = {} if site is None else dict.fromkeys(_login_variables(site, engine))
         if gone:
             await self._configure(app, {f"env.{name}": None for name in gone})
+        return result
+
+    async def _remove_remote(self, app: str, other: RemoteDatabase, *, overwrite: bool) -> Replaced:
+        path = f"/apps/{app}/databases/{other.login.engine}/remove"
+        request = RemoteRequest("POST", path, body={"overwrite": overwrite})
+        result = msgspec.convert(await self._machines.ask(other.machine, request), Replaced)
+        where = (f"Its copy is on {other.machine}, so undo this there.",) if result.undo else ()
+        return msgspec.structs.replace(result, notes=(*result.notes, *where))
+
+    async def _secure(self, app: str, login: Login, *, overwrite: bool) -> Replaced:
+        """Provide the way back from a database's removal.
+
+        :raises UnsafeError: there is none for an existing site, or other sites use the database.
+        """
+        if login.external:
+            return Replaced(notes=(f"Its data stays on {login.host}.",))
+        others = self._databases.sharing(app, login)
+        if others and not overwrite:
+            raise UnsafeError(f"the database of {app} is also used by {', '.join(others)}")
+        if app not in self._store.document.apps:
+            return Replaced(notes=("No copy was kept, because the app is deleted.",))
+        try:
+            return await self._copies.keep_database(app, login.engine)
+        except OodError as error:
+            if not overwrite:
+                reason = f"ood can't keep a copy of the database of {app}: {error.message}"
+                raise UnsafeError(reason) from None
+            return Replaced(notes=(f"No copy was kept: {error.message}",))
 
     def program(self, app: str, engine: str, *, dumps: bool) -> ClientProgram:
         """Return the command of a database's client, or of the program that ``dumps`` it."""
         other = self._remote(app, engine)
         login = self._find(app, engine) if other is None else other.here
         server = self._databases.engine(engine)
-        return server.dumping(login) if dumps else server.shell(login)
+        program = server.dumping(login) if dumps else server.shell(login)
+        user = client_user(self._databases.for_site(app, login))
+        return msgspec.structs.replace(program, user="" if user is None else user.pw_name)
 
-    async def load(self, app: str, engine: str, path: str) -> None:
+    async def load(self, app: str, engine: str, path: str, *, overwrite: bool = False) -> Replaced:
         """Replace the content of a database with a dump."""
         other = self._remote(app, engine)
         if other is not None:
             where = f"the database of {app} is on {other.machine}"
             raise ConflictError(where, "copy the dump to it, and repeat the command there")
-        login, server = self._find(app, engine), self._databases.engine(engine)
-        try:
-            dump = userfiles.open_file(path)
-        except OSError as error:
-            raise NotFoundError(f"can't read {path}: {error.strerror}") from None
-        try:
-            with tempfile.TemporaryDirectory(prefix="ood-load") as directory:
-                Path(directory, server.file).symlink_to(f"/proc/self/fd/{dump}")
-                await server.load(login, Path(directory))
-        finally:
-            os.close(dump)
+        login, name = self._find(app, engine), self._databases.engine(engine).file
+        async with self._unpacker.unpacked(path, login, name) as directory, self._locked(app):
+            return await self._copies.load_dump(app, engine, directory, overwrite=overwrite)
 
     def _remote(self, app: str, engine: str) -> RemoteDatabase | None:
         """Return a site's database if it is on another machine."""

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 import os
+from itertools import product
 from pathlib import Path
+from typing import Any
 from unittest import mock
 
 from treq.testing import StubTreq
@@ -12,8 +14,9 @@ from zope.interface import implementer
 
 from ood.api.site import Api
 from ood.common import userfiles
-from ood.errors import MissingPackagesError, OodError
+from ood.errors import MissingPackagesError, OodError, UnsafeError
 from ood.interfaces.data import IDatabaseAdmin
+from ood.model.copies import Replaced
 from ood.model.logins import ClientProgram, Database
 from tests.cli.support import TOKEN, PackageCase, piped
 
@@ -27,6 +30,8 @@ class MemoryDatabaseAdmin:
 
     def __init__(self) -> None:
         self.kept: list[Database] = []
+        self.is_unsafe = False
+        self.script = "cat /proc/self/fd/3"
         self.urls: list[str] = []
         self.failures: list[OodError] = []
 
@@ -44,14 +49,18 @@ class MemoryDatabaseAdmin:
         )
         return self.kept[-1]
 
-    async def remove(self, app: str, engine: str) -> None:
+    async def remove(self, app: str, engine: str, *, overwrite: bool = False) -> Replaced:
         self.kept = [one for one in self.kept if (one.app, one.engine) != (app, engine)]
+        return Replaced()
 
     def program(self, app: str, engine: str, *, dumps: bool) -> ClientProgram:
-        return ClientProgram(arguments=("cat", "/proc/self/fd/3"), secret=f"{engine} {dumps}")
+        return ClientProgram(arguments=("sh", "-c", self.script), secret=f"{engine} {dumps}")
 
-    async def load(self, app: str, engine: str, path: str) -> None:
+    async def load(self, app: str, engine: str, path: str, *, overwrite: bool = False) -> Replaced:
         assert userfiles.read_file(path, -1) == b"a dump"
+        if self.is_unsafe and not overwrite:
+            raise UnsafeError("there is no way back")
+        return Replaced(undo="ood rollback shop.example --copy 1")
 
 
 class AdminCase(PackageCase):
@@ -81,6 +90,57 @@ class DatabaseTests(AdminCase):
             self.ood("database", "add", "shop.example", "--url", "-")
         self.assertEqual(self.admin.urls, [url])
         self.assertEqual(self.ood("database", "add", "shop.example").status, 2)
+
+    def add_from(self, content: bytes) -> Any:
+        path = Path(self.mktemp())
+        path.write_bytes(content)
+        return self.ood("database", "add", "shop.example", "--url-file", str(path))
+
+    def test_url_is_found_in_files_as_people_have_them(self) -> None:
+        url = "postgres://me:secret@db.example/shop?sslmode=require"
+        texts = (
+            f"\n  {url} \r\n",
+            f"# production\n'{url}'",
+            f'DATABASE_URL="{url}"',
+            f"export SHOP_DB='{url}' # ours\r\nSITE=https://shop.example\r\n",
+            f"REDIS_URL=redis://localhost\nDATABASE_URL={url}\n",
+        )
+        for text, encoding in product(texts, ("utf-8", "utf-8-sig", "utf-16")):
+            self.assertEqual(self.add_from(text.encode(encoding)).status, 0, text)
+            self.assertEqual(self.admin.urls.pop(), url)
+
+    def test_file_without_exactly_one_url_is_refused_and_not_shown(self) -> None:
+        texts = {
+            "A=mysql://a:secret@a/a\nB=redis://:secret@b": "several URLs, in A and B",
+            "mysql://a:secret@a/a\nmysql://b:secret@b/b": "several URLs",
+            "PASSWORD=secret": "no URL",
+            "": "no URL",
+        }
+        for text, cause in texts.items():
+            error = self.add_from(text.encode()).err
+            self.assertIn(cause, error)
+            self.assertNotIn("secret", error)
+
+    def test_failed_dump_leaves_all_files_alone(self) -> None:
+        self.ood("database", "add", "shop.example", "postgres")
+        directory = Path(self.mktemp())
+        directory.mkdir()
+        files = {"shop.dump": "yesterday's", "shop.dump.new": "unrelated"}
+        for name, text in files.items():
+            (directory / name).write_text(text)
+        for self.admin.script in ("echo half; exit 1", "true"):
+            failed = self.ood("database", "dump", "shop.example", str(directory / "shop.dump"))
+            self.assertEqual((failed.status, failed.out), (1, ""))
+            self.assertEqual({path.name: path.read_text() for path in directory.iterdir()}, files)
+
+    def test_load_without_a_way_back_needs_its_own_flag(self) -> None:
+        self.ood("database", "add", "shop.example", "postgres")
+        self.admin.is_unsafe = True
+        path = Path(self.mktemp())
+        path.write_text("a dump")
+        loading = ("database", "load", "shop.example", str(path), "--yes")
+        self.assertIn("--overwrite", self.ood(*loading).err)
+        self.assertIn("To undo that: ood rollback", self.ood(*loading, "--overwrite").out)
 
     def test_dump_and_load(self) -> None:
         """``dump`` passes the secret by descriptor. ``load`` needs --yes and accepts stdin."""

@@ -2,23 +2,17 @@
 
 import json
 import os
-import shutil
-import tempfile
 from pathlib import Path
-from types import SimpleNamespace
 from unittest import mock
 
 from msgspec.structs import replace
 from twisted.trial.unittest import TestCase
 
-from ood.common import userfiles
-from ood.control.databases import DatabaseAdmin
 from ood.data.clients import client_user
 from ood.data.databases import Databases
 from ood.data.logins import UNENCODED, database_name, parse_url, url_of
-from ood.errors import ConflictError, NotFoundError, UnavailableError
+from ood.errors import ConflictError, UnavailableError
 from ood.model.document import App
-from ood.model.logins import Login
 from tests.support.databases import NO_POSTGRES, postgres, psql
 from tests.support.turns import turn
 
@@ -123,39 +117,6 @@ class StartTests(TestCase):
         (top / "databases").mkdir()
         databases.startService()
         found.return_value["lines"].assert_called_once_with()
-
-
-class AdminTests(TestCase):
-    async def test_changed_path(self):
-        """A user who controls the dump's path can't use a symlink to load root's files."""
-        own = Path(self.mktemp())
-        own.mkdir()
-        (own / "secret").write_text("secret")
-        (own / "secret").chmod(0o600)
-        given = Path(tempfile.mkdtemp(dir="/tmp"))
-        self.addCleanup(shutil.rmtree, given)
-        (given / "good").write_text("rows")
-        (given / "bad").symlink_to((own / "secret").absolute())
-        loaded = []
-
-        class Engine:
-            file = "dump"
-
-            async def load(self, login, directory):
-                loaded.append((directory / self.file).read_text())
-
-        login = Login(engine="lines", host="", port=0, database="a", user="a", password="")
-        known = SimpleNamespace(
-            of=lambda _: [login], remote=lambda _: (), engine=lambda _: Engine()
-        )
-        admin = DatabaseAdmin(None, None, known, releases=None, configure=None)
-        if os.geteuid() == 0:
-            os.chown(given, userfiles.NOBODY, userfiles.NOBODY)
-            os.chown(given / "good", userfiles.NOBODY, userfiles.NOBODY)
-            with self.assertRaises(NotFoundError):
-                await admin.load("site", "lines", f"{given}/bad")
-        await admin.load("site", "lines", f"{given}/good")
-        self.assertEqual(loaded, ["rows"])
 
 
 class TextTests(TestCase):

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import os
 
+from twisted.internet.defer import Deferred
+
 from ood.api.jsonschema import text
 from ood.api.operation import Handlers, Role, available, operation
 from ood.api.problems import WebRequest
 from ood.api.requests import FLAG, Body, Parameter, read_query, typed
 from ood.interfaces import IController
 from ood.interfaces.data import IDatabaseAdmin
+from ood.model.copies import Replaced
 
 DUMPS_QUERY = (
     Parameter("dumps", FLAG, "The program that writes a dump to its standard output.", False),
@@ -26,9 +29,15 @@ NEW_DATABASE = Body(
 
 _NO_PATH = "is missing or relative"
 _PATH = text("A file on the server.", pattern="^/")
+_ANYWAY = "Go on even if ood can't promise a way back, which is otherwise the error unsafe."
+_OVERWRITE = typed({"type": "boolean", "description": _ANYWAY}, "", "is not true or false")
 DUMP = Body(
-    "Dump", {"path": typed(_PATH, "an absolute path", _NO_PATH, os.path.isabs)}, ("path",), _NO_PATH
+    "Dump",
+    {"path": typed(_PATH, "an absolute path", _NO_PATH, os.path.isabs), "overwrite": _OVERWRITE},
+    ("path",),
+    _NO_PATH,
 )
+REMOVAL = Body("DatabaseRemoval", {"overwrite": _OVERWRITE})
 
 
 class DatabaseHandlers(Handlers):
@@ -62,10 +71,24 @@ class DatabaseHandlers(Handlers):
 
     @operation("DELETE /apps/{app}/databases/{engine}", status=204, errors=(409, 502))
     async def remove_database(self, _request: WebRequest, app: str, engine: str) -> None:
-        """Delete an app's database with all its data; an external one is only removed from
-        the app.
+        """Delete an app's database with all its data, even if no copy can be kept; an external one
+        is only removed from the app.
         """
-        await self._of(app).remove(app, engine)
+        await self._remove(app, engine, overwrite=True)
+
+    @operation(
+        "POST /apps/{app}/databases/{engine}/remove", "Replaced", body=REMOVAL, errors=(409, 502)
+    )
+    async def remove_database_with_copy(self, request: WebRequest, app: str, engine: str) -> object:
+        """Keep a copy of an app's database, delete it, and return the way back."""
+        overwrite = REMOVAL.read(request).get("overwrite") or False
+        return await self._remove(app, engine, overwrite=overwrite)
+
+    async def _remove(self, app: str, engine: str, *, overwrite: bool) -> Replaced:
+        admin = self._of(app)
+        return await self._run(
+            lambda: Deferred.fromCoroutine(admin.remove(app, engine, overwrite=overwrite))
+        )
 
     @operation(
         "GET /apps/{app}/databases/{engine}/program",
@@ -79,5 +102,18 @@ class DatabaseHandlers(Handlers):
 
     @operation("POST /apps/{app}/databases/{engine}/load", status=204, body=DUMP, errors=(409, 502))
     async def load_database(self, request: WebRequest, app: str, engine: str) -> None:
-        """Replace the contents of a database with a dump; a failure changes nothing."""
-        await self._of(app).load(app, engine, DUMP.read(request)["path"])
+        """Replace the contents of a database with a dump, without an answer."""
+        await self.replace_database(request, app, engine)
+
+    @operation(
+        "PUT /apps/{app}/databases/{engine}/content", "Replaced", body=DUMP, errors=(409, 502)
+    )
+    async def replace_database(self, request: WebRequest, app: str, engine: str) -> object:
+        """Replace the contents of a database with a dump, and return the way back; a failure
+        changes nothing.
+        """
+        admin, body = self._of(app), DUMP.read(request)
+        path, overwrite = body["path"], body.get("overwrite") or False
+        return await self._run(
+            lambda: Deferred.fromCoroutine(admin.load(app, engine, path, overwrite=overwrite))
+        )

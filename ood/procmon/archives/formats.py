@@ -49,6 +49,7 @@ _OPENERS: tuple[tuple[bytes, Callable[..., Any]], ...] = (
 )
 _PROGRAMS = (
     (b"\x28\xb5\x2f\xfd", "zstd"),
+    (b"\x50\x2a\x4d\x18", "zstd"),  # pzstd begins with a frame that is skipped
     (b"\x1f\x9d", "gzip"),
     (b"LZIP", "lzip"),
     (b"\x04\x22\x4d\x18", "lz4"),
@@ -102,20 +103,51 @@ def is_archive(file: IO[bytes]) -> bool:
 
 
 def _entries(file: IO[bytes]) -> Iterator[Entry]:
+    if is_zip(file):
+        return _zip_entries(file)
+    content, head = uncompressed(file)
+    if not is_tar(head):
+        raise _not_an_archive(head, compressed=content is not file)
+    return tar_entries(content, compressed=content is not file)
+
+
+def is_zip(file: IO[bytes]) -> bool:
+    """Whether a file is a zip archive; rewinds it."""
     head = file.read(HEAD_BYTES)
     file.seek(0)
-    if head.startswith(_ZIP):
-        return _zip_entries(file)
+    return head.startswith(_ZIP)
+
+
+def uncompressed(file: IO[bytes], *, on_disk: bool = True) -> tuple[IO[bytes], bytes]:
+    """Return the content of a file that may be compressed, and its first bytes.
+
+    :param on_disk: whether it is a real file, which other programs can read, too.
+    :raises ArchiveError: it needs a program that isn't installed.
+    """
     content: IO[bytes] = file
+    if on_disk:
+        head = file.read(HEAD_BYTES)
+        file.seek(0)
+    else:
+        content, head = _peeked(file)
     for _ in range(LAYERS_MAX):
         opened = _decompressed(content, head, direct=content is file)
         if opened is None:
             break
-        buffered = io.BufferedReader(opened, BUFFER_BYTES)
-        content, head = buffered, buffered.peek(HEAD_BYTES)[:HEAD_BYTES]
-    if not _is_tar(head):
-        raise _not_an_archive(head, compressed=content is not file)
-    return _tar_entries(content, compressed=content is not file)
+        content, head = _peeked(opened)
+    return content, head
+
+
+def _peeked(stream: Any) -> tuple[IO[bytes], bytes]:
+    buffered = io.BufferedReader(stream, BUFFER_BYTES)
+    return buffered, buffered.peek(HEAD_BYTES)[:HEAD_BYTES]
+
+
+def foreign_kind(head: bytes) -> str:
+    """Return the name of a well-known format that ood can't read, such as "a RAR archive"."""
+    if _PAGE.match(head):
+        return "a web page"
+    return next((name for magic, name in _OTHERS if head.startswith(magic)), "")
 
 
 def _decompressed(file: IO[bytes], head: bytes, *, direct: bool) -> Any:
@@ -152,7 +184,7 @@ class _Output(io.RawIOBase):
         return size
 
 
-def _is_tar(head: bytes) -> bool:
+def is_tar(head: bytes) -> bool:
     if head == _TAR_END:
         return True  # an empty archive
     try:
@@ -164,18 +196,19 @@ def _is_tar(head: bytes) -> bool:
 
 def _not_an_archive(head: bytes, *, compressed: bool) -> NoArchiveError:
     """Return the error that names the type of a file that isn't an archive."""
-    kind = next((name for magic, name in _OTHERS if head.startswith(magic)), "")
+    kind = foreign_kind(head)
     hint = "pack it as .zip or .tar.gz"
     if not head:
         kind, hint = "empty", "check that it was copied or downloaded completely"
     elif _PAGE.match(head):
-        kind, hint = "a web page", "check the URL, and whether it requires a login"
+        hint = "check the URL, and whether it requires a login"
     elif not kind:
         kind = "a single compressed file" if compressed else "not an archive"
     return NoArchiveError(f"it is {kind}", hint)
 
 
-def _tar_entries(content: IO[bytes], *, compressed: bool) -> Iterator[Entry]:
+def tar_entries(content: IO[bytes], *, compressed: bool) -> Iterator[Entry]:
+    """Yield the entries of a tar archive, and check that it is complete."""
     with tarfile.open(
         fileobj=content, mode="r|", encoding="utf-8", errors="surrogateescape"
     ) as file:

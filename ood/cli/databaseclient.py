@@ -1,0 +1,237 @@
+"""Runs a database's client for ``ood database shell`` and ``dump``.
+
+Root runs it as the site's user. That user can take over the process, so it gets neither root's
+environment nor root's terminal.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import pwd
+import resource
+import secrets
+import select
+import signal
+import stat
+import subprocess
+import termios
+import tty
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
+from typing import Any
+
+from ood.common import userfiles
+from ood.common.atomic import remedy
+from ood.common.descriptors import file_with
+from ood.common.system import SYSTEM_PATH
+from ood.errors import OodError
+
+WITH_SECRET = 'secret=/proc/self/fd/$1; shift; exec "$@" 3<"$secret"'  # noqa: S105
+"""Shell script that opens the descriptor from which a database client reads its secret."""
+PASSED = ("TERM", "LANG", "LC_ALL", "LC_CTYPE", "LC_MESSAGES", "TZ")
+"""Variables of root that the client gets."""
+NO_FILES = ("PSQLRC", "PSQL_HISTORY", "MYSQL_HISTFILE", "REDISCLI_HISTFILE", "REDISCLI_RCFILE")
+"""Variables that keep a client away from the site's own files."""
+SQL_CLIENTS = ("psql", "mariadb", "mysql")
+"""Clients with commands that start programs, such as ``\\!``."""
+READ_BYTES = 1 << 16
+
+Program = Mapping[str, Any]
+"""A :class:`~ood.model.logins.ClientProgram` as the API returns it."""
+
+
+class ProgramError(OodError):
+    """A database client failed."""
+
+    code = "database"
+
+
+def run_shell(program: Program) -> None:
+    """Run a client on this process's terminal, or on the statements in its standard input.
+
+    :raises ProgramError: it has failed, and has shown why.
+    """
+    if os.isatty(0):
+        _check(program, _run_on_terminal(program), b"")
+    else:
+        _run(program, 0, 1)
+
+
+def write_dump(program: Program, file: str | None) -> None:
+    """Write a dump to a file, which is only replaced by a complete one; None is standard output.
+
+    :raises ProgramError: that failed.
+    """
+    try:
+        if file is None:
+            _run(program, subprocess.DEVNULL, 1)
+        elif is_stream(file):
+            with open(file, "wb") as stream:
+                _run(program, subprocess.DEVNULL, stream.fileno())
+        else:
+            with _replacing(file) as output:
+                _run(program, subprocess.DEVNULL, output)
+    except OSError as error:
+        hint = remedy(error, "choose another file")
+        raise ProgramError(f"can't write {file or 'the dump'}: {error.strerror}", hint) from None
+
+
+def is_stream(file: str) -> bool:
+    """Whether a path names a pipe, a device or one of this process's descriptors.
+
+    Links elsewhere aren't followed, because a site may have created them.
+    """
+    if file in {"/dev/stdin", "/dev/stdout"} or file.startswith(("/dev/fd/", "/proc/self/fd/")):
+        return True
+    with suppress(OSError):
+        status = os.lstat(file)
+        is_special = stat.S_ISFIFO(status.st_mode) or stat.S_ISCHR(status.st_mode)
+        return is_special and userfiles.owner_of(file) in {0, os.geteuid()}
+    return False
+
+
+@contextmanager
+def _replacing(file: str) -> Iterator[int]:
+    """Provide a new file that takes the place of ``file`` once it is on the disk."""
+    if userfiles.is_directory(file):
+        raise ProgramError(f"{file} is a directory", "specify a file in it")
+    directory, final = os.path.split(file)
+    new = os.path.join(directory, f".ood-dump-{secrets.token_hex(8)}")
+    output = userfiles.open_file(new, os.O_WRONLY | os.O_CREAT | os.O_EXCL)
+    try:
+        yield output
+        if os.fstat(output).st_size == 0:
+            raise ProgramError("the database's client has written nothing")
+        os.fsync(output)
+        with userfiles.entry(new, follow=False) as (above, name):
+            os.replace(name, final, src_dir_fd=above, dst_dir_fd=above)
+            listing = os.open(".", userfiles.DIRECTORY_FLAGS, dir_fd=above)
+        try:
+            os.fsync(listing)
+        finally:
+            os.close(listing)
+    finally:
+        os.close(output)
+        with suppress(OSError), userfiles.entry(new, follow=False) as (above, name):
+            os.unlink(name, dir_fd=above)
+
+
+def _run(program: Program, stdin: int, stdout: int) -> None:
+    """Run a client without a terminal. One for SQL can't start programs, whatever it reads."""
+
+    def forbid_processes() -> None:
+        resource.setrlimit(resource.RLIMIT_NPROC, (0, 0))
+
+    is_shell = stdin != subprocess.DEVNULL
+    has_commands = os.path.basename(program["arguments"][0]) in SQL_CLIENTS
+    with _started(
+        program,
+        stdin=stdin,
+        stdout=subprocess.PIPE if os.isatty(stdout) else stdout,
+        stderr=subprocess.PIPE,
+        preexec_fn=forbid_processes if has_commands else None,
+    ) as client:
+        assert client.stderr is not None, "it was asked for"
+        targets = {client.stderr.fileno(): 2}
+        if client.stdout is not None:
+            targets[client.stdout.fileno()] = stdout
+        errors = b""
+        if is_shell or client.stdout is not None:
+            _relay(targets, {*targets})
+        else:
+            errors = client.stderr.read()
+        _check(program, client.wait(), errors)
+
+
+def _run_on_terminal(program: Program) -> int:
+    """Run a client on a terminal of its own, which is connected to this one; return its status."""
+    outer, inner = os.openpty()
+    settings = termios.tcgetattr(0)
+
+    def resize(*_: object) -> None:
+        fcntl.ioctl(outer, termios.TIOCSWINSZ, fcntl.ioctl(0, termios.TIOCGWINSZ, bytes(8)))
+
+    def take_terminal() -> None:
+        fcntl.ioctl(0, termios.TIOCSCTTY, 0)
+
+    with ExitStack() as stack:
+        stack.callback(os.close, outer)
+        os.set_blocking(outer, False)  # a long pasted text must not keep its echo from being read
+        try:
+            termios.tcsetattr(inner, termios.TCSANOW, settings)
+            resize()
+            streams = {"stdin": inner, "stdout": inner if os.isatty(1) else 1, "stderr": inner}
+            client = stack.enter_context(_started(program, preexec_fn=take_terminal, **streams))
+        finally:
+            os.close(inner)
+        stack.callback(signal.signal, signal.SIGWINCH, signal.signal(signal.SIGWINCH, resize))
+        stack.callback(termios.tcsetattr, 0, termios.TCSADRAIN, settings)
+        tty.setraw(0, termios.TCSADRAIN)
+        _relay({0: outer, outer: 1 if os.isatty(1) else 2}, {outer})
+        return client.wait()
+
+
+def _relay(targets: dict[int, int], awaited: set[int]) -> None:
+    """Copy from descriptors to their ``targets``, until the ``awaited`` ones have ended."""
+    waiting = dict.fromkeys(targets.values(), b"")
+    while awaited & targets.keys() or waiting.get(1) or waiting.get(2):
+        sources = [source for source, target in targets.items() if not waiting[target]]
+        pending = [target for target, data in waiting.items() if data]
+        readable, writable, _ = select.select(sources, pending, [])
+        for target in writable:
+            written = os.write(target, waiting[target][: select.PIPE_BUF])
+            waiting[target] = waiting[target][written:]
+        for source in readable:
+            data = b""
+            with suppress(OSError):  # a terminal reports its end as an error
+                data = os.read(source, READ_BYTES)
+            if data:
+                waiting[targets[source]] += data
+            else:
+                del targets[source]
+
+
+@contextmanager
+def _started(program: Program, **options: Any) -> Iterator[subprocess.Popen[bytes]]:
+    """Start a client in a session of its own, with its secret in an anonymous file."""
+    secret = file_with(program["secret"].encode())
+    try:
+        os.fchmod(secret, 0o600)
+        env = {"PATH": SYSTEM_PATH, **os.environ}
+        if os.geteuid() == 0:
+            user = userfiles.identity_of(pwd.getpwnam(program.get("user") or "nobody").pw_uid)
+            os.fchown(secret, user.uid, user.gid)
+            options |= {"user": user.uid, "group": user.gid, "extra_groups": user.groups}
+            options["cwd"] = _working_directory(user)
+            env = {name: os.environ[name] for name in PASSED if name in os.environ}
+            env |= {"PATH": SYSTEM_PATH, **dict.fromkeys(NO_FILES, os.devnull)}
+        client = subprocess.Popen(  # noqa: S603 - a constant script
+            ("/bin/sh", "-c", WITH_SECRET, "sh", str(secret), *program["arguments"]),
+            env={**env, **program["env"]},
+            pass_fds=[secret],
+            start_new_session=True,
+            **options,
+        )
+    finally:
+        os.close(secret)
+    with client:
+        try:
+            yield client
+        finally:
+            client.kill()
+
+
+def _working_directory(user: userfiles.Identity) -> str:
+    """Return the present directory if a user can reach it, for commands such as ``\\copy``."""
+    with suppress(OSError), userfiles.acting_as(user):
+        os.stat(f"{os.getcwd()}/.")
+        return os.getcwd()
+    return "/"
+
+
+def _check(program: Program, status: int, errors: bytes) -> None:
+    if status:
+        why = " ".join(errors.decode("utf-8", "replace").split())
+        name = os.path.basename(program["arguments"][0])
+        raise ProgramError(f"{name}: {why or f'it exited with status {status}'}")

@@ -1,0 +1,144 @@
+"""Recognises dumps by their content."""
+
+from __future__ import annotations
+
+import re
+
+TITLES = {"postgres": "PostgreSQL", "mariadb": "MariaDB", "redis": "Redis"}
+"""Engines whose dumps are known. Those of other engines are passed on as they are."""
+POSTGRES_ARCHIVE = b"PGDMP"
+POSTGRES_CONTENTS = "toc.dat"
+"""First file of a dump by ``pg_dump --format=tar``, or ``--format=directory``."""
+RUNS_MAX = 10_000
+"""Runs of non-ASCII characters after which it is clear whether a text is garbled."""
+CONSOLE_PAGES = ("cp437", "cp850")
+"""Code pages in which PowerShell decodes the output of programs in America and Western Europe."""
+ON_WINDOWS = "let the program write the file: pg_dump --file FILE, or mysqldump --result-file FILE"
+
+_BINARY = (
+    (POSTGRES_ARCHIVE, "PostgreSQL"),
+    (POSTGRES_CONTENTS.encode() + b"\0", "PostgreSQL"),
+    (b"REDIS0", "Redis"),
+    (b"VALKEY0", "Redis"),
+    (b"SQLite format 3\0", "SQLite"),
+    (b"\x6d\xe2\x99\x81", "MongoDB"),
+)
+_PREAMBLE = re.compile(rb"(?:\s+|(?:--|#|\\)[^\n]*|/\*.*?\*/;?)*", re.DOTALL)
+"""Comments and client commands before the first statement, and thus before any data."""
+_SIGNATURES = (
+    (rb"^-- (?:PostgreSQL database (?:cluster )?dump|Adminer \S+ PostgreSQL)", "PostgreSQL"),
+    (rb"^-- (?:(?:MySQL|MariaDB) dump|phpMyAdmin SQL|Adminer \S+ (?:MySQL|MariaDB))", "MariaDB"),
+    (rb"^/\*M?!\d{5}", "MariaDB"),
+    (rb"^-- Adminer \S+ SQLite", "SQLite"),
+)
+_STATEMENT = re.compile(
+    rb"[;(]|/\*|\Z|(?:abort|alter|analy[sz]e|begin|call|check|checkpoint|cluster|comment|commit|copy"
+    rb"|create|deallocate|declare|delete|delimiter|discard|do|drop|end|execute|flush|grant|import"
+    rb"|insert|load|lock|merge|optimize|prepare|reassign|refresh|reindex|rename|repair|replace"
+    rb"|reset|revoke|rollback|savepoint|security|select|set|show|source|start|system|truncate"
+    rb"|unlock|update|use|vacuum|values|with)\b",
+    re.IGNORECASE,
+)
+_MESSAGE = re.compile(rb"(?:pg_dump|pg_dumpall|mysqldump|mariadb-dump)(?:\.exe)?:|Enter password:")
+_ENCRYPTED = (b"-----BEGIN ", b"age-encryption.org/", b"Salted__", b"\x8c\x0d\x04")
+_DECLARED = re.compile(
+    r"^(?:/\*!\d+ )?SET (?:NAMES|client_encoding =) '?(?!utf|unicode)(\w+)",
+    re.IGNORECASE | re.MULTILINE,
+)
+_RUN = re.compile(r"[^\x00-\x7f]+")
+
+
+class DumpError(Exception):
+    """A file can't be loaded.
+
+    :ivar hint: what to do about it.
+    """
+
+    def __init__(self, problem: str, hint: str = "") -> None:
+        super().__init__(problem)
+        self.hint = hint
+
+
+def check_beginning(head: bytes, engine: str) -> None:
+    """Check that a file begins like a dump for an engine, or like SQL if that takes SQL.
+
+    :raises DumpError: it doesn't.
+    """
+    if not head.strip():
+        raise DumpError("it is empty", "check that the program that made it has succeeded")
+    if head.startswith(_ENCRYPTED):
+        raise DumpError("it is encrypted", "decrypt it first")
+    found, title = _origin(head), TITLES[engine]
+    if found == title:
+        return
+    if found:
+        origin = "MySQL or MariaDB" if found == "MariaDB" else found
+        raise DumpError(f"it is from {origin}, but this database is in {title}")
+    if engine == "redis":
+        raise DumpError("it is not a dump of Redis", "make one with: redis-cli --rdb FILE")
+    rest = head[len(_preamble(head)) :]
+    if _MESSAGE.match(rest):
+        hint = "make it again, and keep that program's messages out of the file"
+        raise DumpError("it begins with a message of the program that made it", hint)
+    if not _STATEMENT.match(rest):
+        raise DumpError(f"it is neither SQL nor a dump of {title}")
+
+
+def _preamble(head: bytes) -> bytes:
+    found = _PREAMBLE.match(head)
+    return found[0] if found else b""
+
+
+def _origin(head: bytes) -> str:
+    """Return the kind of server that a dump says it is from, or ""."""
+    for magic, title in _BINARY:
+        if head.startswith(magic):
+            return title
+    preamble = _preamble(head)
+    if head.startswith(b"PRAGMA ", len(preamble)):
+        return "SQLite"
+    found = (title for mark, title in _SIGNATURES if re.search(mark, preamble, re.MULTILINE))
+    return next(found, "")
+
+
+class RecodingCheck:
+    """Checks that a text in UTF-16 still has the characters that its dump had.
+
+    PowerShell's ``>`` decodes a program's output in the console's code page, which turns the UTF-8
+    of ``ü`` into ``├╝``.
+
+    :param head: the beginning of the text.
+    :raises DumpError: it was a binary dump.
+    """
+
+    def __init__(self, head: str) -> None:
+        if head.startswith((POSTGRES_ARCHIVE.decode(), POSTGRES_CONTENTS, "REDIS0", "\x1f")):
+            raise DumpError("PowerShell has saved this binary dump as text", ON_WINDOWS)
+        declared = _DECLARED.search(head)
+        self._declared = declared[1] if declared else ""
+        self._runs = 0
+        self._garbled = 0
+
+    def feed(self, text: str) -> None:
+        if text.isascii():
+            return
+        for run in _RUN.finditer(text):
+            if self._runs >= RUNS_MAX:
+                return
+            self._runs += 1
+            self._garbled += any(_is_utf8_in(page, run[0]) for page in CONSOLE_PAGES)
+
+    def finish(self) -> None:
+        """:raises DumpError: loading the text would change characters."""
+        if self._garbled * 2 > self._runs:
+            raise DumpError("PowerShell has garbled its non-ASCII characters", ON_WINDOWS)
+        if self._runs and self._declared:
+            raise DumpError(f"it was made in {self._declared}, but saved as UTF-16", ON_WINDOWS)
+
+
+def _is_utf8_in(page: str, text: str) -> bool:
+    try:
+        text.encode(page).decode("utf-8")
+    except UnicodeError:
+        return False
+    return True
