@@ -175,14 +175,20 @@ class IDatabaseAdmin(Interface):
         :param url: URL of an existing database.
         """
 
-    def remove(app: str, engine: str) -> Awaitable[None]:
-        """Remove a site's database; an external one is only forgotten."""
+    def remove(app: str, engine: str, *, overwrite: bool = False) -> Awaitable[Replaced]:
+        """Keep a copy of a site's database, and remove it; an external one is only forgotten.
+
+        :raises UnsafeError: no copy can be kept, or other sites use it; unless ``overwrite``.
+        """
 
     def program(app: str, engine: str, *, dumps: bool) -> ClientProgram:
         """Return the command of a database's client, or of the program that ``dumps`` it."""
 
-    def load(app: str, engine: str, path: str) -> Awaitable[None]:
-        """Replace the content of a database by a dump."""
+    def load(app: str, engine: str, path: str, *, overwrite: bool = False) -> Awaitable[Replaced]:
+        """Replace the content of a database by a dump, which may be compressed.
+
+        :raises UnsafeError: there may be no way back; unless ``overwrite``.
+        """
 
 
 class IOccasions(Interface):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Awaitable, Callable
 
 from twisted.internet.defer import Deferred
 
@@ -86,9 +87,15 @@ class DatabaseHandlers(Handlers):
 
     async def _remove(self, app: str, engine: str, *, overwrite: bool) -> Replaced:
         admin = self._of(app)
-        return await self._run(
-            lambda: Deferred.fromCoroutine(admin.remove(app, engine, overwrite=overwrite))
-        )
+        return await self._finish(lambda: admin.remove(app, engine, overwrite=overwrite))
+
+    async def _finish(self, work: Callable[[], Awaitable[Replaced]]) -> Replaced:
+        """Wait for work that goes on if the client disconnects."""
+
+        async def result() -> Replaced:
+            return await work()
+
+        return await self._run(lambda: Deferred.fromCoroutine(result()))
 
     @operation(
         "GET /apps/{app}/databases/{engine}/program",
@@ -114,6 +121,4 @@ class DatabaseHandlers(Handlers):
         """
         admin, body = self._of(app), DUMP.read(request)
         path, overwrite = body["path"], body.get("overwrite") or False
-        return await self._run(
-            lambda: Deferred.fromCoroutine(admin.load(app, engine, path, overwrite=overwrite))
-        )
+        return await self._finish(lambda: admin.load(app, engine, path, overwrite=overwrite))

@@ -1,0 +1,90 @@
+"""``ood database`` with a real service and real servers."""
+
+from __future__ import annotations
+
+import gzip
+import os
+import pty
+import re
+import shlex
+import subprocess
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from ood.plugins.ood_databases import SYSTEMD
+from tests.support.databases import NO_POSTGRES, NO_REDIS
+from tests.support.ood import OOD, RunningOod
+
+IS_ROOT = os.geteuid() == 0
+THIS_MACHINES = "root's databases would be in this machine's own server"
+SERVER = "require('http').createServer((_, response) => response.end()).listen(process.env.PORT)"
+
+
+class CommandTests(SynchronousTestCase):
+    skip = NO_POSTGRES or NO_REDIS or (THIS_MACHINES if IS_ROOT and SYSTEMD.is_dir() else None)
+
+    def setUp(self) -> None:
+        self.service = RunningOod()
+        self.addCleanup(self.service.close)
+        self.service.start()
+        self.site = self.service.directory / "shop"
+        self.site.mkdir()
+        self.site.chmod(0o777)
+        (self.site / "server.js").write_text(SERVER)
+        user = ("--user", "daemon") if IS_ROOT else ()
+        self.service.ood("init", "shop", "--cwd", str(self.site), *user)
+        self.addCleanup(self.service.run, "delete", "shop", "--purge")
+        self.env = {**self.service.env, "ROOTS_SECRET": "hidden"}
+
+    def shell(self, text: str) -> subprocess.CompletedProcess[str]:
+        command = [OOD, "database", "shell", "shop"]
+        return subprocess.run(
+            command, input=text, env=self.env, capture_output=True, text=True, check=False
+        )
+
+    def undo(self, output: str) -> None:
+        found = re.search(r"To undo that: (?:sudo )?ood (.*)", output)
+        assert found is not None, output
+        self.service.ood(*shlex.split(found[1]), "--yes")
+
+    def test_clients_have_the_sites_rights_and_scripts_run_no_programs(self) -> None:
+        self.service.ood("database", "add", "shop", "postgres")
+        ran, written = self.site / "ran", self.site / "written"
+        self.shell(f"\\! touch {ran}\n\\echo `touch {ran}`\n\\o | touch {ran}\nSELECT 1;")
+        self.assertFalse(ran.exists())
+        self.assertEqual(self.shell(f"\\o {written}\nSELECT 1;").returncode, 0)
+        if IS_ROOT:
+            self.assertEqual(written.owner(), "daemon")
+            self.assertNotIn("hidden", self.shell("\\getenv s ROOTS_SECRET\n\\echo :s").stdout)
+        failed = self.shell("SELECT nonsense;\nSELECT 'later';")
+        self.assertEqual(failed.returncode, 1)
+        self.assertIn("nonsense", failed.stderr)
+        self.assertNotIn("later", failed.stdout)
+
+        outer, inner = pty.openpty()
+        self.addCleanup(os.close, outer)
+        self.addCleanup(os.close, inner)
+        os.write(outer, f"\\! tty > {ran}\n\\q\n".encode())
+        streams = {"stdin": inner, "stdout": inner, "stderr": inner}
+        command = [OOD, "database", "shell", "shop"]
+        subprocess.run(command, env=self.env, check=True, timeout=60, **streams)  # type: ignore[call-overload]
+        self.assertRegex(ran.read_text(), "^/dev/pts/")
+        self.assertNotEqual(ran.read_text().strip(), os.ttyname(inner))
+
+    def test_printed_undo_of_a_load_and_of_a_removal_brings_the_data_back(self) -> None:
+        service, dump = self.service, self.service.directory / "shop.rdb"
+        service.ood("database", "add", "shop", "redis")
+        variables = service.json("config", "-a", "shop", "-g", "env")
+        self.shell("SET state dumped")
+        service.ood("database", "dump", "shop", str(dump))
+        dump.write_bytes(gzip.compress(dump.read_bytes()))
+        self.shell("SET state live")
+        loaded = service.ood("database", "load", "shop", str(dump), "--yes")
+        self.assertEqual(self.shell("GET state").stdout, "dumped\n")
+        self.undo(loaded)
+        self.assertEqual(self.shell("GET state").stdout, "live\n")
+        removed = service.ood("database", "remove", "shop", "--yes")
+        self.assertEqual(service.json("database")["databases"], [])
+        self.undo(removed)
+        self.assertEqual(self.shell("GET state").stdout, "live\n")
+        self.assertEqual(service.json("config", "-a", "shop", "-g", "env"), variables)
