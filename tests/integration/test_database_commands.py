@@ -34,10 +34,10 @@ class CommandTests(SynchronousTestCase):
         user = ("--user", "daemon") if IS_ROOT else ()
         self.service.ood("init", "shop", "--cwd", str(self.site), *user)
         self.addCleanup(self.service.run, "delete", "shop", "--purge")
-        self.env = {**self.service.env, "ROOTS_SECRET": "hidden"}
+        self.env = {**self.service.environment, "ROOTS_SECRET": "hidden"}
 
     def shell(self, text: str) -> subprocess.CompletedProcess[str]:
-        command = [OOD, "database", "shell", "shop"]
+        command = [*OOD, "database", "shell", "shop"]
         return subprocess.run(
             command, input=text, env=self.env, capture_output=True, text=True, check=False
         )
@@ -66,7 +66,7 @@ class CommandTests(SynchronousTestCase):
         self.addCleanup(os.close, inner)
         os.write(outer, f"\\! tty > {ran}\n\\q\n".encode())
         streams = {"stdin": inner, "stdout": inner, "stderr": inner}
-        command = [OOD, "database", "shell", "shop"]
+        command = [*OOD, "database", "shell", "shop"]
         subprocess.run(command, env=self.env, check=True, timeout=60, **streams)  # type: ignore[call-overload]
         self.assertRegex(ran.read_text(), "^/dev/pts/")
         self.assertNotEqual(ran.read_text().strip(), os.ttyname(inner))

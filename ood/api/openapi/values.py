@@ -20,7 +20,7 @@ from ood.model.backups import (
     RestoreOrder,
 )
 from ood.model.cluster import Backup, ClusterStatus, Invitation, NewCluster, Newcomer, NewMember
-from ood.model.copies import KeptCopy
+from ood.model.copies import KeptCopy, Replaced
 from ood.model.death import DeathList
 from ood.model.logins import ClientProgram, Database
 from ood.model.moves import MoveOrder, MoveState, MoveStep
@@ -67,6 +67,7 @@ def values() -> Schema:
             Order,
             Newcomer,
             Release,
+            Replaced,
             Restored,
             RestoreOrder,
             Step,

@@ -75,18 +75,15 @@ class DatabaseHandlers(Handlers):
         """Delete an app's database with all its data, even if no copy can be kept; an external one
         is only removed from the app.
         """
-        await self._remove(app, engine, overwrite=True)
+        admin = self._of(app)
+        await self._finish(lambda: admin.remove(app, engine, overwrite=True))
 
     @operation(
         "POST /apps/{app}/databases/{engine}/remove", "Replaced", body=REMOVAL, errors=(409, 502)
     )
     async def remove_database_with_copy(self, request: WebRequest, app: str, engine: str) -> object:
         """Keep a copy of an app's database, delete it, and return the way back."""
-        overwrite = REMOVAL.read(request).get("overwrite") or False
-        return await self._remove(app, engine, overwrite=overwrite)
-
-    async def _remove(self, app: str, engine: str, *, overwrite: bool) -> Replaced:
-        admin = self._of(app)
+        admin, overwrite = self._of(app), REMOVAL.read(request).get("overwrite", False)
         return await self._finish(lambda: admin.remove(app, engine, overwrite=overwrite))
 
     async def _finish(self, work: Callable[[], Awaitable[Replaced]]) -> Replaced:
@@ -120,5 +117,5 @@ class DatabaseHandlers(Handlers):
         changes nothing.
         """
         admin, body = self._of(app), DUMP.read(request)
-        path, overwrite = body["path"], body.get("overwrite") or False
+        path, overwrite = body["path"], body.get("overwrite", False)
         return await self._finish(lambda: admin.load(app, engine, path, overwrite=overwrite))
