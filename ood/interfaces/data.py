@@ -58,8 +58,11 @@ class IDatabaseEngine(Interface):
     def dumping(login: Login) -> ClientProgram:
         """Return the command that writes a dump to its standard output."""
 
-    def dump(login: Login, directory: Path) -> Awaitable[None]:
-        """Write a consistent dump of the database into an empty directory."""
+    def dump(login: Login, directory: Path) -> Awaitable[Sequence[str] | None]:
+        """Write a consistent dump of the database into an empty directory.
+
+        :return: what the dump can't contain, as sentences, if anything.
+        """
 
     def load(login: Login, directory: Path) -> Awaitable[None]:
         """Replace the whole content of the database by a dump, which newer servers can read, too.

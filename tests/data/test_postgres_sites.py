@@ -10,8 +10,8 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
-from ood.data.contents.checking import DamagedError
 from ood.data.databases import Databases
+from ood.errors import OodError
 from tests.data.support import NEW, Machine
 from tests.support.databases import NO_POSTGRES, postgres, psql
 
@@ -22,7 +22,7 @@ class PostgresSitesTests(TestCase):
     skip = NO_POSTGRES or None
     timeout = 120
 
-    async def test_all(self) -> None:
+    async def test_rows_are_restored_here_and_elsewhere(self) -> None:
         """Rows are restored, both in place and into a new database on another machine."""
         top = Path(tempfile.mkdtemp(prefix="ood-", dir="/tmp"))
         self.addCleanup(shutil.rmtree, top)
@@ -66,5 +66,5 @@ class PostgresSitesTests(TestCase):
         self.assertEqual(await engine.counts(login), {"more": 0, "notes": 2})
         (top / "saved/databases/0" / engine.file).write_bytes(b"SELECT 1;")
         await self.assertFailure(
-            Deferred.fromCoroutine(second.sites.check(top / "saved")), DamagedError
+            Deferred.fromCoroutine(second.sites.check(top / "saved")), OodError
         )

@@ -124,7 +124,9 @@ class Saver:
         for login in inventory.databases:
             directory = target.dump(len(databases))
             try:
-                databases.append(await self._dump(login, directory, interrupt))
+                database, omitted = await self._dump(login, directory, interrupt)
+                databases.append(database)
+                gaps += [Gap(app=name, text=text) for text in omitted]
             except NoRoomError:
                 raise
             except OodError as error:
@@ -157,19 +159,23 @@ class Saver:
                     shutil.copyfile(file, target.path / RECORDS / kept)
         return list(namedfiles.save(name, inventory.files, target.path))
 
-    async def _dump(self, login: Login, directory: Path, interrupt: Interruption) -> SavedDatabase:
+    async def _dump(
+        self, login: Login, directory: Path, interrupt: Interruption
+    ) -> tuple[SavedDatabase, Sequence[str]]:
+        """Dump a database; return its description, and what the dump lacks."""
         engine = self.databases.engine(login.engine)
         directory.mkdir(parents=True, mode=0o700)
         counted = not IStagingEngine.providedBy(engine)  # others compare the content
         before = await interrupt.run(engine.counts, login) if counted else {}
-        await interrupt.run(write_dump, engine, login, directory, self.clock)
+        omitted = await interrupt.run(write_dump, engine, login, directory, self.clock)
         after = await interrupt.run(engine.counts, login) if counted else {}
-        return SavedDatabase(
+        database = SavedDatabase(
             engine=login.engine,
             name=login.database,
             rows={table: (count, after.get(table, 0)) for table, count in before.items()},
             external=login.stored() if login.external else None,
         )
+        return database, omitted
 
     @staticmethod
     def _described(
@@ -252,12 +258,13 @@ class _TreesCopy:
 
 async def write_dump(
     engine: IDatabaseEngine, login: Login, directory: Path, clock: IReactorTime
-) -> None:
-    """Dump a database, but leave enough space on the disk for sites.
+) -> Sequence[str]:
+    """Dump a database, but leave enough space on the disk for sites; return what it lacks.
 
     :raises NoRoomError: the dump doesn't fit.
     """
     full = Interruption()
+    omitted: Sequence[str] | None = None
 
     def check() -> None:
         if room_bytes(os.statvfs(directory)) < 0:
@@ -266,7 +273,7 @@ async def write_dump(
     checks = Periodic(clock, SPACE_CHECK_SECONDS, check)
     try:
         checks.now()
-        await full.run(engine.dump, login, directory)
+        omitted = await full.run(engine.dump, login, directory)
     except OodError:
         check()  # the disk may have filled up between two checks
         if not full.is_set():
@@ -277,3 +284,4 @@ async def write_dump(
     if full.is_set():
         reason = f"there isn't enough disk space for a dump of the database {login.database}"
         raise NoRoomError(reason, "free some space, then try again", 0)
+    return omitted or ()
