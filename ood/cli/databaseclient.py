@@ -23,7 +23,7 @@ from typing import Any
 
 from ood.common import userfiles
 from ood.common.atomic import remedy
-from ood.common.descriptors import file_with
+from ood.common.descriptors import content_of, file_with
 from ood.common.system import SYSTEM_PATH
 from ood.errors import OodError
 
@@ -52,10 +52,13 @@ def run_shell(program: Program) -> None:
 
     :raises ProgramError: it has failed, and has shown why.
     """
-    if os.isatty(0):
-        _check(program, _run_on_terminal(program), b"")
-    else:
-        _run(program, 0, 1)
+    try:
+        status = _run_on_terminal(program) if os.isatty(0) else _run(program, 0, 1, 2)
+    except BrokenPipeError:
+        raise
+    except OSError as error:
+        raise ProgramError(f"the database's client has failed: {error.strerror}") from None
+    _check(program, status, b"")
 
 
 def write_dump(program: Program, file: str | None) -> None:
@@ -65,13 +68,13 @@ def write_dump(program: Program, file: str | None) -> None:
     """
     try:
         if file is None:
-            _run(program, subprocess.DEVNULL, 1)
+            _dump(program, 1)
         elif is_stream(file):
             with open(file, "wb") as stream:
-                _run(program, subprocess.DEVNULL, stream.fileno())
+                _dump(program, stream.fileno())
         else:
             with _replacing(file) as output:
-                _run(program, subprocess.DEVNULL, output)
+                _dump(program, output)
     except OSError as error:
         hint = remedy(error, "choose another file")
         raise ProgramError(f"can't write {file or 'the dump'}: {error.strerror}", hint) from None
@@ -117,31 +120,35 @@ def _replacing(file: str) -> Iterator[int]:
             os.unlink(name, dir_fd=above)
 
 
-def _run(program: Program, stdin: int, stdout: int) -> None:
-    """Run a client without a terminal. One for SQL can't start programs, whatever it reads."""
+def _run(program: Program, stdin: int, stdout: int, stderr: int) -> int:
+    """Run a client without a terminal; return its status. One for SQL can't start programs.
+
+    This process writes the output, because clients overlook errors such as a full disk.
+    """
 
     def forbid_processes() -> None:
         resource.setrlimit(resource.RLIMIT_NPROC, (0, 0))
 
-    is_shell = stdin != subprocess.DEVNULL
     has_commands = os.path.basename(program["arguments"][0]) in SQL_CLIENTS
     with _started(
         program,
         stdin=stdin,
-        stdout=subprocess.PIPE if os.isatty(stdout) else stdout,
+        stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         preexec_fn=forbid_processes if has_commands else None,
     ) as client:
-        assert client.stderr is not None, "it was asked for"
-        targets = {client.stderr.fileno(): 2}
-        if client.stdout is not None:
-            targets[client.stdout.fileno()] = stdout
-        errors = b""
-        if is_shell or client.stdout is not None:
-            _relay(targets, {*targets})
-        else:
-            errors = client.stderr.read()
-        _check(program, client.wait(), errors)
+        assert client.stdout is not None and client.stderr is not None, "they were asked for"
+        targets = {client.stdout.fileno(): stdout, client.stderr.fileno(): stderr}
+        _relay(targets, {*targets})
+        return client.wait()
+
+
+def _dump(program: Program, output: int) -> None:
+    errors = file_with(b"")
+    try:
+        _check(program, _run(program, subprocess.DEVNULL, output, errors), content_of(errors))
+    finally:
+        os.close(errors)
 
 
 def _run_on_terminal(program: Program) -> int:
@@ -174,20 +181,22 @@ def _run_on_terminal(program: Program) -> int:
 
 def _relay(targets: dict[int, int], awaited: set[int]) -> None:
     """Copy from descriptors to their ``targets``, until the ``awaited`` ones have ended."""
-    waiting = dict.fromkeys(targets.values(), b"")
-    while awaited & targets.keys() or waiting.get(1) or waiting.get(2):
-        sources = [source for source, target in targets.items() if not waiting[target]]
-        pending = [target for target, data in waiting.items() if data]
-        readable, writable, _ = select.select(sources, pending, [])
-        for target in writable:
-            written = os.write(target, waiting[target][: select.PIPE_BUF])
-            waiting[target] = waiting[target][written:]
+    unwritten: dict[int, bytes] = {}
+    while awaited & targets.keys():
+        sources = [source for source in targets if source not in unwritten]
+        readable, writable, _ = select.select(sources, [targets[key] for key in unwritten], [])
+        for source in [source for source in unwritten if targets[source] in writable]:
+            data = unwritten.pop(source)
+            with suppress(BlockingIOError):
+                data = data[os.write(targets[source], data) :]
+            if data:
+                unwritten[source] = data
         for source in readable:
             data = b""
             with suppress(OSError):  # a terminal reports its end as an error
                 data = os.read(source, READ_BYTES)
             if data:
-                waiting[targets[source]] += data
+                unwritten[source] = data
             else:
                 del targets[source]
 

@@ -28,6 +28,8 @@ from ood.model.document import App
 from ood.model.logins import ClientProgram, Database, Login
 from ood.model.placeholders import DATABASE
 
+DELETED = "No copy was kept, because the app is deleted."
+
 Configure = Callable[[str, Mapping[str, Any]], "Deferred[dict[str, Any]]"]
 
 
@@ -171,7 +173,7 @@ class DatabaseAdmin:
         if others and not overwrite:
             raise UnsafeError(f"the database of {app} is also used by {', '.join(others)}")
         if app not in self._store.document.apps:
-            return Replaced(notes=("No copy was kept, because the app is deleted.",))
+            return Replaced(notes=(DELETED,))
         try:
             return await self._copies.keep_database(app, login.engine)
         except OodError as error:
@@ -195,9 +197,16 @@ class DatabaseAdmin:
         if other is not None:
             where = f"the database of {app} is on {other.machine}"
             raise ConflictError(where, "copy the dump to it, and repeat the command there")
-        login, name = self._find(app, engine), self._databases.engine(engine).file
-        async with self._unpacker.unpacked(path, login, name) as directory, self._locked(app):
-            return await self._copies.load_dump(app, engine, directory, overwrite=overwrite)
+        login, server = self._find(app, engine), self._databases.engine(engine)
+        is_deleted = app not in self._store.document.apps
+        if is_deleted and not overwrite:
+            raise UnsafeError(f"ood can't keep a copy of the database, because {app} is deleted")
+        async with self._unpacker.unpacked(path, login, server.file) as directory:
+            if is_deleted:
+                await server.load(login, directory)
+                return Replaced(notes=(DELETED,))
+            async with self._locked(app):
+                return await self._copies.load_dump(app, engine, directory, overwrite=overwrite)
 
     def _remote(self, app: str, engine: str) -> RemoteDatabase | None:
         """Return a site's database if it is on another machine."""

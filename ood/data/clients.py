@@ -10,7 +10,6 @@ from pathlib import Path
 from pwd import getpwnam, struct_passwd
 from typing import Any, BinaryIO
 
-from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.clock import watched
@@ -25,8 +24,6 @@ from ood.procmon.system.process import RootProcess, spawn
 
 ERROR_BYTES_MAX = 4096
 """Bytes of stderr to keep: the first error is the one that matters."""
-EDGE_BYTES = 200
-"""Bytes at the start and end of a dump in which to look for its first and last comments."""
 QUERY_SECONDS = 300.0
 """Timeout for a query, including its connection: dropping a database waits for a checkpoint."""
 COUNT_SECONDS = 3600.0
@@ -38,7 +35,7 @@ CONNECT_SECONDS = 30
 LOCK_SECONDS = 60
 """Timeout for a table's lock; the site's own queries may queue behind the attempt."""
 UNPRIVILEGED = "nobody"
-"""User for clients that access a server on a site's behalf: dumps may contain anything."""
+"""User for clients of a site that runs as root, and of temporary databases."""
 
 
 def unprivileged() -> struct_passwd | None:
@@ -165,28 +162,6 @@ class Clients:
 
         return await watched(self._clock, seconds, check, work)
 
-    async def pipe(self, reader: ClientProgram, writer: ClientProgram, *, stdin: BinaryIO) -> None:
-        """Run ``reader | writer``.
-
-        :raises DatabaseError: a program failed; if both did, the writer's error is raised, because
-            it came first.
-        """
-        reading, writing = os.pipe2(os.O_CLOEXEC)
-        try:
-            read = self.run(reader, user=unprivileged(), stdin=stdin.fileno(), stdout=writing)
-            write = self.run(writer, user=unprivileged(), stdin=reading)
-            begun = Deferred.fromCoroutine(read), Deferred.fromCoroutine(write)
-        finally:
-            os.close(reading)
-            os.close(writing)
-        try:
-            await begun[1]
-        except BaseException:
-            _ = begun[0].addErrback(lambda _: None)  # its remaining output isn't needed
-            begun[0].cancel()
-            raise
-        await begun[0]
-
 
 async def _wait(process: RootProcess) -> None:
     """Wait for a process to end; terminate it if cancelled."""
@@ -256,18 +231,3 @@ def open_dump(path: Path) -> BinaryIO:
         return path.open("rb")
     except OSError as error:
         raise NotFoundError(f"can't read {path}: {error.strerror}") from None
-
-
-def check_complete(dump: BinaryIO, first: bytes, last: bytes) -> None:
-    """Refuse SQL that a failed program or connection has cut short; it would load without errors.
-
-    :param first: part of the comment with which the engine's dumps begin; ``last`` ends them.
-    :raises DatabaseError: the dump is empty or truncated.
-    """
-    size = os.fstat(dump.fileno()).st_size
-    if size == 0:
-        raise DatabaseError("the dump is empty")
-    begin = os.pread(dump.fileno(), EDGE_BYTES, 0)
-    end = os.pread(dump.fileno(), EDGE_BYTES, max(size - EDGE_BYTES, 0))
-    if first in begin and last not in end:
-        raise DatabaseError("the dump is incomplete: its last line is missing")

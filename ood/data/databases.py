@@ -326,7 +326,8 @@ class Databases(Service):
         return [
             name
             for name in self.names()
-            if name != app and any(_is_same(login, other) for other in self.stored(name))
+            for other in self.stored(name)
+            if name != app and _is_same(login, other) and other.host in {login.host, "localhost"}
         ]
 
     async def remove(self, app: str, engine: str | None = None) -> None:

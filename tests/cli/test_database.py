@@ -133,6 +133,13 @@ class DatabaseTests(AdminCase):
             self.assertEqual((failed.status, failed.out), (1, ""))
             self.assertEqual({path.name: path.read_text() for path in directory.iterdir()}, files)
 
+    def test_write_error_that_the_client_overlooks_fails_the_dump(self) -> None:
+        self.ood("database", "add", "shop.example", "postgres")
+        self.admin.script = "echo rows || true"
+        failed = self.ood("database", "dump", "shop.example", "/dev/full")
+        self.assertEqual(failed.status, 1)
+        self.assertIn("No space left", failed.err)
+
     def test_load_without_a_way_back_needs_its_own_flag(self) -> None:
         self.ood("database", "add", "shop.example", "postgres")
         self.admin.is_unsafe = True

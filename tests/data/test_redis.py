@@ -69,12 +69,19 @@ class RedisTests(TestCase):
     async def test_comparison_notices_a_changed_value_of_any_type(self):
         values = "SET a 1\nHSET b x 1 y 2\nSADD c x y\nRPUSH d x y\nZADD e 1 x\nXADD f 1-1 x y"
         engine, login, directory = await self.site(f"SELECT 2\n{values}\nSETEX g 100 x")
-        changes = ("SET a 2", "HSET b x 2 y 1", "SREM c x", "RPOPLPUSH d d", "ZADD e 2 x")
-        for change in (*changes, "XADD f 2-1 x y"):
-            await engine.compare(login, directory)
+        changes = {
+            "SET a 2": "SET a 1",
+            "HSET b x 2 y 1": "HSET b x 1 y 2",
+            "SREM c x": "SADD c x",
+            "RPOPLPUSH d d": "RPOPLPUSH d d",
+            "ZADD e 2 x": "ZADD e 1 x",
+            "XADD f 2-1 x y": "XDEL f 2-1",
+        }
+        for change, undo in changes.items():
             await redis_cli(engine, login, f"SELECT 2\n{change}")
             self.assertIn("db2", (await self.refused(engine.compare(login, directory))).message)
-            await engine.load(login, directory)
+            await redis_cli(engine, login, f"SELECT 2\n{undo}")
+        await engine.compare(login, directory)
 
     async def test_engine(self):
         """Each site has its own server, and loading a dump is atomic."""

@@ -144,6 +144,7 @@ class UnpackingTests(TestCase):
             ("from MySQL or MariaDB", MYSQL, "postgres"),
             ("from PostgreSQL", gzip.compress(SQL), "mariadb"),
             ("from PostgreSQL", b"PGDMP\1\16", "redis"),
+            ("from PostgreSQL", b"SET statement_timeout = 0;", "mariadb"),
             ("from SQLite", b"PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;", "postgres"),
             ("not a dump of Redis", b"SET a 1", "redis"),
             ("empty", b"\n", "mariadb"),

@@ -88,3 +88,8 @@ class CommandTests(SynchronousTestCase):
         self.undo(removed)
         self.assertEqual(self.shell("GET state").stdout, "live\n")
         self.assertEqual(service.json("config", "-a", "shop", "-g", "env"), variables)
+        service.ood("delete", "shop")
+        loading = ("database", "load", "shop", str(dump), "--yes")
+        self.assertIn("shop is deleted", service.run(*loading).stderr)
+        self.assertIn("No copy was kept", service.ood(*loading, "--overwrite"))
+        self.assertEqual(self.shell("GET state").stdout, "dumped\n")

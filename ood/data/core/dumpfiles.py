@@ -31,6 +31,12 @@ _SIGNATURES = (
     (rb"^/\*M?!\d{5}", "MariaDB"),
     (rb"^-- Adminer \S+ SQLite", "SQLite"),
 )
+_OPENINGS = (
+    (rb"PRAGMA ", "SQLite"),
+    (rb"SET (?:statement_timeout|client_encoding) |SELECT pg_catalog\.", "PostgreSQL"),
+    (rb"(?:CREATE|DROP) TABLE (?:IF (?:NOT )?EXISTS )?`", "MariaDB"),
+)
+"""First statements that reveal a dump without comments."""
 _STATEMENT = re.compile(
     rb"[;(]|/\*|\Z|(?:abort|alter|analy[sz]e|begin|call|check|checkpoint|cluster|comment|commit|copy"
     rb"|create|deallocate|declare|delete|delimiter|discard|do|drop|end|execute|flush|grant|import"
@@ -95,8 +101,9 @@ def _origin(head: bytes) -> str:
         if head.startswith(magic):
             return title
     preamble = _preamble(head)
-    if head.startswith(b"PRAGMA ", len(preamble)):
-        return "SQLite"
+    for statement, title in _OPENINGS:
+        if re.match(statement, head[len(preamble) :]):
+            return title
     found = (title for mark, title in _SIGNATURES if re.search(mark, preamble, re.MULTILINE))
     return next(found, "")
 
