@@ -12,11 +12,20 @@ from dataclasses import dataclass
 from shlex import quote
 
 _LOGIN = re.compile(r"""([a-zA-Z][\w+.-]*://)([^\s/:"'<>?#]*)(:?)[^\s/"'<>?#]*@""")
+_WEB_URL = re.compile(r"""https?://[^\s"'<>]*""", re.IGNORECASE)
 
 
 def without_logins(text: str) -> str:
-    """Mask passwords in URLs, and with HTTP the user as well, which is often a token."""
-    return _LOGIN.sub(_masked, text) if "@" in text else text
+    """Mask passwords in URLs, and with HTTP also the user and the query, which often are tokens."""
+    if "@" in text:
+        text = _LOGIN.sub(_masked, text)
+    return _WEB_URL.sub(_without_query, text) if "?" in text else text
+
+
+def _without_query(url: re.Match[str]) -> str:
+    address, mark, query = url[0].partition("?")
+    end = query[len(query.rstrip(":,.;)")) :]  # of the sentence
+    return f"{address}{mark}{'***' if query != end else ''}{end}"
 
 
 def _masked(login: re.Match[str]) -> str:

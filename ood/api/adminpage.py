@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from urllib.parse import parse_qsl
 
+from twisted.internet.address import IPv4Address
 from twisted.python.failure import Failure
 
 from ood.api.browser import cookie_of, set_cookie
@@ -21,6 +22,7 @@ from ood.api.types import UI_PATH
 from ood.api.users import Users
 from ood.common.leafresource import LeafResource
 from ood.errors import OodError
+from ood.net.socketowners import connected_user
 
 TYPES = {
     ".html": "text/html; charset=utf-8",
@@ -158,7 +160,7 @@ class AdminPage(LeafResource):
     async def _log_in_by_name(self, request: WebRequest, name: str, password: str) -> bytes:
         gone: list[Failure] = []
         _ = request.notifyFinish().addErrback(gone.append)
-        user = await self._users.check(name, password)
+        user = await self._users.check(name, password, _source(request))
         identity = user and Who(name=user.name, read_only=user.read_only)
         login = self._sessions.begin(identity) if identity and not gone else None
         return self._logged_in(request, login, "the name or the password is wrong")
@@ -186,6 +188,16 @@ class AdminPage(LeafResource):
         set_cookie(request, "")
         request.setResponseCode(204)
         return b""
+
+
+def _source(request: WebRequest) -> str:
+    """Return the system user who has opened a request's connection, or else its address."""
+    peer, own = request.getClientAddress(), request.getHost()
+    if isinstance(peer, IPv4Address) and isinstance(own, IPv4Address):
+        user = connected_user((peer.host, peer.port), (own.host, own.port))
+        if user is not None:
+            return f"user ID {user}"
+    return str(getattr(peer, "host", "this machine"))
 
 
 def _redirect(request: WebRequest, target: str) -> bytes:

@@ -62,6 +62,7 @@ def check_session(request: WebRequest, sessions: Sessions, cookie: str) -> None:
             "the session has ended, or belongs to an earlier run of ood", "log in: ood web"
         )
     request.who = who
+    sessions.admit(cookie, request)
     if request.method not in SAFE_METHODS:
         check_role(request, Role.ADMIN)
     if who.name and request.method not in SAFE_METHODS:

@@ -26,7 +26,7 @@ from ood.errors import UnavailableError
 from ood.events import Event, EventBus
 from ood.interfaces import IController
 
-STREAMS_MAX = 64
+STREAMS_MAX = 128
 """Maximum number of clients: each keeps a connection and a backlog in memory."""
 TICK_SECONDS = 1.0
 """Interval between checks for state changes."""
@@ -93,7 +93,6 @@ class EventStreams:
         self._clock = clock
         self._run = secrets.token_hex(4)  # event ids restart with each run of the service
         self._streams: dict[Follower, EventFilter] = {}
-        self._is_authorized: dict[Follower, Callable[[], bool]] = {}
         self._snapshot: SharedState | None = None
         self._reading = DeferredLock()
         self._background = Background()
@@ -110,15 +109,9 @@ class EventStreams:
         for stream in tuple(self._streams):
             stream.finish()
 
-    async def serve(
-        self,
-        request: WebRequest,
-        wanted: EventFilter,
-        is_authorized: Callable[[], bool] = lambda: True,
-    ) -> None:
+    async def serve(self, request: WebRequest, wanted: EventFilter) -> None:
         """Send events until either side ends the stream.
 
-        :param is_authorized: called each second; a logged out client gets no more.
         :raises OodError: there is no such app, or there are too many clients.
         """
         self._check_capacity()
@@ -130,7 +123,7 @@ class EventStreams:
         first = [*self._missed(request.getHeader("last-event-id"), wanted)]
         if state is not None:
             first.append(message(STATUS_EVENT, state.whole(wanted.app)))
-        self._add(stream, wanted, is_authorized)
+        self._add(stream, wanted)
         end = None
         if wanted.seconds is not None:
             end = self._clock.callLater(wanted.seconds, stream.finish)
@@ -148,17 +141,14 @@ class EventStreams:
                 f"there are already {len(self._streams)} event streams", "close one of them"
             )
 
-    def _add(
-        self, stream: Follower, wanted: EventFilter, is_authorized: Callable[[], bool]
-    ) -> None:
+    def _add(self, stream: Follower, wanted: EventFilter) -> None:
         if not self._streams:
             self._unsubscribe = self._events.subscribe(self._on_event)
             self._ticking.start()
         self._streams[stream] = wanted
-        self._is_authorized[stream] = is_authorized
 
     def _remove(self, stream: Follower) -> None:
-        del self._streams[stream], self._is_authorized[stream]
+        del self._streams[stream]
         if self._streams:
             return
         self._unsubscribe()
@@ -215,8 +205,6 @@ class EventStreams:
 
     def _tick(self) -> None:
         self._ticks += 1
-        for stream in [one for one, authorized in self._is_authorized.items() if not authorized()]:
-            stream.finish()
         # Else the machine is slow, and changes are reported a second later.
         if not self._reading.locked:
             self._background.run("reporting the apps' state", self._send_changes())

@@ -66,6 +66,7 @@ class Follower:
         if self._finished:
             return
         self._started = True
+        self._request.follower = self
         self._request.setHeader("Content-Type", self._media_type)
         self._request.registerProducer(self, True)
         # Send the head even if the log is empty, so that the client knows that it is connected.
@@ -139,6 +140,15 @@ class Follower:
             self._finished = True
             self._backlog.clear()
             self.done.callback(None)
+
+
+def cut_off(request: WebRequest) -> None:
+    """Send nothing more in response to a request: end its stream, or close its connection."""
+    follower: Follower | None = getattr(request, "follower", None)
+    if follower is None:
+        request.channel.forceAbortClient()
+    else:
+        follower.finish()
 
 
 class CancelledDeploymentError(OodError):

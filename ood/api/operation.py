@@ -40,6 +40,7 @@ class Operation:
     :ivar lines: whether the response is a stream of objects, one a line.
     :ivar media: the response's media type, if it is neither JSON nor JSON lines.
     :ivar body: the request's body, or the name of its schema; empty without a body.
+    :ivar costly: whether it may take seconds, so that read-only users get one at a time.
     :ivar errors: error statuses in addition to those implied by the other fields.
     """
 
@@ -53,6 +54,7 @@ class Operation:
     lines: bool = False
     media: str = ""
     query: tuple[Parameter, ...] = ()
+    costly: bool = False
     errors: tuple[int, ...] = ()
     prefix: str = PREFIX
 
@@ -68,7 +70,7 @@ class Operation:
     def statuses(self) -> set[int]:
         found = {*self.errors, 400, 403, 413, 500}
         if self.role > Role.ANYBODY:
-            found.add(401)
+            found |= {401, 429}
         if self.method not in {"GET", "HEAD"}:
             found.add(503)
         if self.body:

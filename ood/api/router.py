@@ -6,19 +6,22 @@ the service 5 MB of memory.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from http import HTTPStatus
 from typing import Any, NamedTuple, TypeAlias
 
-from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import CancelledError, Deferred, DeferredLock
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 from twisted.web.server import NOT_DONE_YET
 
-from ood.api.browser import check_role
+from ood.api.browser import check_role, requester
 from ood.api.operation import Operation, Role
 from ood.api.problems import InternalError, MethodError, NoRouteError, WebRequest, answer, refuse
+from ood.api.turns import Turns
 from ood.common.atomic import FULL_ERRORS
 from ood.common.leafresource import LeafResource
 from ood.errors import OodError, UnavailableError
@@ -28,6 +31,9 @@ Handler: TypeAlias = Callable[..., Awaitable[object]]
 """Called with the request and the path's parameters. Returns a value to respond with as JSON, the
 body as bytes, or None if the status is 204 or it has finished the response itself.
 """
+
+QUEUED_MAX = 4
+"""Maximum number of a read-only user's requests for one costly operation at a time."""
 
 _log = Logger(namespace="ood.api")
 
@@ -39,6 +45,7 @@ class Route(NamedTuple):
     path: str
     role: Role = Role.ADMIN
     status: int = 200
+    costly: bool = False
 
 
 class Router(LeafResource):
@@ -56,6 +63,8 @@ class Router(LeafResource):
             )
             for operation, handler in routes
         ]
+        self._turns = Turns("requests of this kind", QUEUED_MAX)
+        self._shared: defaultdict[str, DeferredLock] = defaultdict(DeferredLock)
 
     def knows(self, request: WebRequest) -> bool:
         with suppress(OodError):
@@ -68,7 +77,19 @@ class Router(LeafResource):
             check_role(request, operation.role)
         except OodError as error:
             return refuse(request, error)
-        return respond(request, _call(handler, request, parameters, operation.status))
+        work = partial(_call, handler, request, parameters, operation.status)
+        if operation.costly and requester(request).read_only:
+            return respond(request, self._in_turn(operation.path, request, work))
+        return respond(request, work())
+
+    async def _in_turn(
+        self, path: str, request: WebRequest, work: Callable[[], Awaitable[bytes | None]]
+    ) -> bytes | None:
+        """Run a costly operation for one read-only user at a time, going round among them."""
+        gone: list[Failure] = []
+        _ = request.notifyFinish().addErrback(gone.append)
+        async with self._turns.of((path, requester(request).name)), self._shared[path]:
+            return None if gone else await work()
 
     def _find(self, request: WebRequest) -> tuple[Operation | Route, Handler, Mapping[str, str]]:
         """Return the handler for ``request``; HEAD is treated like GET.

@@ -10,10 +10,13 @@ from __future__ import annotations
 import hashlib
 import hmac
 import secrets
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import msgspec
 from twisted.internet.interfaces import IReactorTime
+
+from ood.api.follow import cut_off
+from ood.api.problems import TooManyError, WebRequest
 
 SECRET_BYTES = 32
 """Random bytes of a code, a cookie and a key."""
@@ -24,7 +27,11 @@ CODES_MAX = 16
 IDLE_SECONDS = 12 * 3600
 """Idle timeout of a session: a working day."""
 SESSIONS_MAX = 64
-"""Maximum number of sessions; a new one replaces the one that was idle longest."""
+"""Maximum number of sessions of each user; a new one replaces the one that was idle longest."""
+REQUESTS_MAX = 24
+"""Maximum number of a user's requests in progress: a browser makes six at a time."""
+READ_ONLY_REQUESTS_MAX = 96
+"""The same for all read-only users together; it leaves streams and connections to the others."""
 
 
 @dataclass(frozen=True)
@@ -55,6 +62,7 @@ class _Session:
     key: str
     used: float
     who: Who
+    requests: set[WebRequest] = field(default_factory=set)
 
 
 def _same(given: str, expected: str) -> bool:
@@ -75,25 +83,25 @@ class Sessions:
     def __init__(self, clock: IReactorTime, token: str) -> None:
         self._now = clock.seconds
         self._token = token
-        self._codes: dict[bytes, float] = {}
+        self._codes: dict[bytes, tuple[float, Who]] = {}
         self._sessions: dict[bytes, _Session] = {}
 
     def __len__(self) -> int:
         return len(self._sessions)
 
-    def make_code(self) -> str:
-        """Return a code that allows one browser to log in, once."""
-        self._codes = {code: end for code, end in self._codes.items() if end > self._now()}
+    def make_code(self, who: Who = TOKEN_HOLDER) -> str:
+        """Return a code that allows one browser to log in, once, as the user who asks for it."""
+        self._codes = {code: held for code, held in self._codes.items() if held[0] > self._now()}
         while len(self._codes) >= CODES_MAX:
             del self._codes[next(iter(self._codes))]
         code = secrets.token_urlsafe(SECRET_BYTES)
-        self._codes[_digest(code)] = self._now() + CODE_SECONDS
+        self._codes[_digest(code)] = self._now() + CODE_SECONDS, who
         return code
 
     def use_code(self, code: str) -> LogIn | None:
         """Log in with a code; return None if it is wrong, used or expired."""
-        end = self._codes.pop(_digest(code), None)
-        return self.begin(TOKEN_HOLDER) if end is not None and end > self._now() else None
+        held = self._codes.pop(_digest(code), None)
+        return self.begin(held[1]) if held is not None and held[0] > self._now() else None
 
     def use_token(self, token: str) -> LogIn | None:
         """Log in with the API's token; return None if it is wrong."""
@@ -108,32 +116,62 @@ class Sessions:
         session.used = self._now()
         return session.who
 
-    def touch(self, cookie: str) -> bool:
-        """Record activity of a session; return whether it still exists."""
-        self._forget_idle()
-        session = self._sessions.get(_digest(cookie))
-        if session is not None:
+    def admit(self, cookie: str, request: WebRequest) -> None:
+        """Tie a request to its session: it counts as use, and doesn't outlast the session.
+
+        :raises TooManyError: its user has too many in progress.
+        """
+        session = self._sessions[_digest(cookie)]
+        who, sessions = session.who, self._sessions.values()
+        own = sum(len(other.requests) for other in sessions if other.who.name == who.name)
+        read_only = sum(len(other.requests) for other in sessions if other.who.read_only)
+        if (who.name and own >= REQUESTS_MAX) or (
+            who.read_only and read_only >= READ_ONLY_REQUESTS_MAX
+        ):
+            whose = f"{who.name} has" if own >= REQUESTS_MAX else "read-only users have"
+            raise TooManyError(f"{whose} too many requests in progress", "close some pages")
+
+        def ended(_result: object) -> None:
+            session.requests.discard(request)
             session.used = self._now()
-        return session is not None
+
+        session.requests.add(request)
+        _ = request.notifyFinish().addBoth(ended)
 
     def end(self, cookie: str) -> None:
-        self._sessions.pop(_digest(cookie), None)
+        self._end(_digest(cookie))
 
-    def end_all_of(self, name: str) -> None:
-        """Log a user out everywhere."""
-        for digest in [one for one, held in self._sessions.items() if held.who.name == name]:
-            del self._sessions[digest]
+    def end_all_of(self, name: str, answering: WebRequest = None) -> None:
+        """Log a user out everywhere.
+
+        :param answering: the request that asks for it, which still gets its response.
+        """
+        self._codes = {code: held for code, held in self._codes.items() if held[1].name != name}
+        for digest in self._of(name):
+            self._end(digest, answering)
+
+    def _of(self, name: str) -> list[bytes]:
+        return [digest for digest, session in self._sessions.items() if session.who.name == name]
+
+    def _end(self, digest: bytes, answering: WebRequest = None) -> None:
+        session = self._sessions.pop(digest, None)
+        for request in () if session is None else session.requests - {answering}:
+            cut_off(request)
 
     def begin(self, who: Who) -> LogIn:
         """Create a session for an authenticated user."""
         self._forget_idle()
-        while len(self._sessions) >= SESSIONS_MAX:
-            del self._sessions[min(self._sessions, key=lambda one: self._sessions[one].used)]
+        if len(own := self._of(who.name)) >= SESSIONS_MAX:
+            self._end(min(own, key=lambda digest: self._last_use(self._sessions[digest])))
         made = LogIn(secrets.token_urlsafe(SECRET_BYTES), secrets.token_urlsafe(SECRET_BYTES))
         self._sessions[_digest(made.cookie)] = _Session(made.key, self._now(), who)
         return made
 
+    def _last_use(self, session: _Session) -> float:
+        return self._now() if session.requests else session.used
+
     def _forget_idle(self) -> None:
         oldest = self._now() - IDLE_SECONDS
-        for digest in [one for one, held in self._sessions.items() if held.used <= oldest]:
-            del self._sessions[digest]
+        for digest, session in tuple(self._sessions.items()):
+            if self._last_use(session) <= oldest:
+                self._end(digest)

@@ -115,7 +115,7 @@ class Api:
         self.cluster_handlers = ClusterHandlers(cluster)
         self._groups = (
             MonitoringHandlers(
-                controller, self.streams, sessions, clock=clock, history=history, search=search
+                controller, self.streams, clock=clock, history=history, search=search
             ),
             AppHandlers(controller),
             ReleaseHandlers(controller),

@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 import secrets
+from collections import Counter
 from collections.abc import Mapping
 from pathlib import Path
 
 import msgspec
-from twisted.internet.defer import Deferred, DeferredSemaphore, maybeDeferred
+from twisted.internet.defer import DeferredLock, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
+from twisted.logger import Logger
 
 from ood.api.problems import TooManyError
+from ood.api.turns import Turns
 from ood.common.atomic import replace_file
 from ood.common.background import InThread
 from ood.errors import Fault, InvalidError, NotFoundError, StartupError
@@ -24,8 +27,10 @@ PASSWORD_BYTES = (8, 512)
 USERS_MAX = 100
 WRONG_SECONDS = 1.0
 """Delay of the response to a wrong password."""
-WAITING_MAX = 16
-"""Maximum number of logins queued while another is being checked."""
+WAITING_MAX = 3
+"""Maximum number of logins with one name, from one system user, that wait for an earlier one."""
+PENDING_MAX = 64
+"""Maximum number of one system user's logins in progress; each keeps a connection."""
 
 
 class User(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -45,13 +50,17 @@ class Users:
     :raises StartupError: the file can't be read.
     """
 
+    log = Logger(namespace="ood.api")
+
     def __init__(
         self, path: Path | None, clock: IReactorTime, in_thread: InThread = maybeDeferred
     ) -> None:
         self._path = path
         self._clock = clock
         self._in_thread = in_thread
-        self._lock = DeferredSemaphore(1)
+        self._hashing = DeferredLock()  # each hash takes a processor, and 16 MB
+        self._turns = Turns("logins", WAITING_MAX + 1)
+        self._pending: Counter[object] = Counter()
         self._entries: dict[str, _Entry] = {}
         self.read()
 
@@ -81,15 +90,20 @@ class Users:
 
         :raises InvalidError: with all errors.
         """
+        self._check_change(name, password)
+        stored = "" if password is None else await self.hashed(password)
+        self._check_change(name, password)  # another change may have come first
         known = self._entries.get(name)
-        check_user(name, password, known=known is not None, full=len(self._entries) >= USERS_MAX)
-        stored = known.password if known else ""
-        if password is not None:
-            stored = await self.hashed(password)
+        stored = stored or self._entries[name].password
         if read_only is None:
             read_only = known is not None and known.read_only
         self._save({**self._entries, name: _Entry(password=stored, read_only=read_only)})
         return self._user(name)
+
+    def _check_change(self, name: str, password: str | None) -> None:
+        check_user(
+            name, password, known=name in self._entries, full=len(self._entries) >= USERS_MAX
+        )
 
     async def hashed(self, password: str) -> str:
         salt = secrets.token_bytes(SALT_BYTES)
@@ -107,28 +121,38 @@ class Users:
             replace_file(self._path, msgspec.json.format(msgspec.json.encode(entries), indent=2))
         self._entries = dict(entries)
 
-    async def check(self, name: str, password: str) -> User | None:
+    async def check(self, name: str, password: str, source: object) -> User | None:
         """Return the user; None, after a delay, if name or password is wrong.
 
-        Only one login is checked at a time, so that guessing is slow and doesn't delay others.
+        Each source gets one guess at a time for each name, so that guessing is slow, but delays no
+        other user, nor the same user from another source.
 
+        :param source: the system user who has connected, or else the address.
         :raises TooManyError: too many logins are queued.
         """
-        if len(self._lock.waiting) >= WAITING_MAX:
+        if self._pending[source] >= PENDING_MAX:
             raise TooManyError("too many logins are in progress", "try again in a minute")
-        return await self._lock.run(lambda: Deferred.fromCoroutine(self._check(name, password)))
+        known = name if name in self._entries else ""  # others may be mistyped passwords
+        self._pending[source] += 1
+        try:
+            async with self._turns.of((source, known)):
+                entry = self._entries.get(name)
+                if entry is None or not await self._is_right(entry, password):
+                    entry = None
+                    who = known or "an unknown user"
+                    self.log.warn("wrong login as {who} from {source}", who=who, source=source)
+                    await deferLater(self._clock, WRONG_SECONDS)
+        finally:
+            self._pending -= Counter([source])
+        # The user may have been changed or removed meanwhile.
+        return self._user(name) if entry is not None and self._entries.get(name) == entry else None
 
-    async def _check(self, name: str, password: str) -> User | None:
-        entry = self._entries.get(name)
-        if (
-            entry is not None
-            and len(password) <= PASSWORD_BYTES[1]
-            and await self._in_thread(verify, entry.password, password.encode("utf-8", "replace"))
-            and name in self._entries
-        ):
-            return self._user(name)
-        await deferLater(self._clock, WRONG_SECONDS)
-        return None
+    async def _is_right(self, entry: _Entry, password: str) -> bool:
+        if len(password) > PASSWORD_BYTES[1]:
+            return False
+        async with self._hashing:
+            encoded = password.encode("utf-8", "replace")
+            return bool(await self._in_thread(verify, entry.password, encoded))
 
 
 def check_user(name: str, password: str | None, *, known: bool, full: bool) -> None:

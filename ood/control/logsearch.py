@@ -18,7 +18,7 @@ from ood.api.problems import WebRequest, answer
 from ood.api.types import LOG_LINES_MAX, SEARCH_SECONDS_MAX
 from ood.common.clock import MonotonicClock, stamp
 from ood.common.descriptors import content_of, file_with
-from ood.control.searching import Search
+from ood.control.searching import INVALID_PATTERN, Search
 from ood.errors import Fault, InvalidError, OodError
 from ood.interfaces import IController
 from ood.procmon.system import accounts
@@ -75,6 +75,8 @@ class LogSearch:
                 f"the search took more than {wanted.seconds} s",
                 "search a shorter period with --since",
             )
+        if done.fault.endswith(f"status {INVALID_PATTERN}") and done.lines:
+            raise InvalidError([Fault("query", done.lines[-1])])
         if done.fault:
             reason = done.lines[-1] if done.lines else f"the search {done.fault}"
             raise SearchError(f"the log of {app} can't be searched: {reason}")
@@ -82,15 +84,14 @@ class LogSearch:
 
 
 def parse_search(request: WebRequest) -> Search:
-    """Parse a request's parameters.
+    """Parse a request's parameters, except the pattern: compiling one can take seconds.
 
     :raises InvalidError: they are invalid.
     """
     _, _, query = request.uri.partition(b"?")
     try:
         wanted = msgspec.convert(dict(parse_qsl(query.decode())), Search, strict=False)
-        wanted.pattern()
-    except (msgspec.ValidationError, re.error, RecursionError, OverflowError) as error:
+    except (msgspec.ValidationError, UnicodeDecodeError) as error:
         raise InvalidError([Fault("query", str(error))]) from None
     for name, value, most in (
         ("lines", wanted.lines, LOG_LINES_MAX),

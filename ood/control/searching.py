@@ -6,7 +6,9 @@ An expensive pattern only costs this process time, and ends with it. The service
 
 from __future__ import annotations
 
+import os
 import re
+import resource
 import signal
 import sys
 from pathlib import Path
@@ -14,6 +16,13 @@ from pathlib import Path
 import msgspec
 
 from ood.api.types import LOG_LINES_DEFAULT, SEARCH_SECONDS_MAX
+
+INVALID_PATTERN = 3
+"""Exit status if the pattern can't be compiled."""
+MEMORY_BYTES_MAX = 1 << 30
+"""Limit of the process: the longest answer takes a few hundred MB."""
+NICENESS = 10
+"""Lowers the priority of the process below that of sites."""
 
 
 class Search(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -49,8 +58,15 @@ def main() -> None:
     home, app = sys.argv[1:]
     wanted = msgspec.json.decode(read_bytes(STDIN), type=Search)  # noqa: TID251 - of ood
     signal.alarm(wanted.seconds)
+    os.nice(NICENESS)
+    resource.setrlimit(resource.RLIMIT_DATA, (MEMORY_BYTES_MAX, MEMORY_BYTES_MAX))
+    try:
+        pattern = wanted.pattern()
+    except (re.error, RecursionError, OverflowError) as error:
+        sys.stderr.write(f"{error}\n")
+        sys.exit(INVALID_PATTERN)
     conditions = Filter(
-        wanted.since, wanted.until, wanted.stream, wanted.worker, wanted.pattern(), wanted.invert
+        wanted.since, wanted.until, wanted.stream, wanted.worker, pattern, wanted.invert
     )
     lines = newest(Path(home), app, conditions, wanted.lines)
     sys.stdout.buffer.write(msgspec.json.encode(lines))

@@ -8,11 +8,16 @@ from pathlib import Path
 from shutil import rmtree
 
 from treq.testing import StubTreq
-from twisted.internet.defer import execute
+from twisted.internet.defer import Deferred, execute
 from twisted.internet.task import Clock
+from twisted.logger import capturedLogs
 
+from ood.api import users
+from ood.api.browser import requester
+from ood.api.eventstream import STREAMS_MAX
 from ood.api.operation import Role
 from ood.api.operations import OPERATIONS
+from ood.api.sessions import READ_ONLY_REQUESTS_MAX, REQUESTS_MAX, SESSIONS_MAX, Who
 from ood.api.site import Api, PageFiles
 from ood.api.users import USERS_MAX, WAITING_MAX, WRONG_SECONDS
 from ood.errors import StartupError
@@ -211,6 +216,111 @@ class UserTests(BrowserCase):
         self.treq.flush()
         answer = self.ask("POST", "/ui/login", headers=headers, data=fields)
         self.assertEqual((answer.status, answer.error["code"]), (429, "too_many"))
+
+    def begin_log_in(self, name: str, password: str) -> Deferred:
+        fields = {"user": name, "token": password}
+        sent = self.send("POST", "/ui/login", headers={"Authorization": None}, data=fields)
+        self.treq.flush()
+        return sent
+
+    def open(self, path: str) -> Deferred:
+        """Request ``path`` in the current session; return a Deferred that fires when it ends."""
+        headers = {
+            "Authorization": None,
+            "Cookie": f"ood-2016={self.cookie}",
+            "X-Requested-With": "ood",
+            "X-Ood-Key": self.key,
+        }
+        ended = self.send("GET", path, headers=headers).addCallback(self.treq.content)
+        self.treq.flush()
+        return ended.addErrback(lambda _: b"aborted")
+
+    def test_wrong_logins_lock_out_no_other_user_and_are_logged(self) -> None:
+        self.put("ann", password=SECRET)
+        self.put("bob", password=SECRET)
+        with capturedLogs() as logs:
+            for number in range(100):
+                self.begin_log_in("bob" if number % 2 else f"guess {number}", "wrong")
+        self.assertEqual(self.finish(self.begin_log_in("ann", SECRET)).status, 200)
+        wrong = [log["who"] for log in logs if "who" in log]
+        self.assertEqual(wrong, ["an unknown user", "bob"])
+
+    def test_wrong_logins_do_not_lock_the_user_out_of_another_account(self) -> None:
+        self.put("ann", password=SECRET)
+        for _ in range(WAITING_MAX + 1):
+            Deferred.fromCoroutine(self.api.users.check("ann", "wrong", "a site"))
+        right = Deferred.fromCoroutine(self.api.users.check("ann", SECRET, "her own"))
+        self.assertEqual(self.successResultOf(right).name, "ann")
+
+    def test_login_with_a_password_that_changes_meanwhile_is_refused(self) -> None:
+        self.put("ann", password=SECRET)
+        verified = Deferred()
+        self.patch(users, "verify", lambda *_: verified)
+        self.api = Api(self.controller, TOKEN, page=PageFiles(users=self.file), clock=self.clock)
+        self.treq = StubTreq(self.api.root)
+        login = self.begin_log_in("ann", SECRET)
+        self.put("ann", password="another secret")
+        verified.callback(True)
+        self.assertEqual(self.finish(login).status, 401)
+
+    def test_streams_end_when_their_user_is_removed(self) -> None:
+        for path in (f"{SHOP}/log?follow=true", "/api/v1/events"):
+            self.put("eve", password=SECRET, readOnly=True)
+            self.log_in("eve")
+            stream = self.open(path)
+            self.assertNoResult(stream)
+            self.ask("DELETE", "/api/v1/users/eve")
+            self.successResultOf(stream)
+
+    def test_link_of_a_removed_user_logs_nobody_in(self) -> None:
+        self.put("ann", password=SECRET)
+        self.log_in("ann")
+        link = self.page("POST", "/api/v1/login-code").value["path"]
+        self.assertEqual(self.page("DELETE", "/api/v1/users/ann").status, 204)
+        self.assertEqual(self.visit(link).header("location"), "/ui/#expired")
+
+    def test_read_only_users_cannot_use_up_the_streams(self) -> None:
+        self.put("boss", password=SECRET)
+        for number in range(STREAMS_MAX // REQUESTS_MAX + 1):
+            self.put(f"viewer{number}", password=SECRET, readOnly=True)
+            self.log_in(f"viewer{number}")
+            for _ in range(REQUESTS_MAX):
+                self.open("/api/v1/events?kinds=death")
+            self.assertEqual(self.page("GET", APPS).status, 429)
+        self.assertEqual(len(self.api.streams), READ_ONLY_REQUESTS_MAX)
+        self.log_in("boss")
+        self.assertNoResult(self.open("/api/v1/events?kinds=death"))
+
+    def test_one_users_logins_end_no_session_of_another(self) -> None:
+        admin = self.api.sessions.begin(Who(name="boss"))
+        for _ in range(SESSIONS_MAX + 1):
+            self.api.sessions.begin(Who(name="bob", read_only=True))
+        self.assertIsNotNone(self.api.sessions.authenticate(admin.cookie, admin.key))
+
+    def test_read_only_users_take_turns_at_searching(self) -> None:
+        searches = []
+
+        def search(request, _app: str) -> Deferred:
+            searches.append((requester(request).name, Deferred()))
+            return searches[-1][1]
+
+        page = PageFiles(users=self.file, in_thread=execute)
+        self.api = Api(self.controller, TOKEN, page=page, clock=self.clock, search=search)
+        for name, count in (("bob", 10), ("eve", 1), ("boss", 1)):
+            self.treq = StubTreq(self.api.root)
+            self.put(name, password=SECRET, readOnly=name != "boss")
+            self.log_in(name)
+            for _ in range(count):
+                self.open(f"{SHOP}/log/search")
+        searches[0][1].callback(b"{}")
+        self.assertEqual([name for name, _ in searches], ["bob", "boss", "eve"])
+
+    def test_token_in_the_query_of_a_source_is_masked(self) -> None:
+        source = "https://git.example/site.tgz?private_token=hidden"
+        self.controller.made["shop.example"] = [Release(name="1", time="", source=source)]
+        (release,) = self.ask("GET", f"{SHOP}/releases").value["releases"]
+        self.assertEqual(release["source"], "https://git.example/site.tgz?***")
+        self.assertNotIn("hidden", str(StartupError(f"can't fetch {source}: 404")))
 
     def stored(self) -> str:
         self.put("ann", password=SECRET)

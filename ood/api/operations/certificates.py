@@ -110,7 +110,7 @@ class CertificateHandlers(Handlers):
         used = {path for one in self._admin.certificates() for path in one.files}
         self._uploads.discard(set(files) - used)
 
-    @operation("GET /terms", "Terms", role=Role.VIEWER)
+    @operation("GET /terms", "Terms", role=Role.VIEWER, costly=True)
     async def get_terms(self, _request: WebRequest) -> object:
         """URL of the CA's terms that acmeAgreeTos accepts."""
         return {"url": await self._admin.terms()}

@@ -10,14 +10,12 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from twisted.internet.interfaces import IReactorTime
 
-from ood.api.browser import cookie_of
 from ood.api.eventstream import EventFilter, EventStreams
 from ood.api.follow import Follower
 from ood.api.jsonschema import TEXT
 from ood.api.operation import Handlers, Role, available, operation
 from ood.api.problems import WebRequest
 from ood.api.requests import ANY_TEXT, FLAG, WRONG, Parameter, one_of, read_query, whole_number
-from ood.api.sessions import Sessions
 from ood.api.types import (
     EVENT_STREAM_TYPE,
     EVENTS_LAST_MAX,
@@ -37,7 +35,7 @@ from ood.interfaces import IController, IHistory
 from ood.model.status import HOURS_MAX, LogLine
 from ood.model.valuetypes import ValueType
 
-FOLLOWERS_MAX = 64
+FOLLOWERS_MAX = 128
 """Maximum number of followed logs: each keeps a connection and a backlog in memory."""
 
 
@@ -136,7 +134,6 @@ class MonitoringHandlers(Handlers):
         self,
         controller: IController,
         streams: EventStreams,
-        sessions: Sessions,
         *,
         clock: IReactorTime,
         history: IHistory | None = None,
@@ -145,7 +142,6 @@ class MonitoringHandlers(Handlers):
         super().__init__()
         self._controller = controller
         self._streams = streams
-        self._sessions = sessions
         self._clock = clock
         self._local_history = history
         self._search = search
@@ -179,7 +175,12 @@ class MonitoringHandlers(Handlers):
         return await available(self._local_history, "keeps no history").history(app, hours)
 
     @operation(
-        "GET /apps/{app}/log/search", "Log", role=Role.VIEWER, query=SEARCH_QUERY, errors=(503,)
+        "GET /apps/{app}/log/search",
+        "Log",
+        role=Role.VIEWER,
+        query=SEARCH_QUERY,
+        costly=True,
+        errors=(503,),
     )
     async def search_log(self, request: WebRequest, app: str) -> object:
         """The last matching lines of an app's log files, in a cluster on all machines."""
@@ -242,15 +243,8 @@ class MonitoringHandlers(Handlers):
         if request.method == b"HEAD":
             request.setHeader("Content-Type", EVENT_STREAM_TYPE)
         else:
-            await self._streams.serve(request, wanted, self._session_of(request))
+            await self._streams.serve(request, wanted)
         return b""
-
-    def _session_of(self, request: WebRequest) -> Callable[[], bool]:
-        """Return a predicate that tells whether the request's session still exists."""
-        cookie = cookie_of(request)
-        if cookie is None or request.getHeader("authorization") is not None:
-            return lambda: True
-        return lambda: self._sessions.touch(cookie)
 
 
 def _missed(count: int) -> LogLine:

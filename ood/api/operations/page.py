@@ -40,11 +40,11 @@ class PageHandlers(Handlers):
         self._uploads = uploads
 
     @operation("POST /login-code", "LoginCode", status=201)
-    async def make_login_code(self, _request: WebRequest) -> object:
+    async def make_login_code(self, request: WebRequest) -> object:
         """Create a code with which one browser can log in to the web page, once and within a short
         time.
         """
-        code = self._sessions.make_code()
+        code = self._sessions.make_code(requester(request))
         path = f"{UI_PATH}login?code={code}"
         return {"code": code, "path": path, "seconds": CODE_SECONDS}
 
@@ -63,14 +63,14 @@ class PageHandlers(Handlers):
         """Add a user of the web page, or change one."""
         values = USER_CHANGES.read(request)
         changed = await self._users.put(user, values.get("password"), values.get("readOnly"))
-        self._sessions.end_all_of(user)
+        self._sessions.end_all_of(user, request)
         return changed
 
     @operation("DELETE /users/{user}", status=204)
-    async def remove_user(self, _request: WebRequest, user: str) -> None:
+    async def remove_user(self, request: WebRequest, user: str) -> None:
         """Remove a user, and end the user's sessions."""
         self._users.remove(user)
-        self._sessions.end_all_of(user)
+        self._sessions.end_all_of(user, request)
 
     @operation("POST /password-hash", "PasswordHash", body=PASSWORD)
     async def hash_password(self, request: WebRequest) -> object:

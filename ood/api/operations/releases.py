@@ -18,7 +18,7 @@ from ood.api.operations.apps import AppCommands
 from ood.api.problems import WebRequest, encode
 from ood.api.requests import FLAG, WRONG, Body, Parameter, json_body, read_query, typed
 from ood.api.snapshot import Plain
-from ood.errors import Fault, InvalidError, OodError, UnavailableError
+from ood.errors import Fault, InvalidError, OodError, UnavailableError, without_logins
 from ood.interfaces import IBuilds, IController
 from ood.model.release import OnStep, Order, Step
 from ood.model.status import AppStatus
@@ -79,6 +79,22 @@ ROLLBACK = Body(
 )
 
 
+def _without_tokens(records: object) -> object:
+    """Mask the URLs in records; earlier versions of ood stored the tokens in their queries."""
+
+    def masked(value: object) -> object:
+        if isinstance(value, dict):
+            return {
+                key: item if key in {"found", "config"} else masked(item)
+                for key, item in value.items()
+            }
+        if isinstance(value, list | tuple):
+            return [masked(item) for item in value]
+        return without_logins(value) if isinstance(value, str) else value
+
+    return masked(msgspec.to_builtins(records))
+
+
 def _order(body: Mapping[str, Any]) -> Order:
     values = _ORDER.parse(body)
     return msgspec.convert({key: one for key, one in values.items() if one is not None}, Order)
@@ -98,7 +114,7 @@ class ReleaseHandlers(AppCommands):
         releases = self._controller.releases(app)
         if requester(request).read_only:  # a configuration may contain passwords
             releases = [msgspec.structs.replace(one, found={}, config={}) for one in releases]
-        return {"releases": releases}
+        return {"releases": _without_tokens(releases)}
 
     @operation(
         "POST /apps/{app}/init",
@@ -205,7 +221,7 @@ class BuildHandlers(Handlers):
         """An app's builds, including failed ones, newest first; also of an app that is still being
         created.
         """
-        return {"builds": self._of(app).listed(app)}
+        return {"builds": _without_tokens(self._of(app).listed(app))}
 
     @operation("DELETE /apps/{app}/builds/{build}", status=204)
     async def dismiss_build(self, _request: WebRequest, app: str, build: str) -> None:

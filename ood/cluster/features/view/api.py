@@ -167,7 +167,6 @@ def connect(cluster: Cluster, parts: Parts) -> None:
     handlers: ClusterHandlers = ClusterHandlers(
         controller,
         streams,
-        parts.api.sessions,
         clock=clock,
         others=others,
         runs=runs,
