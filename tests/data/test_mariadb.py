@@ -232,6 +232,13 @@ class RestoreTests(MariadbTestCase):
         self.assertIn("the history of the table log is left out", await self.restore(saved))
         await self.engine.compare(self.site, saved)
 
+    async def test_floats_that_a_dump_rounds_are_named(self):
+        await self.sql(
+            "CREATE TABLE places (x float, y float); INSERT places VALUES (48.208176, 0.1)"
+        )
+        (gap,) = await self.engine.dump(self.site, self.directory_with())
+        self.assertIn("in the database shop, the values of places.x are rounded", gap)
+
     async def test_empty_database_is_restored(self):
         saved = await self.dumped()
         await self.sql(ORDERS)

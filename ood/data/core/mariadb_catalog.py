@@ -52,6 +52,8 @@ def query(database: str) -> str:
                 f"FROM information_schema.{at};\n"
                 for kind, named, detail, at in sources
             ),
+            f"SELECT 'float', HEX(table_name), HEX(column_name) FROM {columns} "
+            "AND data_type = 'float' AND numeric_scale IS NULL;\n",
             f"SELECT DISTINCT 'readable', HEX(table_name), '' FROM {columns};\n",
             f"SELECT 'transaction history', HEX(table_name), '' FROM {columns} "
             "AND generation_expression = 'ROW START' AND data_type = 'bigint';\n",
@@ -93,6 +95,17 @@ class Catalog:
         """Whether one transaction reads all tables as of the same moment."""
         tables = self.of("BASE TABLE", "SYSTEM VERSIONED")
         return all(table.detail in SNAPSHOT_ENGINES for table in tables)
+
+    def rounding(self) -> str:
+        """Return queries for the FLOAT columns with values that a dump rounds, for a catalog."""
+        tables = set(self.names(*STORED))
+        return "".join(
+            f"SELECT 'float', '{table.encode().hex()}', '{column.encode().hex()}' "
+            f"FROM {identifier(table)} "
+            f"WHERE {identifier(column)} != CAST(CONCAT({identifier(column)}) AS FLOAT) LIMIT 1;\n"
+            for table, column in ((entry.name, entry.detail) for entry in self.of("float"))
+            if table in tables
+        )
 
     def removals(self, database: str, *kinds: str) -> list[str]:
         return [

@@ -190,11 +190,10 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
 
     # -- dumps
 
-    async def dump(self, login: Login, directory: Path) -> None:
+    async def dump(self, login: Login, directory: Path) -> Sequence[str]:
         async with self._lock(login):
             details = await (await self._reader(login)).dump(directory)
-        for remark in details.remarks():
-            self.log.warn("in the dump of {database}, {remark}", database=login, remark=remark)
+        return [f"in the database {login.database}, {gap}" for gap in details.remarks()]
 
     async def compare(self, login: Login, directory: Path) -> None:
         await (await self._reader(login)).compare(directory)

@@ -10,10 +10,12 @@ from pwd import struct_passwd
 from typing import BinaryIO
 
 import msgspec
+from msgspec.structs import replace
 
 from ood.common.atomic import write_file
 from ood.data.clients import (
     CONNECT_SECONDS,
+    COUNT_SECONDS,
     LOCK_SECONDS,
     QUERY_SECONDS,
     Clients,
@@ -58,11 +60,13 @@ class Details(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar charset: its character set and collation.
     :ivar broken_views: the queries of views that aren't in the dump, by name.
     :ivar without_history: system-versioned tables of which the dump has only the current rows.
+    :ivar rounded: FLOAT columns with values that have more digits than the server prints.
     """
 
     charset: tuple[str, str] = ("", "")
     broken_views: dict[str, str] = {}
     without_history: list[str] = []
+    rounded: list[str] = []
 
     @classmethod
     def of(cls, catalog: Catalog) -> Details:
@@ -90,6 +94,11 @@ class Details(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
                 f"the history of the table {name} is left out, because the database has a table "
                 "that is versioned by transaction; version it by TIMESTAMP(6) instead"
                 for name in self.without_history
+            ),
+            *(
+                f"the values of {name} are rounded to 6 digits, as in every dump of a FLOAT "
+                "column; change it to DOUBLE to keep them all"
+                for name in self.rounded
             ),
         ]
 
@@ -140,6 +149,9 @@ class Session:
         details = Details.of(catalog)
         dumper = _dumper(self._login, catalog, details, *options)
         await self._clients.dump_to(dumper, directory / FILE, user=self._user)
+        if catalog.of("float") and not self._login.external:  # MySQL 5.7 can't tell
+            rounded = Catalog(await self.query(catalog.rounding(), COUNT_SECONDS)).of("float")
+            details = replace(details, rounded=[f"{c.name}.{c.detail}" for c in rounded])
         write_file(
             directory / DETAILS, msgspec.json.encode(details), mode=PRIVATE_FILE, durable=False
         )

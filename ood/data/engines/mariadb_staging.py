@@ -23,7 +23,6 @@ from ood.data.clients import Clients, DatabaseError, open_dump, undoing
 from ood.data.core import mariadb as sql
 from ood.data.core import mariadb_catalog as objects
 from ood.data.core.mariadb_catalog import PENDING, PROGRAMS, STORED, Catalog
-from ood.data.core.mariadb_rows import LARGE_VALUE_BYTES
 from ood.data.core.mariadb_translation import Events
 from ood.data.engines.mariadb_dumps import FILE, Details, Session, inspect, work_on
 from ood.data.engines.mariadb_server import Administrator
@@ -32,6 +31,8 @@ from ood.model.logins import Login
 
 PLAN = "plan.json"
 PRIVATE_DIRECTORY = 0o700
+SMALL_STATEMENT_BYTES = 2 << 20
+"""Twice the size at which dumps start a new statement, and far below the server's usual limit."""
 
 
 class Plan(msgspec.Struct, frozen=True, kw_only=True):
@@ -100,19 +101,17 @@ class Staging:
     @asynccontextmanager
     async def _packets_of(self, size: int) -> AsyncIterator[None]:
         """Let new connections send statements of a size; the server has no limit for just one."""
+        if size <= SMALL_STATEMENT_BYTES:
+            yield
+            return
         async with self._packets:
             (usual,) = await self._admin.run("SELECT @@max_allowed_packet;")
-            if size > int(usual) - LARGE_VALUE_BYTES:
-                try:
-                    await self._admin.run(
-                        f"SET GLOBAL max_allowed_packet = {sql.PACKET_BYTES_MAX};"
-                    )
-                    yield
-                finally:
-                    with suppress(DatabaseError):  # a server that has ended has forgotten it
-                        await self._admin.run(f"SET GLOBAL max_allowed_packet = {usual};")
-                return
-        yield
+            try:
+                await self._admin.run(f"SET GLOBAL max_allowed_packet = {sql.PACKET_BYTES_MAX};")
+                yield
+            finally:
+                with suppress(DatabaseError):  # a server that has ended has forgotten it
+                    await self._admin.run(f"SET GLOBAL max_allowed_packet = {usual};")
 
     async def _prepare(self, session: Session) -> Sequence[str]:
         """Record all that can't be moved, and remove it from the staged database."""
