@@ -1,30 +1,33 @@
-"""Creates backups, and tests whether they can be restored."""
+"""Creates backups."""
 
 from __future__ import annotations
 
 import os
 import re
 import shutil
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
-from datetime import datetime
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from datetime import datetime, timedelta
 from functools import partial
 from pathlib import Path
 
 import msgspec
 
-from ood.backups.context import SETTINGS_FILE, BackupContext, Progress
-from ood.backups.core.plan import TAG, expired_snapshots, select_snapshots, settings_tags, site_tags
-from ood.backups.errors import BackupError, NoRoomError
+from ood.backups.context import SETTINGS_FILE, BackupContext, Progress, write_gaps
+from ood.backups.core.snapshots import Snapshot, expired_snapshots, settings_tags, site_tags
+from ood.backups.errors import BackupError, IncompleteError, NoRoomError
+from ood.backups.failures import SETTINGS, Failures, disk_errors
 from ood.backups.restic import Restic
-from ood.common.atomic import remedy
 from ood.common.paths import USERS_FILE
 from ood.errors import OodError
-from ood.model.backups import OFF, RestoreOrder
+from ood.model.backups import OFF
+from ood.model.copies import Gap
 from ood.model.document import Settings, to_plain
 
 ALL_WITHIN = "1d"
 """Keep all backups from the last day, such as one made before a risky change."""
+SECOND = timedelta(seconds=1)
+"""Resolution of backups' names."""
 
 _DONE = re.compile(r'"percent_done":([0-9.]+)')
 
@@ -37,55 +40,22 @@ async def make(context: BackupContext, progress: Progress) -> None:
     if context.place == OFF:
         raise BackupError("backups are off", "to create some: ood backup --to PLACE")
     record, now = context.record, context.wall().replace(microsecond=0)
+    if record.record.tried is not None and now <= record.record.tried < now + 60 * SECOND:
+        now = record.record.tried + SECOND  # each backup has a name of its own
     interrupted = record.record.begun
     record.change(tried=now, begun=True)
     try:
-        with _disk_errors():
+        with disk_errors():
             progress("opening the place")
             restic = await _open(context)
             if interrupted:
                 await restic.tidy()
-            sizes = await _save_and_prune(context, restic, now, progress)
+            await _Backup(context, restic, now).run(progress)
     except OodError as error:
         failures = record.record.failures + 1
         record.change(begun=False, failures=failures, error=error.message, hint=error.hint)
         raise
-    record.change(begun=False, good=now, failures=0, error="", hint="", sizes=sizes)
-
-
-async def _save_and_prune(
-    context: BackupContext, restic: Restic, now: datetime, progress: Progress
-) -> dict[str, int]:
-    """Old backups are removed after a failure, too: it may recur each night.
-
-    A site that isn't saved loses none, because restic counts only days that have a snapshot of it.
-    """
-    forget = partial(_forget, restic, context.machine, context.store.document.settings)
-    try:
-        sizes = await _Backup(context, restic, now).save(progress)
-    except NoRoomError:
-        with suppress(OodError):
-            await forget()  # without repacking, which needs space
-        with suppress(OodError):
-            await restic.tidy()
-        raise
-    except OodError:
-        with suppress(OodError):  # the first error is the relevant one
-            await forget("--prune")
-        raise
-    progress("removing old backups")
-    await forget("--prune")
-    return sizes
-
-
-@contextmanager
-def _disk_errors() -> Iterator[None]:
-    """Translate the errors of a disk, such as a stale mount."""
-    try:
-        yield
-    except OSError as error:
-        reason = f"can't use {error.filename or 'the disk'}: {error.strerror}"
-        raise BackupError(reason, remedy(error, "look at the disk")) from None
+    record.change(begun=False, good=now, failures=0, error="", hint="")
 
 
 async def _open(context: BackupContext) -> Restic:
@@ -97,7 +67,7 @@ async def _open(context: BackupContext) -> Restic:
     if context.record.record.place == place:
         return await context.repositories.open(place)
     restic = await context.repositories.open_or_create(place)
-    context.record.change(place=place)
+    context.adopt(place)
     return restic
 
 
@@ -108,41 +78,59 @@ class _Backup:
         self._context = context
         self._restic = restic
         self._space = context.repositories.disk_space(context.place)
-        self._time = time.strftime("%Y-%m-%d %H:%M:%S")
+        self._time = time
+        self._failures = Failures()
+        self._gaps: dict[str, tuple[Gap, ...]] = {}
 
-    async def save(self, progress: Progress) -> dict[str, int]:
-        """Save all sites, even if some fail; return their sizes in bytes."""
-        store = self._context.store
-        sizes: dict[str, int] = {}
-        faults: dict[str, OodError] = {}
-        apps = store.document.apps
-        names = sorted(name for name, app in apps.items() if self._context.runs_here(app))
-        for number, name in enumerate(names, 1):
+    async def run(self, progress: Progress) -> None:
+        """:raises OodError: something isn't saved; all the rest is."""
+        context = self._context
+        names = [name for name, app in context.apps.items() if context.runs_here(app)]
+        earlier = await self._own_snapshots()
+        progress("saving the settings")
+        with self._failures.of(SETTINGS):
+            await self._save_settings(names)
+        for number, name in enumerate(_smallest_first(names, earlier), 1):
             step = f"saving {name}, {number} of {len(names)}"
             progress(step)
-            try:
-                sizes[name] = await self._save_site(name, partial(progress, step))
-            except NoRoomError:
+            with self._failures.of(name):
+                await self._save_site(name, partial(progress, step))
+        progress("removing old backups")
+        try:
+            await self._prune(earlier)
+        except OodError:
+            if not self._failures.errors:  # else the first error is the relevant one
                 raise
-            except OodError as error:
-                if name in store.document.apps:  # else it was deleted meanwhile
-                    faults[name] = error
-        progress("saving the settings")
-        await self._save_settings(names)
-        if faults:
-            texts = [f"{name}: {error.message}" for name, error in faults.items()]
-            others = f"; {len(sizes)} others are saved" if sizes else ""
-            raise BackupError("; ".join(texts) + others, next(iter(faults.values())).hint)
-        return sizes
+        await self._confirm([name for name in names if name in context.apps])
 
-    async def _save_site(self, name: str, report: Callable[[str], None]) -> int:
+    async def _own_snapshots(self) -> list[Snapshot]:
+        own = self._context.origin.id
+        return [found for found in await self._restic.snapshots() if found.origin.id == own]
+
+    async def _confirm(self, sites: Sequence[str]) -> None:
+        """Look for everything in the place, and record what the new snapshots lack.
+
+        :raises OodError: a site or the settings aren't there.
+        """
+        record = self._context.record
+        listed = {found.site for found in await self._own_snapshots() if found.time == self._time}
+        gaps = {**record.record.gaps, **{site: self._gaps.get(site, ()) for site in listed}}
+        record.change(gaps={site: gaps[site] for site in ("", *sites) if gaps.get(site)})
+        lost = BackupError(f"its snapshot isn't in {self._context.place}", "look at that place")
+        errors = {
+            name: self._failures.errors.get(name, lost)
+            for name in (site or SETTINGS for site in ("", *sites) if site not in listed)
+        }
+        if errors:
+            raise _incomplete(errors, len(listed - {""}))
+
+    async def _save_site(self, name: str, report: Callable[[str], None]) -> None:
         context = self._context
-        self._space.check(context.record.record.sizes.get(name, 0))
         async with context.temporary(f"sites/{name}") as directory:
-            await context.data.save(name, directory)  # this checks the free space itself
+            part_of = context.store.document.app(name).part_of
+            self._note_gaps(name, directory, await context.data.save(name, directory))
             size: int = await context.in_thread(_size_of, directory)
-            await self._send(directory, site_tags(name, size), report)
-        return size
+            await self._send(directory, site_tags(name, size, part_of), report)
 
     async def _save_settings(self, sites: Sequence[str]) -> None:
         """Save data that belongs to no site, and the names of all sites.
@@ -152,13 +140,17 @@ class _Backup:
         document, users = self._context.store.document, self._context.home / USERS_FILE
         apps = document.apps
         ordered = sorted(sites, key=lambda name: (name in apps and bool(apps[name].routes), name))
-        self._space.check()
         async with self._context.temporary("settings") as directory:
+            self._note_gaps("", directory, await self._context.data.save_service_files(directory))
             rest = to_plain(msgspec.structs.replace(document, apps={}))
             (directory / SETTINGS_FILE).write_bytes(msgspec.json.encode(rest))
             if users.exists():
                 shutil.copyfile(users, directory / USERS_FILE)
             await self._send(directory, settings_tags(ordered), lambda _: None)
+
+    def _note_gaps(self, site: str, directory: Path, gaps: Sequence[Gap]) -> None:
+        self._gaps[site] = tuple(gaps)
+        write_gaps(directory, gaps)
 
     async def _send(
         self, directory: Path, tags: tuple[str, ...], report: Callable[[str], None]
@@ -167,8 +159,45 @@ class _Backup:
             if done := _DONE.search(line):
                 report(f"{round(float(done[1]) * 100)} %")
 
-        machine = self._context.machine
-        await self._space.watch(self._restic.save(directory, machine, self._time, tags, on_line))
+        try:
+            await self._space.watch(lambda: self._restic.save(directory, self._time, tags, on_line))
+        except NoRoomError:
+            with suppress(OodError):  # the next site needs the space that this one has taken
+                await self._restic.tidy()
+            raise
+
+    async def _prune(self, earlier: Sequence[Snapshot]) -> None:
+        """Remove old backups, even after a failure, which may recur each night.
+
+        A site that isn't saved loses none: restic counts only days that have a snapshot of it.
+        """
+        context = self._context
+        if expired := expired_snapshots(earlier, context.apps, self._time):
+            await self._restic.forget(expired)
+        policy = _policy(context.store.document.settings)
+        if any(isinstance(error, NoRoomError) for error in self._failures.errors.values()):
+            await self._restic.retain(*policy)
+            await self._restic.tidy()  # without repacking, which needs space
+            return
+        try:
+            await self._space.watch(lambda: self._restic.retain(*policy, "--prune"))
+        except NoRoomError:
+            await self._restic.tidy()
+
+
+def _incomplete(errors: Mapping[str, OodError], saved: int) -> OodError:
+    """Return the error of a backup in which ``saved`` sites succeeded."""
+    text = "; ".join(f"{name}: {error.message}" for name, error in errors.items())
+    if saved:
+        text += "; the other site is saved" if saved == 1 else f"; {saved} others are saved"
+    first = next(iter(errors.values()))
+    return (NoRoomError if isinstance(first, NoRoomError) else IncompleteError)(text, first.hint)
+
+
+def _smallest_first(names: Sequence[str], earlier: Sequence[Snapshot]) -> list[str]:
+    """Order sites so that a large or new one doesn't take the others' space and time."""
+    sizes = {found.site: found.bytes for found in sorted(earlier, key=lambda found: found.time)}
+    return sorted(names, key=lambda name: (name not in sizes, sizes.get(name, 0), name))
 
 
 def _size_of(directory: Path) -> int:
@@ -180,50 +209,12 @@ def _size_of(directory: Path) -> int:
     )
 
 
-async def _forget(restic: Restic, machine: str, settings: Settings, *options: str) -> None:
-    """Remove snapshots according to the retention rules, but not those of other machines."""
+def _policy(settings: Settings) -> list[str]:
+    """Return restic's options for the retention rules."""
     kept = {
         "daily": settings.backup_daily,
         "weekly": settings.backup_weekly,
         "monthly": settings.backup_monthly,
     }
-    policy = [
-        word for kind, count in kept.items() if count for word in (f"--keep-{kind}", str(count))
-    ]
-    policy += ["--keep-within", ALL_WITHIN]
-    await restic.forget("--host", machine, "--tag", TAG, *policy, *options)
-
-
-async def check(context: BackupContext, progress: Progress) -> None:
-    """Restore the newest backup of each site into a temporary directory, and test it there.
-
-    :raises OodError: a site can't be restored.
-    """
-    try:
-        with _disk_errors():
-            await _check(context, progress)
-    except OodError as error:
-        context.record.change(fault=error.message, hint=error.hint)
-        raise
-    context.record.change(checked=context.wall(), fault="")
-
-
-async def _check(context: BackupContext, progress: Progress) -> None:
-    restic = await context.repositories.open(context.place)
-    order = RestoreOrder(machine=context.machine)
-    known = await restic.snapshots()
-    found = select_snapshots(known, order, context.machine)
-    for number, one in enumerate(found.sites, 1):
-        progress(f"testing the backup of {one.site}, {number} of {len(found.sites)}")
-        async with context.temporary("check") as directory:
-            await context.fetch(restic, one, directory)
-            try:
-                await context.data.check(directory)
-            except OodError as error:
-                text = f"the backup of {one.site} can't be restored: {error.message}"
-                raise BackupError(text, error.hint) from None
-    if found.missing:
-        raise BackupError(f"there is no backup of {', '.join(found.missing)}")
-    expired = expired_snapshots(known, context.machine, context.store.document.apps, context.wall())
-    if expired:
-        await restic.forget(*expired)
+    counts = [f"--keep-{kind}={count}" for kind, count in kept.items() if count]
+    return [*counts, f"--keep-within={ALL_WITHIN}"]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import dataclass
 from datetime import datetime
@@ -10,9 +10,12 @@ from pathlib import Path
 from threading import Event
 from typing import Any
 
+import msgspec
 from twisted.internet.interfaces import IReactorTime
 
-from ood.backups.core.plan import BackupRecord, Snapshot
+from ood.backups.core.plan import BackupRecord
+from ood.backups.core.selection import Selection, select_snapshots
+from ood.backups.core.snapshots import Origin, Snapshot
 from ood.backups.repositories import Repositories
 from ood.backups.restic import Restic
 from ood.common.background import InThread, to_the_end
@@ -21,8 +24,11 @@ from ood.common.recordfile import RecordFile
 from ood.common.userfiles import remove_tree
 from ood.interfaces import IStore
 from ood.interfaces.data import ISiteData
+from ood.model.backups import RestoreOrder
+from ood.model.copies import Gap
 from ood.model.document import App
 from ood.model.release import OnStep, Step
+from ood.procmon.jobs.timetable import find_zone
 
 Configure = Callable[[str | None, Mapping[str, Any]], Awaitable[object]]
 """Applies changes to the settings or to an app's configuration."""
@@ -32,6 +38,20 @@ SiteLock = Callable[[str], AbstractAsyncContextManager[object]]
 
 SETTINGS_FILE = "config.json"
 """The document without its apps, in the snapshot of the settings."""
+SITE_FILE = "site.json"
+"""The description of a site, in its snapshot."""
+GAPS_FILE = "backup-gaps.json"
+"""What a snapshot lacks; earlier versions of ood didn't write it."""
+
+
+class _Links(msgspec.Struct):
+    """The link targets that a site's description lists as left out."""
+
+    outside: tuple[str, ...] = ()
+
+
+def write_gaps(directory: Path, gaps: Sequence[Gap]) -> None:
+    (directory / GAPS_FILE).write_bytes(msgspec.json.encode(gaps))
 
 
 class Progress:
@@ -54,14 +74,13 @@ class Progress:
 
 @dataclass(frozen=True)
 class BackupContext:
-    """:ivar machine: this machine's name.
-    :ivar runs_here: returns whether an app runs on this machine of a cluster.
+    """:ivar runs_here: returns whether an app runs on this machine of a cluster.
     :ivar stopping: set when ood stops.
     :ivar users_changed: called after the web page's users were restored.
+    :ivar unanswering: waits for sites to answer; returns the state of those that don't.
     """
 
     home: Path
-    machine: str
     repositories: Repositories
     store: IStore
     data: ISiteData
@@ -73,11 +92,40 @@ class BackupContext:
     runs_here: Callable[[App], bool]
     wall: Callable[[], datetime]
     locked: SiteLock
+    unanswering: Callable[[Sequence[str]], Awaitable[Mapping[str, str]]]
+
+    @property
+    def origin(self) -> Origin:
+        return self.repositories.machine.origin
+
+    @property
+    def apps(self) -> Mapping[str, App]:
+        return self.store.document.apps
 
     @property
     def place(self) -> str:
         """The location of this machine's backups."""
         return self.store.document.settings.backup_to or str(default_backup_location(self.home))
+
+    def adopt(self, place: str) -> None:
+        """Record an initialized place as this machine's; its backups are yet to be tested."""
+        if place != self.record.record.place:
+            self.record.change(place=place, checked=None, fault="", fault_hint="")
+
+    def select(self, snapshots: Sequence[Snapshot], order: RestoreOrder) -> Selection:
+        now = self.wall().astimezone(find_zone(None))
+        return select_snapshots(snapshots, order, self.origin, now, self.apps)
+
+    async def gaps_in(self, snapshot: Snapshot, directory: Path) -> tuple[Gap, ...]:
+        """Return what a fetched snapshot lacks; if it doesn't say, what can be told now."""
+        with suppress(FileNotFoundError):
+            recorded = (directory / GAPS_FILE).read_bytes()
+            return msgspec.json.decode(recorded, type=tuple[Gap, ...])  # noqa: TID251 - ood's own record
+        if snapshot.site not in self.apps:
+            return ()
+        site = msgspec.json.decode((directory / SITE_FILE).read_bytes(), type=_Links)  # noqa: TID251 - ood's own record
+        links = (Gap(app=snapshot.site, text=f"it has a link to {path}") for path in site.outside)
+        return (*await self.data.gaps(snapshot.site), *links)
 
     @asynccontextmanager
     async def temporary(self, name: str) -> AsyncIterator[Path]:
@@ -98,5 +146,5 @@ class BackupContext:
     async def fetch(self, restic: Restic, snapshot: Snapshot, directory: Path) -> None:
         """Restore a snapshot into an empty directory, if there is enough space."""
         space = self.repositories.disk_space()
-        space.check(snapshot.bytes)
-        await space.watch(restic.restore(snapshot.id, directory))
+        await space.check(snapshot.bytes)
+        await space.watch(lambda: restic.restore(snapshot.id, directory))

@@ -11,6 +11,14 @@ class BackupError(OodError):
     code = "backup"
 
 
+class IncompleteError(BackupError):
+    """The place can be reached, but some sites couldn't be saved."""
+
+
+class SilentError(BackupError):
+    """The place has stopped responding, so there is no point in trying the next site."""
+
+
 class NoRepositoryError(BackupError):
     """The place contains no backups."""
 
@@ -36,7 +44,7 @@ class LockedError(BackupError):
     """Another restic process has locked the repository."""
 
 
-class NoRoomError(BackupError):
+class NoRoomError(IncompleteError):
     """There isn't enough space for a backup; sites aren't affected."""
 
     code = "no_room"

@@ -1,7 +1,4 @@
-"""Runs restic, the backup program.
-
-Debian 12 has version 0.14, which reports the reasons of errors only as text.
-"""
+"""Runs restic, the backup program."""
 
 from __future__ import annotations
 
@@ -9,7 +6,7 @@ import os
 import re
 import shlex
 import shutil
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
 from pathlib import Path
@@ -19,22 +16,19 @@ import msgspec
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
 from twisted.internet.task import deferLater
 
-from ood.backups.core.plan import Snapshot, parse_snapshot
-from ood.backups.errors import (
-    BackupError,
-    LockedError,
-    NoRepositoryError,
-    NoRoomError,
-    WrongKeyError,
-)
-from ood.common.clock import wall_time
+from ood.backups.core.snapshots import TAG, Snapshot, parse_snapshot
+from ood.backups.diagnosis import INSTALL, SILENT_HINT, error_of
+from ood.backups.errors import BackupError, LockedError, SilentError
+from ood.backups.machine import ThisMachine
+from ood.common import activity
+from ood.common.clock import wall_time, watched
 from ood.common.system import SYSTEM_PATH
 from ood.errors import OodError, UnavailableError
 from ood.model.backups import is_elsewhere
 from ood.procmon.core.environment import INHERITED
 from ood.procmon.system import accounts
 from ood.procmon.system.command import ResolvedCommand
-from ood.procmon.system.runner import CommandResult, Runner
+from ood.procmon.system.runner import Runner
 
 QUERY_SECONDS = 300.0
 """Timeout for queries: a slow repository has to send its index."""
@@ -46,6 +40,10 @@ LOCKED_ATTEMPTS = 15
 """Maximum number of such retries: removing old data takes minutes."""
 ALIVE_SECONDS = 30
 """Interval of ssh's keep-alive messages; it gives up after three without an answer."""
+CONNECT_SECONDS = 60
+"""Timeout for ssh's login."""
+ACTIVITY_SECONDS = 5.0
+"""Interval between checks whether a transfer has stalled."""
 
 UNFINISHED = f"{'?' * 64}-tmp-*"
 """Names of temporary files that a killed restic never removes."""
@@ -73,13 +71,21 @@ class Restic:
     """
 
     def __init__(
-        self, reactor: IReactorProcess, clock: IReactorTime, place: str, key: Path, cache: Path
+        self,
+        reactor: IReactorProcess,
+        clock: IReactorTime,
+        place: str,
+        *,
+        key: Path,
+        cache: Path,
+        machine: ThisMachine,
     ) -> None:
         self._runner = Runner(reactor, clock)
         self._clock = clock
         self._place = place
         self._key = key
         self._cache = cache
+        self._machine = machine
 
     async def create(self) -> None:
         await self._run(["init"], READ, seconds=QUERY_SECONDS)
@@ -94,23 +100,23 @@ class Restic:
 
     async def snapshots(self) -> list[Snapshot]:
         """Return all of ood's snapshots."""
-        return [one for one in map(parse_snapshot, await self.query("snapshots") or ()) if one]
+        return list(filter(None, map(parse_snapshot, await self.query("snapshots") or ())))
 
     async def save(
         self,
         directory: Path,
-        machine: str,
-        time: str,
+        time: datetime,
         tags: Sequence[str],
         on_line: Callable[[str], None],
     ) -> None:
         """Save the content of a directory.
 
-        :param time: ``2026-12-24 02:13:00`` in UTC.
+        :param time: in UTC.
         :raises BackupError: it failed, or some files could not be read.
         """
-        command = ["backup", "--json", f"--host={machine}", f"--time={time}"]
-        command += [f"--tag={','.join(tags)}", "."]
+        origin = self._machine.origin
+        command = ["backup", "--json", f"--host={origin.host}", f"--time={time:%Y-%m-%d %H:%M:%S}"]
+        command += [f"--tag={','.join((TAG, origin.tag, *tags))}", "."]
         stored: list[str] = []
 
         def parse_line(line: str) -> None:
@@ -122,8 +128,8 @@ class Restic:
         except BackupError:
             # Restic keeps incomplete snapshots; the first error is the relevant one.
             with suppress(OodError):
-                for snapshot in stored:
-                    await self._run_locked(["forget", snapshot], READ)
+                if stored:
+                    await self.forget(stored)
             raise
 
     async def restore(self, snapshot: str, directory: Path) -> None:
@@ -131,9 +137,19 @@ class Restic:
         command = ["restore", "--no-lock", "--target", str(directory), snapshot]
         await self._run(command, CHOWN, seconds=WORK_SECONDS)
 
-    async def forget(self, *policy: str) -> None:
-        """Remove snapshots that a policy doesn't keep, and their data."""
-        await self._run_locked(["forget", "--group-by", "host,paths", *policy], READ)
+    async def restore_file(self, snapshot: str, file: Path) -> None:
+        """Restore the file with this name from the top of a snapshot."""
+        with file.open("wb") as target:
+            command = ["dump", "--no-lock", snapshot, f"/{file.name}"]
+            await self._run(command, READ, seconds=QUERY_SECONDS, stdout=target.fileno())
+
+    async def forget(self, snapshots: Sequence[str]) -> None:
+        await self._run_locked(["forget", *snapshots], READ)
+
+    async def retain(self, *policy: str) -> None:
+        """Remove the snapshots that a policy doesn't keep, but only this machine's."""
+        own = ("--tag", f"{TAG},{self._machine.origin.tag}")
+        await self._run_locked(["forget", "--group-by", "paths", *own, *policy], READ)
 
     async def tidy(self) -> None:
         """Remove the remains of an interrupted backup, without needing much space."""
@@ -152,7 +168,12 @@ class Restic:
         for _ in range(LOCKED_ATTEMPTS):
             try:
                 await self._run(
-                    arguments, capabilities, seconds=WORK_SECONDS, cwd=cwd, on_line=on_line
+                    arguments,
+                    capabilities,
+                    seconds=WORK_SECONDS,
+                    cwd=cwd,
+                    on_line=on_line,
+                    on_start=self._machine.note_process,
                 )
             except LockedError:
                 if not await self._remove_stale_locks():
@@ -178,9 +199,10 @@ class Restic:
         )
         names = [line for line in lines if re.fullmatch(r"[0-9a-f]{64}", line)]
         locks = [msgspec.convert(await self.query("cat", "lock", name), Lock) for name in names]
-        machine, now = os.uname().nodename, wall_time()
-        if not all(is_abandoned(lock, machine, now, _is_restic(lock.pid)) for lock in locks):
-            return False
+        for lock in locks:
+            runs = _is_restic(lock.pid) if await self._is_local(lock) else None
+            if not is_abandoned(lock, wall_time(), runs=runs):
+                return False
         await self._run(["unlock", "--remove-all"], READ, seconds=QUERY_SECONDS)
         if not is_elsewhere(self._place):
             find = ("find", self._place, "-type", "f", "-name", UNFINISHED, "-delete")
@@ -188,6 +210,18 @@ class Restic:
             environment = {"PATH": SYSTEM_PATH}
             await self._runner.run(command, environment, seconds=QUERY_SECONDS)
         return True
+
+    async def _is_local(self, lock: Lock) -> bool:
+        """Whether a lock is from this machine, rather than from another one with its host name."""
+        here = self._machine.origin
+        if lock.hostname != here.name:
+            return False
+        if self._machine.has_started(lock.pid):
+            return True
+        return not is_elsewhere(self._place) and all(
+            snapshot.origin.id in {"", here.id} or snapshot.origin.name != here.name
+            for snapshot in await self.snapshots()
+        )
 
     # -- processes
 
@@ -199,6 +233,7 @@ class Restic:
         seconds: float,
         cwd: str = "/",
         on_line: Callable[[str], None] = lambda _: None,
+        on_start: Callable[[int], None] = lambda _: None,
         stdout: int | None = None,
     ) -> None:
         restic = shutil.which("restic")
@@ -225,79 +260,29 @@ class Restic:
         }
         if not remote:
             argv += ("--no-cache",)
-        result = await self._runner.run(
+        running: list[activity.Activity] = []
+
+        def started(pid: int) -> None:
+            running.append(activity.Activity(pid, self._clock.seconds()))
+            on_start(pid)
+
+        def check_activity() -> None:
+            if running and running[0].has_stalled(self._clock.seconds()):
+                minutes = activity.STALLED_SECONDS / 60
+                text = f"{self._place} hasn't responded for {minutes:g} minutes"
+                raise SilentError(text, SILENT_HINT)
+
+        work = self._runner.run(
             ResolvedCommand(argv, cwd, account),
             environment,
             seconds=seconds,
             on_line=on_line,
+            on_start=started,
             stdout=stdout,
         )
+        result = await watched(self._clock, ACTIVITY_SECONDS, check_activity, work)
         if result.fault:
-            raise self._error(result)
-
-    def _error(self, result: CommandResult) -> BackupError:
-        text = "\n".join(result.lines)
-        place = self._place
-        if "wrong password or no key found" in text:
-            hint = "check the recovery key: ood backup key shows it on the machine that made them"
-            return WrongKeyError(f"this recovery key doesn't open the backups in {place}", hint)
-        if "Is there a repository at the following location" in text and _MISSING.search(text):
-            return NoRepositoryError(f"there are no backups in {place}", "is this the right place?")
-        if "repository is already locked" in text:
-            return LockedError(f"{place} is in use")
-        unreadable = [item for item in map(_unreadable, result.lines) if item]
-        if unreadable:
-            return BackupError(f"can't read {', '.join(unreadable)}", "look at the disk")
-        if _FULL.search(text):
-            return NoRoomError(f"there is no space left in {place}", "free some space there")
-        for pattern, hint in HINTS.items():
-            if pattern in text:
-                return BackupError(f"can't use {place}: {_reason(result)}", hint)
-        hint = BY_HAND if _SFTP.fullmatch(place) else ""
-        return BackupError(f"restic failed with {place}: {_reason(result)}", hint)
-
-
-INSTALL = "install it: sudo apt install restic"
-_MISSING = re.compile(r"does not exist|no such file|not exist", re.IGNORECASE)
-_FULL = re.compile(r"no space left|quota exceeded", re.IGNORECASE)
-HINTS: Mapping[str, str] = {
-    "Host key verification failed": "connect once by hand, as the user that ood runs as, to accept "
-    "its key: sudo ssh USER@HOST",
-    "Permission denied (": "give that server this machine's key: sudo ssh-copy-id USER@HOST",
-    "Permission denied": "specify a directory that ood can write to",
-    "Access Key Id": "write the place's access key into ~/.aws/credentials of ood's user",
-    "request signature": "check the secret key in ~/.aws/credentials of ood's user",
-    "rclone": "install and set up rclone: sudo apt install rclone && sudo rclone config",
-}
-"""Advice by text in restic's output."""
-
-
-BY_HAND = (
-    "check that the server accepts this machine's key: sudo ssh USER@HOST; to install the key: "
-    "sudo ssh-copy-id USER@HOST"
-)
-"""Advice for SSH failures: restic may exit before it shows ssh's message."""
-
-HELPERS = ("subprocess ssh: ", "rclone: ")
-"""Prefixes of output from restic's subprocesses, which gives the real cause of an error."""
-
-
-def _reason(result: CommandResult) -> str:
-    lines = [line for line in result.lines if line.strip() and not line.startswith("{")]
-    fatal = [line for line in lines if line.startswith("Fatal: ")]
-    first = (fatal or lines or [result.fault])[0]
-    helper = [line.partition(": ")[2] for line in lines if line.startswith(HELPERS)]
-    return (helper or [first.removeprefix("Fatal: ")])[-1]
-
-
-def _unreadable(line: str) -> str:
-    """Return the path in a restic message about an unreadable file; empty for other lines."""
-    if '"during":"archival"' not in line:
-        return ""
-    try:
-        return str(msgspec.json.decode(line)["item"])  # noqa: TID251 - restic's words
-    except (msgspec.DecodeError, KeyError):
-        return line
+            raise error_of(result, self._place)
 
 
 def _ssh(place: str) -> str:
@@ -307,7 +292,8 @@ def _ssh(place: str) -> str:
     user, host, port = found.groups()
     login = (*(("-l", user) if user else ()), *(("-p", port) if port else ()))
     alive = f"ServerAliveInterval={ALIVE_SECONDS}"
-    options = ("-o", "BatchMode=yes", "-o", "LogLevel=ERROR", "-o", alive)
+    connect = f"ConnectTimeout={CONNECT_SECONDS}"
+    options = ("-o", "BatchMode=yes", "-o", "LogLevel=ERROR", "-o", alive, "-o", connect)
     return shlex.join(("ssh", *options, *login, host.strip("[]"), "-s", "sftp"))
 
 
@@ -342,11 +328,9 @@ class Lock(msgspec.Struct, frozen=True):
     pid: int = 0
 
 
-def is_abandoned(lock: Lock, machine: str, now: datetime, runs: bool) -> bool:
+def is_abandoned(lock: Lock, now: datetime, *, runs: bool | None) -> bool:
     """Whether the process that holds the lock is gone.
 
-    :param runs: whether a restic with the lock's process id runs on this machine.
+    :param runs: whether a restic has the lock's process id; None if it may be another machine's.
     """
-    if lock.hostname == machine:
-        return not runs
-    return now - lock.time > REFRESHED_WITHIN
+    return now - lock.time > REFRESHED_WITHIN if runs is None else not runs

@@ -3,97 +3,265 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import msgspec
 
-from ood.backups.context import SETTINGS_FILE, BackupContext, Progress
-from ood.backups.core.plan import Snapshot, select_snapshots
-from ood.backups.errors import BackupError
+from ood.backups.context import SETTINGS_FILE, SITE_FILE, BackupContext, Progress
+from ood.backups.core.periods import name_of
+from ood.backups.core.plan import UnfinishedRestore
+from ood.backups.core.selection import Selection
+from ood.backups.core.snapshots import Snapshot
+from ood.backups.errors import BackupError, SilentError
+from ood.backups.failures import SETTINGS, Failures, disk_errors
 from ood.backups.restic import Restic
 from ood.common import userfiles
 from ood.common.atomic import replace_file
 from ood.common.clock import stamp
 from ood.common.paths import USERS_FILE
-from ood.errors import Fault, InvalidError, OodError
-from ood.model.backups import Restored, RestoreOrder
+from ood.errors import Fault, InvalidError, OodError, UnsafeError
+from ood.model.backups import PlannedSite, Restored, RestoreOrder, RestorePlan
+from ood.model.copies import Gap, Occasion, Replaced
 from ood.model.document import to_plain
 from ood.model.schema import MACHINE_SETTINGS
 from ood.model.schema.checks import read_document
 
 
-async def restore(order: RestoreOrder, context: BackupContext, progress: Progress) -> Restored:
-    """Restore the requested sites and settings.
+async def plan(order: RestoreOrder, context: BackupContext) -> RestorePlan:
+    """Return what :func:`restore` would do."""
+    with disk_errors():
+        return await (await _prepare(order, context)).plan()
 
-    :raises OodError: nothing could be restored, or every site failed.
+
+async def restore(order: RestoreOrder, context: BackupContext, progress: Progress) -> Restored:
+    """Restore the requested sites and settings, and wait until the sites answer.
+
+    :raises OodError: there is no such backup, or the only requested site failed.
     """
     progress("looking at the backups")
+    with disk_errors():
+        work = await _prepare(order, context)
+        return await (work.unpack(progress) if order.directory else work.run(progress))
+
+
+async def _prepare(order: RestoreOrder, context: BackupContext) -> _Restore:
+    if order.directory and len(order.sites) != 1:
+        raise InvalidError([Fault("sites", "are not one site", "one, for a directory")])
     place = order.place or context.place
     restic = await context.repositories.open(place, order.key)
-    found = select_snapshots(await restic.snapshots(), order, context.machine)
-    if order.directory:
-        if len(found.sites) != 1:
-            raise InvalidError([Fault("sites", "are not one site", "one, for a directory")])
-        _make_directory(Path(order.directory))
-        progress(f"restoring the files of {found.sites[0].site}")
-        await context.fetch(restic, found.sites[0], Path(order.directory))
-        return Restored(time=stamp(found.sites[0].time), sites=(order.sites[0],))
-    if found.settings is not None:
-        progress("restoring the settings")
-        await _restore_settings(context, restic, found.settings)
-    done: list[str] = []
-    replaced: list[str] = []
-    failed = dict.fromkeys(found.missing, "there is no backup of it")
-    waiting = list(found.sites)
-    while waiting:
-        early: list[Snapshot] = []
-        for one in waiting:
-            progress(f"restoring {one.site}, {len(done) + 1} of {len(found.sites)}")
-            try:
-                async with context.locked(one.site), context.temporary("restore") as directory:
-                    await context.fetch(restic, one, directory)
-                    existed = one.site in context.store.document.apps
-                    await context.data.load(one.site, directory, spent=True)
-                    if existed:
-                        replaced.append(one.site)
-            except OodError as error:
-                if len(order.sites) == 1:
-                    raise
-                failed[one.site] = str(error)
-                if isinstance(error, InvalidError):
-                    early.append(one)  # it may route to a site that comes later
-            else:
-                done.append(one.site)
-                failed.pop(one.site, None)
-        waiting = early if len(early) < len(waiting) else []
-    if order.place and found.settings is not None:
-        await context.configure(None, {"backupTo": place})
-        context.record.change(wanted=True, place=place, since=context.wall())
-    newest = max(one.time for one in (*found.sites, found.settings) if one)
-    return Restored(time=stamp(newest), sites=tuple(done), failed=failed, replaced=tuple(replaced))
+    earlier = context.record.record.restore
+    if earlier is None or not earlier.is_continued_by(place, order.sites, context.wall()):
+        earlier = None
+    elif order.place and not order.machine and not order.at:
+        # Meanwhile, this machine may have saved the sites that did come back.
+        order = msgspec.structs.replace(order, machine=earlier.machine)
+    found = context.select(await restic.snapshots(), order)
+    return _Restore(context, restic, order, found, earlier.done if earlier else ())
 
 
-async def _restore_settings(context: BackupContext, restic: Restic, snapshot: Snapshot) -> None:
-    """Restore settings, services of the balancer, and users of the web page.
+class _Restore:
+    """:param done: the snapshots that earlier attempts have restored."""
 
-    Services and users are only restored if there are none, as on a new machine. Settings that are
-    specific to a machine, such as its ports, aren't restored.
-    """
-    async with context.temporary("restore") as directory:
-        await context.fetch(restic, snapshot, directory)
-        document = read_document((directory / SETTINGS_FILE).read_bytes())
-        saved = to_plain(document.settings)
-        await context.configure(
-            None, {key: one for key, one in saved.items() if key not in MACHINE_SETTINGS}
+    def __init__(
+        self,
+        context: BackupContext,
+        restic: Restic,
+        order: RestoreOrder,
+        found: Selection,
+        done: Sequence[str],
+    ) -> None:
+        self._context = context
+        self._restic = restic
+        self._order = order
+        self._found = found
+        self._place = order.place or context.place
+        self._existing = set(context.apps)
+        self._back = [
+            saved for saved in found.sites if saved.id in done and saved.site in self._existing
+        ]
+        self._sites = [saved for saved in found.sites if saved not in self._back]
+        settings = found.settings
+        self._settings = None if settings is None or settings.id in done else settings
+        self._done = list(done)
+        self._failures = Failures()
+        self._results: dict[str, Replaced] = {}
+        self._notes: list[str] = []
+        self._gaps: list[Gap] = []
+
+    async def plan(self) -> RestorePlan:
+        found = self._found
+        return RestorePlan(
+            label=found.machine.label,
+            machine=found.machine.origin.host,
+            until=name_of(found.machine.snapshots[0].time),
+            sites=tuple(
+                PlannedSite(
+                    name=saved.site,
+                    time=stamp(saved.time),
+                    bytes=saved.bytes,
+                    exists=saved.site in self._existing,
+                    part_of=saved.part_of,
+                )
+                for saved in self._sites
+            ),
+            settings=stamp(self._settings.time) if self._settings else None,
+            missing=found.missing,
+            done=tuple(saved.site for saved in self._back),
+            other_parts=self._other_parts([saved.site for saved in self._sites]),
+            packages=() if self._order.directory else await self._missing_servers(),
         )
-        if document.services and not context.store.document.services:
-            await context.store.update(
-                lambda present: msgspec.structs.replace(present, services=document.services)
+
+    async def _missing_servers(self) -> tuple[tuple[str, ...], ...]:
+        """Return the packages that new sites need; other errors are left to the restore."""
+        failures = Failures()
+        for saved in self._sites:
+            if saved.site not in self._existing:
+                with failures.of(saved.site):
+                    async with self._context.temporary("plan") as directory:
+                        await self._restic.restore_file(saved.id, directory / SITE_FILE)
+                        await self._context.data.require_servers(saved.site, directory)
+        return _packages(failures.errors)
+
+    def _other_parts(self, sites: Sequence[str]) -> dict[str, tuple[str, ...]]:
+        selected = {saved.site for saved in self._found.sites}
+        document = self._context.store.document
+        others = {
+            site: tuple(part for part in document.parts(site) if part not in selected)
+            for site in sites
+        }
+        return {site: parts for site, parts in others.items() if parts}
+
+    async def unpack(self, progress: Progress) -> Restored:
+        """Write a site's files and dumps into a directory."""
+        (saved,), directory = self._found.sites, Path(self._order.directory)
+        _make_directory(directory)
+        progress(f"restoring the files of {saved.site}")
+        await self._context.fetch(self._restic, saved, directory)
+        time, gaps = stamp(saved.time), await self._context.gaps_in(saved, directory)
+        return Restored(time=time, sites=(saved.site,), times={saved.site: time}, gaps=gaps)
+
+    async def run(self, progress: Progress) -> Restored:
+        context, errors = self._context, self._failures.errors
+        try:
+            if self._settings is not None:
+                progress("restoring the settings")
+                with self._failures.of(SETTINGS):
+                    await self._restore_settings(self._settings)
+            await self._restore_sites(progress)
+        except SilentError as error:  # what has been replaced so far must still be reported
+            left = {saved.site for saved in self._sites} - self._results.keys() - errors.keys()
+            if not self._results:
+                raise
+            errors.update(dict.fromkeys(sorted(left), error))
+        if self._order.sites and len(self._found.sites) == 1 and errors:
+            raise next(iter(errors.values()))
+        if self._done and not errors and not self._found.missing:
+            context.record.change(restore=None)
+        if self._order.place and self._found.settings is not None:
+            with self._failures.of("the backup location"):
+                await context.configure(None, {"backupTo": self._place})
+                context.adopt(self._place)
+                context.record.change(wanted=True, since=context.wall())
+        progress("waiting for the sites to answer")
+        back = [saved.site for saved in self._back]
+        return self._result(await context.unanswering([*self._results, *back]))
+
+    async def _restore_sites(self, progress: Progress) -> None:
+        names = tuple(saved.site for saved in self._found.sites)
+        occasion = self._context.data.occasion("the restore", apps=names)
+        waiting, errors = self._sites, self._failures.errors
+        while waiting:
+            for saved in waiting:
+                progress(f"restoring {saved.site}, {len(self._results) + 1} of {len(self._sites)}")
+                with self._failures.of(saved.site):
+                    await self._restore_site(saved, occasion)
+            # These may route to a site that came later.
+            early = [saved for saved in waiting if isinstance(errors.get(saved.site), InvalidError)]
+            waiting = early if len(early) < len(waiting) else []
+
+    async def _restore_site(self, saved: Snapshot, occasion: Occasion) -> None:
+        context, name = self._context, saved.site
+        async with context.locked(name), context.temporary("restore") as directory:
+            await context.fetch(self._restic, saved, directory)
+            overwrite = name in self._order.overwrite
+            self._results[name] = await context.data.load(
+                name, directory, spent=True, occasion=occasion, overwrite=overwrite
             )
-        users = directory / USERS_FILE
-        if users.exists() and not (context.home / USERS_FILE).exists():
-            replace_file(context.home / USERS_FILE, users.read_bytes())
-            context.users_changed()
+            self._note_done(saved, await context.gaps_in(saved, directory))
+
+    async def _restore_settings(self, saved: Snapshot) -> None:
+        """Restore settings, services of the balancer, and users of the web page.
+
+        Services and users are only restored if there are none, as on a new machine. Settings that
+        are specific to a machine, such as its ports, aren't restored.
+        """
+        context = self._context
+        async with context.temporary("restore") as directory:
+            await context.fetch(self._restic, saved, directory)
+            document = read_document((directory / SETTINGS_FILE).read_bytes())
+            self._notes += await context.data.restore_service_files(directory)
+            settings = to_plain(document.settings)
+            await context.configure(
+                None, {key: settings[key] for key in settings if key not in MACHINE_SETTINGS}
+            )
+            if document.services and not context.store.document.services:
+                await context.store.update(
+                    lambda present: msgspec.structs.replace(present, services=document.services)
+                )
+            elif document.services and document.services != context.store.document.services:
+                self._notes.append("The balancer keeps this machine's services; see: ood lb")
+            users, present_users = directory / USERS_FILE, context.home / USERS_FILE
+            if users.exists() and not present_users.exists():
+                replace_file(present_users, users.read_bytes())
+                context.users_changed()
+            elif users.exists() and users.read_bytes() != present_users.read_bytes():
+                self._notes.append("The web page keeps this machine's users; see: ood user list")
+            self._note_done(saved, await context.gaps_in(saved, directory))
+
+    def _note_done(self, saved: Snapshot, gaps: Sequence[Gap]) -> None:
+        """Record a snapshot as restored, so that another attempt doesn't replace it again."""
+        self._gaps += gaps
+        if len(self._found.sites) == 1 and self._order.sites:
+            return
+        self._done.append(saved.id)
+        unfinished = UnfinishedRestore(
+            time=self._context.wall(),
+            place=self._place,
+            sites=self._order.sites,
+            machine=self._found.machine.origin.host,
+            done=tuple(self._done),
+        )
+        self._context.record.change(restore=unfinished)
+
+    def _result(self, down: Mapping[str, str]) -> Restored:
+        errors, results, apps = self._failures.errors, dict(self._results), self._context.apps
+        for name, result in self._results.items():
+            site = results.get(apps[name].part_of or "") if name in apps else None
+            if site is not None and site.undo:
+                results[name] = msgspec.structs.replace(result, undo="")
+        return Restored(
+            time=stamp(self._found.time),
+            sites=tuple(results),
+            failed={
+                **dict.fromkeys(self._found.missing, "there is no backup of it"),
+                **{name: str(error) for name, error in errors.items()},
+            },
+            replaced=tuple(name for name in results if name in self._existing),
+            times={saved.site: stamp(saved.time) for saved in self._sites if saved.site in results},
+            results=results,
+            notes=tuple(self._notes),
+            gaps=tuple(self._gaps),
+            done=tuple(saved.site for saved in self._back),
+            other_parts=self._other_parts(list(results)),
+            down=dict(down),
+            unsafe=tuple(name for name in errors if isinstance(errors[name], UnsafeError)),
+            packages=_packages(errors),
+        )
+
+
+def _packages(errors: Mapping[str, OodError]) -> tuple[tuple[str, ...], ...]:
+    return tuple(dict.fromkeys(error.packages for error in errors.values() if error.packages))
 
 
 def _make_directory(directory: Path) -> None:

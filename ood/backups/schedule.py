@@ -11,6 +11,7 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 
 from ood.backups.core import plan
+from ood.backups.errors import IncompleteError
 from ood.common.background import Background
 from ood.common.clock import stamp
 from ood.common.recordfile import RecordFile
@@ -95,7 +96,9 @@ class Schedule:
         except OodError as error:
             self.log.warn("the backup has failed: {error}", error=str(error))
             self._retry_later()
-            return
+            # The other sites are saved, and are tested once a night.
+            if not isinstance(error, IncompleteError) or self._file.record.failures > 1:
+                return
         if plan.needs_check(self._file.record, self._wall()):
             try:
                 await self._check()

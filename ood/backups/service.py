@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Awaitable, Callable
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from datetime import datetime
 from functools import partial
 from pathlib import Path
@@ -15,22 +14,35 @@ from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
 from zope.interface import implementer
 
-from ood.backups import backup, restore
+from ood.backups import backup, check, readiness, restore
 from ood.backups.context import BackupContext, Configure, Progress, SiteLock
 from ood.backups.core import plan
+from ood.backups.core.snapshots import sets_of
+from ood.backups.diagnosis import INSTALL
 from ood.backups.repositories import Repositories
-from ood.backups.restic import INSTALL, is_installed
+from ood.backups.restic import is_installed
 from ood.backups.schedule import Schedule
 from ood.common.background import Background, InThread, TaskService, deferred
 from ood.common.clock import stamp, wall_time
-from ood.common.recordfile import RecordFile
+from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
+from ood.errors import NotFoundError
 from ood.events import EventBus
 from ood.interfaces import IStore
 from ood.interfaces.backups import IBackups
 from ood.interfaces.data import ISiteData
-from ood.model.backups import OFF, BackupSet, BackupStatus, Restored, RestoreOrder, is_elsewhere
+from ood.model.backups import (
+    OFF,
+    BackupSet,
+    BackupStatus,
+    Restored,
+    RestoreOrder,
+    RestorePlan,
+    is_elsewhere,
+)
+from ood.model.copies import Gap
 from ood.model.document import App, Document
 from ood.model.release import OnStep
+from ood.model.status import AppStatus
 
 T = TypeVar("T")
 
@@ -40,6 +52,7 @@ class Backups(TaskService):
     """:param home: ood's home.
     :param data: saves and loads sites.
     :param configure: changes settings.
+    :param status_of: returns an app's state.
     :param seed: determines the time of the nightly backups.
     :param runs_here: returns whether an app runs on this machine of a cluster.
     :param users_changed: called after the web page's users were restored.
@@ -54,6 +67,7 @@ class Backups(TaskService):
         data: ISiteData,
         *,
         configure: Configure,
+        status_of: Callable[[str], AppStatus],
         events: EventBus,
         seed: bytes,
         in_thread: InThread,
@@ -63,14 +77,15 @@ class Backups(TaskService):
         locked: SiteLock = nullcontext,
     ) -> None:
         super().__init__()
-        repositories = Repositories(reactor, clock, home)
+        repositories = Repositories(reactor, clock, home, in_thread)
         self._context = BackupContext(
             home=home,
-            machine=os.uname().nodename,
             repositories=repositories,
             store=store,
             data=data,
-            record=RecordFile(repositories.directory / "record.json", plan.BackupRecord),
+            record=RecordFile(
+                repositories.directory / "record.json", plan.BackupRecord, LIST_BYTES_MAX
+            ),
             configure=configure,
             in_thread=in_thread,
             stopping=Event(),
@@ -78,6 +93,7 @@ class Backups(TaskService):
             runs_here=runs_here,
             wall=wall,
             locked=locked,
+            unanswering=partial(readiness.unanswering, clock, status_of),
         )
         self._clock = clock
         self._schedule = Schedule(
@@ -88,7 +104,7 @@ class Backups(TaskService):
             seed=seed,
             possible=is_installed,
             make=lambda: self._exclusively(backup.make, lambda _: None),
-            check=lambda: self._exclusively(backup.check, lambda _: None),
+            check=lambda: self._exclusively(check.check, lambda _: None),
             wall=wall,
         )
         self._lock = DeferredLock()
@@ -124,7 +140,9 @@ class Backups(TaskService):
 
     def status(self) -> BackupStatus:
         record, place, installed = self._context.record.record, self._context.place, is_installed()
-        error, hint = record.error or record.fault, record.hint
+        error, hint = (
+            (record.error, record.hint) if record.error else (record.fault, record.fault_hint)
+        )
         if not installed:
             error, hint = "restic, which keeps backups, is not installed", INSTALL
         following = self._schedule.next if installed else None
@@ -140,7 +158,24 @@ class Backups(TaskService):
             next=_stamp(following),
             error=error,
             hint=hint,
+            gaps=self._recorded_gaps(),
         )
+
+    def _recorded_gaps(self) -> tuple[Gap, ...]:
+        context = self._context
+        sites = () if context.place == OFF else ("", *context.apps)
+        return tuple(gap for site in sites for gap in context.record.record.gaps.get(site, ()))
+
+    def gaps(self) -> Deferred[list[Gap]]:
+        return self.tracked(self._gaps)
+
+    async def _gaps(self) -> list[Gap]:
+        context, found = self._context, list(self._recorded_gaps())
+        for name, app in context.apps.items():
+            if context.place != OFF and context.runs_here(app):
+                with suppress(NotFoundError):  # it was deleted meanwhile
+                    found += await context.data.gaps(name)
+        return list(dict.fromkeys(found))
 
     def use(self, place: str, key: str) -> Deferred[BackupStatus]:
         return self.tracked(lambda: self._use(place or self._context.place, key))
@@ -148,7 +183,7 @@ class Backups(TaskService):
     async def _use(self, place: str, key: str) -> BackupStatus:
         if place != OFF:
             await self._context.repositories.open_or_create(place, key, before=self._context.place)
-            self._context.record.change(place=place)
+            self._context.adopt(place)
         if place != self._context.place:
             await self._context.configure(None, {"backupTo": place})
         self._context.record.change(
@@ -161,7 +196,7 @@ class Backups(TaskService):
         return self.tracked(lambda: self._done(backup.make, report))
 
     def check(self, report: OnStep) -> Deferred[BackupStatus]:
-        return self.tracked(lambda: self._done(backup.check, report))
+        return self.tracked(lambda: self._done(check.check, report))
 
     async def _done(
         self, work: Callable[[BackupContext, Progress], Awaitable[None]], report: OnStep
@@ -175,7 +210,14 @@ class Backups(TaskService):
     async def _list(self, place: str, key: str) -> list[BackupSet]:
         async with self._listing:
             restic = await self._context.repositories.open(place or self._context.place, key)
-            return plan.sets_of(await restic.snapshots())
+            return sets_of(await restic.snapshots())
+
+    def plan(self, order: RestoreOrder) -> Deferred[RestorePlan]:
+        return self.tracked(lambda: self._plan(order))
+
+    async def _plan(self, order: RestoreOrder) -> RestorePlan:
+        async with self._listing:
+            return await restore.plan(order, self._context)
 
     def restore(self, order: RestoreOrder, report: OnStep) -> Deferred[Restored]:
         return self.tracked(lambda: self._exclusively(partial(restore.restore, order), report))

@@ -3,34 +3,27 @@
 from __future__ import annotations
 
 import os
+import shlex
 import shutil
+import sys
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import partial
-from shlex import quote
 from typing import Any
 
 import click
 
 from ood.cli.access import ApiError
-from ood.cli.asking import (
-    UnconfirmedError,
-    ask_question,
-    ask_secret,
-    confirm,
-    interruptible_prompt,
-    is_interactive,
-)
-from ood.cli.input import absolute, read_line
+from ood.cli.backupapi import ask_with_key, follow
+from ood.cli.gaps import show_gaps
+from ood.cli.input import STDIN, absolute, read_line, read_text
 from ood.cli.names import APP
+from ood.cli.rollback import OVERWRITE
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, Invocation
-from ood.cli.status.describe import shared_remarks
 from ood.cli.text import count, decimal_size, moment
 from ood.common.paths import recovery_key
-from ood.errors import OodError, UnavailableError
-
-KEY_NEEDED = "key_needed"
-
+from ood.errors import Fault, InvalidError, OodError
 
 PROGRAMS = {
     "": ("restic", "restic"),
@@ -83,17 +76,22 @@ async def now(session: CommandContext, to: str | None, key_file: str | None) -> 
     before = await session.client.ask("GET", "/backups")
     place = absolute(to) or before["place"]
     await install_restic(session, place)
-    if place != OFF and (to or not before["wanted"]):
-        body = {"place": place, "key": read_line(key_file) if key_file else ""}
+    if place != OFF and (to or key_file or not before["wanted"]):
+        body = {"place": place, "key": read_key_file(key_file)}
         with session.waiting(f"preparing {place}"):
             await session.client.ask("PUT", "/backups/place", body)
         if not session.output.json:
             _show_new_key(session, place)
-    status = await follow(session, "/backups")
+    status = await _follow_with_gaps(session, "/backups")
     if session.output.json:
         session.output.value(status)
         return
-    session.output.sentence(f"Everything is saved in {place}. Backups will run every night.")
+    if status["gaps"]:
+        session.output.sentence(f"The backup is in {place}, but it is not complete:")
+        show_gaps(session.output, status["gaps"])
+        session.output.sentence("Backups will run every night.")
+    else:
+        session.output.sentence(f"Everything is saved in {place}. Backups will run every night.")
     if status["sameMachine"]:
         session.output.advise(
             "That is on this machine. For an off-site copy: sudo ood backup --to sftp://USER@HOST/PATH"
@@ -106,37 +104,44 @@ async def now(session: CommandContext, to: str | None, key_file: str | None) -> 
 async def list_backups(session: CommandContext, place: str | None, key_file: str | None) -> None:
     """Show all backups and their content."""
     await install_restic(session, place or "")
-    _, found = await find(session, absolute(place), key_file)
+    if place or key_file:
+        body = {"place": absolute(place) or "", "key": read_key_file(key_file)}
+        found = (await ask_with_key(session, "/backups/saved", body))["backups"]
+    else:
+        with session.waiting("reading the list of backups"):
+            found = (await session.client.ask("GET", "/backups/saved"))["backups"]
     if session.output.json:
         session.output.value({"backups": found})
         return
     if not found:
         session.output.advise("There are no backups yet. To make one: sudo ood backup")
         return
-    machines = len({one["machine"] for one in found}) > 1
+    machines = len({saved["machine"] for saved in found}) > 1
     rows = [
         [
-            one["name"],
-            moment(one["time"]),
-            *([one["machine"]] if machines else []),
-            count(len(one["sites"]), "site"),
-            decimal_size(sum(site["bytes"] for site in one["sites"])),
+            saved["name"],
+            moment(saved["time"]),
+            *([saved["machine"]] if machines else []),
+            count(len(saved["sites"]), "site"),
+            decimal_size(sum(site["bytes"] for site in saved["sites"])),
         ]
-        for one in found
+        for saved in found
     ]
     headers = ("backup", "time", *(["machine"] if machines else []), "sites", "size")
     session.output.table(headers, rows, {"size"})
-    site = next((one["sites"][0]["name"] for one in found if one["sites"]), "SITE")
-    session.output.advise(
-        f"To restore a site: sudo ood restore {quote(site)} --at {quote(found[0]['name'])}"
-    )
+    if newest := next((saved for saved in found if saved["sites"]), None):
+        words = [newest["sites"][0]["name"], *(["--from", place] if place else [])]
+        words += ["--at", newest["name"], *(["--machine", newest["machine"]] if machines else [])]
+        session.output.advise(f"To restore a site: sudo ood restore {shlex.join(words)}")
 
 
 @subcommand("check", "sudo ood backup check")
 async def check(session: CommandContext) -> None:
     """Test whether the newest backup can be restored, without affecting any site."""
-    status = await follow(session, "/backups/check")
+    status = await _follow_with_gaps(session, "/backups/check")
     session.output.result(status, "A test restore of each site's newest backup succeeded.")
+    if not session.output.json:
+        show_gaps(session.output, status["gaps"])
 
 
 @subcommand("key", "sudo ood backup key")
@@ -150,8 +155,8 @@ def key(invocation: Invocation) -> None:
 @command(
     "restore",
     "sudo ood restore shop.example",
-    "sudo ood restore shop.example --at 20261224",
-    "sudo ood restore shop.example --files /tmp/shop",
+    "sudo ood restore shop.example --at 2026-12-24",
+    "sudo ood restore shop.example --files /root/shop",
     "sudo ood restore --from sftp://backup@nas/ood",
 )
 @click.argument("sites", metavar="[SITE]...", type=APP, nargs=-1)
@@ -163,6 +168,7 @@ def key(invocation: Invocation) -> None:
     "--files", metavar="DIR", help="Only write a site's files and dumps into this directory."
 )
 @click.option("-y", "--yes", is_flag=True, help="Don't ask.")
+@OVERWRITE
 async def restore(
     session: CommandContext,
     *,
@@ -173,27 +179,27 @@ async def restore(
     machine: str | None,
     files: str | None,
     yes: bool,
+    overwrite: bool,
 ) -> None:
     """Restore sites from a backup, on this machine or a new one.
 
     Without a SITE, it restores all of them, and the settings. A site's present data is saved first.
     """
+    from ood.cli.restoring import Restoration
+
     if files and len(sites) != 1:
         raise click.UsageError("--files takes one SITE")
-    place = absolute(place)
-    await install_restic(session, place or "")
-    key, found = await find(session, place, key_file)
-    if not files and not yes:
-        await _confirm_restore(session, found, sites, at)
-    body = {
-        "place": place or "",
-        "key": key,
+    order = {
+        "place": absolute(place) or "",
+        "key": read_key_file(key_file),
         "sites": sites,
         "at": at or "",
         "machine": machine or "",
         "directory": os.path.abspath(files) if files else "",
     }
-    await _show_restored(session, await _restore_with_prompts(session, body), files)
+    await install_restic(session, place or "")
+    restoration = Restoration(session, order)
+    await (restoration.unpack() if files else restoration.run(yes=yes, overwrite=overwrite))
 
 
 def _show_new_key(session: CommandContext, place: str) -> None:
@@ -228,116 +234,29 @@ async def show_key(session: CommandContext) -> None:
     session.output.result({"place": place, "key": key}, key)
 
 
-async def find(
-    session: CommandContext, place: str | None, key_file: str | None
-) -> tuple[str, list[Mapping[str, Any]]]:
-    """Return a location's recovery key, if one is needed, and its backups."""
-    if place is None:
-        with session.waiting("reading the list of backups"):
-            return "", (await session.client.ask("GET", "/backups/saved"))["backups"]
-    key = read_line(key_file) if key_file else ""
-    while True:
-        body = {"place": place, "key": key}
-        try:
-            with session.waiting(f"reading the list of backups in {place}"):
-                found = await session.client.ask("POST", "/backups/saved", body)
-        except ApiError as error:
-            if error.code != KEY_NEEDED or not is_interactive(session.output):
-                raise
-            with interruptible_prompt():
-                key = ask_secret("Recovery key: ")
-        else:
-            return key, found["backups"]
+def read_key_file(path: str | None) -> str:
+    """Return the text with a recovery key, in which the service finds the key.
 
-
-async def _confirm_restore(
-    session: CommandContext,
-    found: Sequence[Mapping[str, Any]],
-    sites: Sequence[str],
-    at: str | None,
-) -> None:
-    """Show what will be restored, and ask for confirmation.
-
-    :raises UnconfirmedError: existing sites would be replaced, and the user can't be prompted.
+    :raises InvalidError: the file is empty.
     """
-    what = ", ".join(sites) or "all sites and the settings"
-    if is_interactive(session.output):
-        _show_backup(session, found, at)
-        if not confirm(f"Restore {what}? The current data is kept as a copy.", default=True):
-            raise click.Abort
-        return
-    existing = {app["name"] for app in (await session.client.ask("GET", "/apps"))["apps"]}
-    if existing & set(sites) or (existing and not sites):
-        reason = f"this replaces the data of {', '.join(sorted(existing & set(sites) or existing))}"
-        raise UnconfirmedError(reason, "confirm it with --yes")
+    if path is None:
+        return ""
+    typed = path == STDIN and sys.stdin is not None and sys.stdin.isatty()
+    text = read_line(path) if typed else read_text(path)
+    if not text.strip():
+        raise InvalidError([Fault("--key-file", f"{path} is empty", "what ood backup key shows")])
+    return text
 
 
-def _show_backup(
-    session: CommandContext, found: Sequence[Mapping[str, Any]], at: str | None
-) -> None:
-    digits = "".join(filter(str.isdigit, at or ""))
-    matching = [one for one in found if one["name"].replace("-", "").startswith(digits)]
-    for one in matching[:1]:
-        sites = ", ".join(
-            f"{site['name']} ({decimal_size(site['bytes'])})" for site in one["sites"]
-        )
-        session.output.sentence(f"{one['machine']}, {moment(one['time'])}: {sites}")
-
-
-async def _restore_with_prompts(session: CommandContext, body: dict[str, Any]) -> Mapping[str, Any]:
-    while True:
-        try:
-            return await follow(session, "/backups/restore", body)
-        except ApiError as error:
-            body |= ask_question(session.output, error)
-
-
-async def _show_restored(
-    session: CommandContext, result: Mapping[str, Any], files: str | None
-) -> None:
-    sites, failed = result["sites"], result["failed"]
-    if session.output.json:
-        session.output.value(result)
-    elif files:
-        session.output.say(f"{files} contains {sites[0]} as of {moment(result['time'])}.")
-    else:
-        session.output.sentence(
-            f"Restored as of {moment(result['time'])}: {', '.join(sites) or 'no site'}"
-        )
-        from ood.cli.rollback import show_undo_hint
-
-        for name in result["replaced"]:
-            await show_undo_hint(session, name)
-        apps = (await session.client.ask("GET", "/apps"))["apps"]
-        # For example, the settings name files that another machine's backup doesn't contain.
-        for text in shared_remarks(app for app in apps if app["name"] in sites):
-            session.output.sentence(text)
-    if failed:
-        reasons = "; ".join(f"{name}: {reason}" for name, reason in failed.items())
-        raise OodError(f"{count(len(failed), 'site')} could not be restored: {reasons}")
-
-
-async def follow(session: CommandContext, path: str, body: object = None) -> Mapping[str, Any]:
-    """Run a long operation in the service, and return the result.
-
-    :raises OodError: the operation failed.
-    """
-    from twisted.internet.defer import CancelledError
-
-    from ood.cli.progress import Steps
-
-    steps = Steps(session.output, session.client.clock)
+async def _follow_with_gaps(session: CommandContext, path: str) -> Mapping[str, Any]:
+    """Run a backup or its test; if it fails for some sites, still show what the others lack."""
     try:
-        with steps.progress:
-            await session.client.stream("POST", path, body, steps.take)
-    except CancelledError:
-        session.output.remark("It continues in the background; see: ood status")
+        return await follow(session, path)
+    except ApiError:
+        if not session.output.json:
+            with suppress(OodError):
+                show_gaps(session.output, (await session.client.ask("GET", "/backups"))["gaps"])
         raise
-    if steps.error is not None:
-        raise steps.error
-    if steps.result is None:
-        raise UnavailableError("ood exited before this was complete", "to check: ood status")
-    return steps.result
 
 
 async def install_restic(session: CommandContext, place: str) -> None:
@@ -350,6 +269,6 @@ async def install_restic(session: CommandContext, place: str) -> None:
 
             missing = OodError(
                 f"{name}, which ood needs for this, is not installed",
-                f"install it: sudo apt install {quote(name)}",
+                f"install it: sudo apt install {shlex.quote(name)}",
             )
             await install(session.output, Package(name, program), missing)

@@ -6,7 +6,7 @@ import os
 import shlex
 import shutil
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -14,12 +14,15 @@ from twisted.internet.threads import deferToThread
 
 from ood.cli.access import ApiError
 from ood.cli.output import Output
+from ood.cli.remote import SshTunnel
 from ood.cli.session import Invocation
 from ood.common.programs import run_program
 from ood.errors import OodError
 
 SYSTEMD = Path("/run/systemd/system")
 QUIET = {"DEBIAN_FRONTEND": "noninteractive"}
+CAN_INSTALL = '[ "$(id -u)" = 0 ] && command -v apt-get'
+"""Script that succeeds if its user can install packages."""
 
 
 class PackageError(OodError):
@@ -44,23 +47,50 @@ KEEPALIVED = Package("keepalived", "keepalived")
 """Its service only starts if it is configured."""
 
 
+Run = Callable[[Sequence[str]], "subprocess.CompletedProcess[str]"]
+"""Runs a command to its end, on this machine or another one."""
+
+
 async def install_missing(invocation: Invocation, error: ApiError) -> None:
     """Install the package that an error reports as missing.
 
     :raises ApiError: the error names no package, or the package can't be installed here.
     """
-    names = error.error.get("packages", ())
+    await install_any(invocation, error.error.get("packages", ()), error)
+
+
+async def install_any(invocation: Invocation, names: Sequence[str], missing: OodError) -> None:
+    """Install the first of these packages that this release of Debian has.
+
+    :param missing: raised if there is none, or if packages can't be installed here.
+    """
     if not names or invocation.host is not None:
+        raise missing
+    if shutil.which("apt-cache") is not None:
+        names = await deferToThread(_available, _run, names)
+    await install(invocation.output, Package(names[0]), missing)
+
+
+async def install_over_ssh(output: Output, ssh: SshTunnel, error: ApiError) -> None:
+    """Install the package that another machine reports as missing.
+
+    :raises ApiError: the error names no package, or the package can't be installed there.
+    """
+
+    def run(command: Sequence[str]) -> subprocess.CompletedProcess[str]:
+        return _run(ssh.command("env", *(f"{key}={QUIET[key]}" for key in QUIET), *command))
+
+    names = error.error.get("packages", ())
+    if not names or (await deferToThread(run, ("sh", "-c", CAN_INSTALL))).returncode:
         raise error
-    available = [name for name in names if await deferToThread(_exists, name)]
-    await install(invocation.output, Package((available or names)[0]), error)
+    name = (await deferToThread(_available, run, names))[0]
+    output.remark(f"Installing the package {name} on {ssh.host}, which ood needs for this ...")
+    await deferToThread(_install, Package(name), run, f"ssh {shlex.quote(ssh.host)} sudo")
 
 
-def _exists(name: str) -> bool:
-    """Whether this release of Debian has a package."""
-    return (
-        shutil.which("apt-cache") is not None and not _run(("apt-cache", "show", name)).returncode
-    )
+def _available(run: Run, names: Sequence[str]) -> Sequence[str]:
+    """Return the packages that a machine's lists have; all if they have none."""
+    return [name for name in names if not run(("apt-cache", "show", name)).returncode] or names
 
 
 async def install(output: Output, package: Package, missing: OodError) -> None:
@@ -71,26 +101,27 @@ async def install(output: Output, package: Package, missing: OodError) -> None:
     if os.geteuid() != 0 or shutil.which("apt-get") is None:
         raise missing
     output.remark(f"Installing the package {package.name}, which ood needs for this ...")
-    await deferToThread(_install, package)
+    await deferToThread(_install, package, _run, "sudo")
 
 
-def _install(package: Package) -> None:
+def _install(package: Package, run: Run, prefix: str) -> None:
+    """:param prefix: makes a command that the user types run as root on that machine."""
     install = ("apt-get", "install", "-y", "--no-install-recommends", package.name)
-    done = _run(install)
+    done = run(install)
     if done.returncode:  # the machine's lists of packages may be old, or missing
-        _run(("apt-get", "update"))
-        done = _run(install)
+        run(("apt-get", "update"))
+        done = run(install)
     if done.returncode or (package.program and shutil.which(package.program) is None):
         errors = [line for line in done.stderr.splitlines() if line.startswith("E: ")]
         reason = errors[0].removeprefix("E: ") if errors else f"status {done.returncode}"
         raise PackageError(
-            f"can't install {package.name}: {reason}", f"run: sudo {shlex.join(install)}"
+            f"can't install {package.name}: {reason}", f"run: {prefix} {shlex.join(install)}"
         )
     if package.service and SYSTEMD.is_dir():
-        _run(("systemctl", "disable", "--now", package.service))
+        run(("systemctl", "disable", "--now", package.service))
     elif package.service:
-        _run(("service", package.service, "stop"))
-        _run(("update-rc.d", package.service, "disable"))
+        run(("service", package.service, "stop"))
+        run(("update-rc.d", package.service, "disable"))
 
 
 def _run(command: Sequence[str]) -> subprocess.CompletedProcess[str]:

@@ -114,12 +114,6 @@ def show_replaced(session: CommandContext, replaced: Mapping[str, Any]) -> None:
         session.output.advise(f"To undo that: {replaced['undo']}")
 
 
-async def show_undo_hint(session: CommandContext, app: str) -> None:
-    """Show how to return to an app's newest copy."""
-    for copy in (await _copies(session, app))[:1]:
-        show_replaced(session, {"notes": (), "undo": command_for(app, copy["name"])})
-
-
 def _confirmed(
     session: CommandContext, app: str, copies: Sequence[Copy], copy: Copy, *, yes: bool
 ) -> bool:

@@ -50,10 +50,10 @@ class RecordFile(Generic[R]):
     :param kind: the record's type, with a default for each value.
     """
 
-    def __init__(self, path: Path, kind: type[R]) -> None:
+    def __init__(self, path: Path, kind: type[R], bytes_max: int = FILE_BYTES_MAX) -> None:
         self._path = path
         self._kind = kind
-        self.record = _read(path, kind, FILE_BYTES_MAX) or kind()
+        self.record = _read(path, kind, bytes_max) or kind()
 
     def change(self, **values: object) -> None:
         record = msgspec.structs.replace(self.record, **values)

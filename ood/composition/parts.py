@@ -333,6 +333,7 @@ class Parts:
             self.store,
             self.sites,
             configure=self.controller.configure,
+            status_of=lambda name: self.controller.status(name)[0],
             events=self.events,
             seed=base.secret("backups"),
             in_thread=deferToThread,
@@ -349,7 +350,6 @@ class Parts:
             copies=self.sites,
             ports=lambda: base.ports,
             start=self.controller.start,
-            delete=partial(self.controller.delete, purge=True),
             locked=self.controller.locked,
             in_thread=deferToThread,
         )

@@ -5,7 +5,8 @@ from __future__ import annotations
 from twisted.internet.defer import Deferred
 from zope.interface import Interface
 
-from ood.model.backups import BackupSet, BackupStatus, Restored, RestoreOrder
+from ood.model.backups import BackupSet, BackupStatus, Restored, RestoreOrder, RestorePlan
+from ood.model.copies import Gap
 from ood.model.moves import MoveOrder, MoveState, MoveStep
 from ood.model.release import OnStep
 
@@ -19,6 +20,9 @@ class IBackups(Interface):
 
     def status() -> BackupStatus:
         """Return the state of the backups."""
+
+    def gaps() -> Deferred[list[Gap]]:
+        """Fire with what the newest backups lack, and what the next one is known to lack."""
 
     def use(place: str, key: str) -> Deferred[BackupStatus]:
         """Set ``place`` as the backup location; create the repository if there is none.
@@ -39,6 +43,9 @@ class IBackups(Interface):
         :param place: empty for this machine's own.
         :param key: their recovery key; empty if this machine has it.
         """
+
+    def plan(order: RestoreOrder) -> Deferred[RestorePlan]:
+        """Fire with what a restore would do, without changing anything."""
 
     def restore(order: RestoreOrder, report: OnStep) -> Deferred[Restored]:
         """Restore sites, after copying their present data."""

@@ -8,6 +8,7 @@ from typing import Any
 import msgspec
 
 from ood.errors import without_logins
+from ood.model.copies import Gap, Replaced
 from ood.model.valuetypes import STRING, ValueType, as_text, show
 
 OFF = "off"
@@ -48,6 +49,7 @@ class BackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar next: start of the next backup.
     :ivar error: why the last backup or its test failed.
     :ivar hint: what to do about that; may be empty.
+    :ivar gaps: what the newest backups don't contain, although it is needed.
     """
 
     state: str
@@ -61,6 +63,7 @@ class BackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     next: str | None = None
     error: str = ""
     hint: str = ""
+    gaps: tuple[Gap, ...] = ()
 
 
 class SavedSite(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -75,7 +78,7 @@ class BackupSet(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     :ivar name: unique name, which includes the time in UTC.
     :ivar time: RFC 3339 in UTC.
-    :ivar machine: the machine that created it.
+    :ivar machine: the machine that created it: its host name, with an ID if others share that.
     """
 
     name: str
@@ -104,35 +107,94 @@ class RestoreOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar place: location of the backups; empty for this machine's own.
     :ivar key: their recovery key; empty if this machine has it.
     :ivar sites: names of sites; empty for all of them, with the settings.
-    :ivar at: name of a backup, or a prefix of the name; empty for the newest.
-    :ivar machine: the machine that created the backup; by default, the one with the newest backup.
+    :ivar at: name of a backup, or a date in the machine's time zone; empty for the newest.
+    :ivar until: name of the newest backup to consider, from the plan; empty for no limit.
+    :ivar machine: the machine that created the backup; by default this one, or the only one.
     :ivar directory: directory for one site's files and dumps; the site itself isn't changed.
+    :ivar overwrite: sites that may replace files that aren't theirs, or data without a copy.
     """
 
     place: str = ""
     key: str = ""
     sites: tuple[str, ...] = ()
     at: str = ""
+    until: str = ""
     machine: str = ""
     directory: str = ""
+    overwrite: tuple[str, ...] = ()
 
     def __repr__(self) -> str:
         return f"<restore {self.sites or 'everything'} from {self.place or 'here'}>"
 
 
+class PlannedSite(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """:ivar time: time of its backup, RFC 3339 in UTC.
+    :ivar bytes: size of its files and dumps.
+    :ivar exists: whether this machine has the site.
+    :ivar part_of: the site to which it belongs; may be empty.
+    """
+
+    name: str
+    time: str
+    bytes: int = 0
+    exists: bool = False
+    part_of: str = ""
+
+
+class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """What a restore would do.
+
+    :ivar label: the machine that created the backups, as lists name it.
+    :ivar machine: with ``until``, makes the restore use these backups, whatever is saved meanwhile.
+    :ivar settings: time of the settings' backup; absent if they aren't restored.
+    :ivar missing: sites that have no backup.
+    :ivar done: sites that came back in an earlier attempt, and stay as they are.
+    :ivar other_parts: parts that stay as they are, by site.
+    :ivar packages: for each missing server, Debian packages; the first available one is enough.
+    """
+
+    label: str
+    machine: str
+    until: str
+    sites: tuple[PlannedSite, ...]
+    settings: str | None = None
+    missing: tuple[str, ...] = ()
+    done: tuple[str, ...] = ()
+    other_parts: dict[str, tuple[str, ...]] = {}
+    packages: tuple[tuple[str, ...], ...] = ()
+
+
 class Restored(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """Result of a restore.
 
-    :ivar time: time of the backup, RFC 3339 in UTC.
+    :ivar time: time of the newest backup that was used, RFC 3339 in UTC.
     :ivar sites: the restored sites.
     :ivar failed: reasons why others weren't restored, by name.
     :ivar replaced: sites that existed before; a copy of their previous data is kept.
+    :ivar times: time of each restored site's backup.
+    :ivar results: notes and undo, by site; a site's undo includes its parts.
+    :ivar notes: what the user has to know or do about the settings.
+    :ivar gaps: what the backups didn't contain.
+    :ivar done: sites that came back in an earlier attempt, and stayed as they were.
+    :ivar other_parts: parts that stayed as they were, by site.
+    :ivar down: restored sites that should run but don't answer, with their state.
+    :ivar unsafe: failed sites that need ``overwrite``.
+    :ivar packages: for each server that failed sites need, Debian packages as in the plan.
     """
 
     time: str
     sites: tuple[str, ...]
     failed: dict[str, str] = {}
     replaced: tuple[str, ...] = ()
+    times: dict[str, str] = {}
+    results: dict[str, Replaced] = {}
+    notes: tuple[str, ...] = ()
+    gaps: tuple[Gap, ...] = ()
+    done: tuple[str, ...] = ()
+    other_parts: dict[str, tuple[str, ...]] = {}
+    down: dict[str, str] = {}
+    unsafe: tuple[str, ...] = ()
+    packages: tuple[tuple[str, ...], ...] = ()
 
 
 def is_elsewhere(place: str) -> bool:

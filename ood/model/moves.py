@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import msgspec
 
+from ood.model.copies import Gap
+
 COPY, HOLD, LEAVE = "copy", "hold", "leave"
 """Steps of the old machine: copy the running site, stop it and copy the changes since then, and
 forward its visitors to the new machine.
@@ -56,6 +58,9 @@ class MoveState(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar size: size of the copy in bytes.
     :ivar release: the site's release; empty if it ran its own directory.
     :ivar outside: targets of links to other files of the site, which aren't in the copy.
+    :ivar gaps: all that the site needs, but the copy doesn't contain.
+    :ivar undo: the command that returns the site to the copy.
+    :ivar notes: what the user has to know or do about the site on the new machine.
     :ivar http_port: this machine's port for HTTP; 0 if disabled.
     :ivar https_port: the same for HTTPS.
     """
@@ -65,5 +70,8 @@ class MoveState(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     size: int = 0
     release: str = ""
     outside: tuple[str, ...] = ()
+    gaps: tuple[Gap, ...] = ()
+    undo: str = ""
+    notes: tuple[str, ...] = ()
     http_port: int = 0
     https_port: int = 0

@@ -19,13 +19,22 @@ from ood.backups.repositories import Repositories
 from ood.backups.restic import is_installed
 from ood.backups.service import Backups
 from ood.common.clock import MonotonicClock
-from ood.errors import ConflictError, Fault, InvalidError, OodError
+from ood.errors import (
+    ConflictError,
+    Fault,
+    InvalidError,
+    MissingPackagesError,
+    OodError,
+    UnsafeError,
+)
 from ood.events import EventBus
 from ood.interfaces.data import ISiteData
 from ood.model.backups import RestoreOrder
+from ood.model.copies import Gap, Occasion, Replaced, rollback_command
 from ood.model.document import App
 from ood.model.release import Step
 from ood.model.schema import changed_settings
+from ood.model.status import AppStatus
 from ood.store.file import FileStore
 from tests.backups.quick import KEY, make_repository
 
@@ -38,38 +47,72 @@ class Sites:
 
     :ivar broken: names of sites that fail to save.
     :ivar needed: maps a site to another site that must exist before it can be loaded.
+    :ivar lacking: the gaps of sites.
+    :ivar unsafe: sites that are only loaded with ``overwrite``.
+    :ivar servers: maps a site to the missing package that it needs.
     """
 
     def __init__(self, directory: Path, store: FileStore) -> None:
         self.directory = directory
         self.broken: set[str] = set()
         self.needed: dict[str, str] = {}
+        self.lacking: dict[str, tuple[Gap, ...]] = {}
+        self.unsafe: set[str] = set()
+        self.servers: dict[str, str] = {}
         self._store = store
 
-    async def add(self, name: str, files: Mapping[str, str]) -> None:
+    async def add(self, name: str, files: Mapping[str, str], **settings: Any) -> None:
         """Write a site's files and add the site to the document."""
         for path, text in files.items():
             (self.directory / name / path).parent.mkdir(parents=True, exist_ok=True)
             (self.directory / name / path).write_text(text)
-        await self._store.update(lambda document: document.with_app(name, App(port=3001)))
+        app = App(port=3001, **settings)
+        await self._store.update(lambda document: document.with_app(name, app))
 
     def read(self, name: str) -> dict[str, str]:
         root = self.directory / name
-        files = [one for one in root.rglob("*") if one.is_file()]
-        return {str(one.relative_to(root)): one.read_text() for one in files}
+        files = [path for path in root.rglob("*") if path.is_file() and path.suffix != ".json"]
+        return {str(path.relative_to(root)): path.read_text() for path in files}
 
-    async def save(self, app: str, directory: Path) -> None:
+    async def gaps(self, app: str) -> tuple[Gap, ...]:
+        return ()
+
+    async def save(self, app: str, directory: Path) -> tuple[Gap, ...]:
         if app in self.broken:
             raise OodError("can't read notes.txt")
         await deferToThread(shutil.copytree, self.directory / app, directory, dirs_exist_ok=True)
+        (directory / "site.json").write_bytes(
+            msgspec.json.encode(self._store.document.app(app).part_of)
+        )
+        return self.lacking.get(app, ())
 
-    async def load(self, app: str, directory: Path, *, spent: bool = False) -> None:
-        needed = self.needed.get(app, app)
+    async def save_service_files(self, directory: Path) -> tuple[Gap, ...]:
+        return ()
+
+    async def restore_service_files(self, directory: Path) -> tuple[str, ...]:
+        return ()
+
+    def occasion(self, reason: str, apps: tuple[str, ...]) -> Occasion:
+        return Occasion(name="now", reason=reason, apps=apps)
+
+    async def require_servers(self, app: str, directory: Path) -> None:
+        assert (directory / "site.json").read_bytes()
+        if app in self.servers:
+            raise MissingPackagesError("its server", (self.servers[app],))
+
+    async def load(
+        self, app: str, directory: Path, *, spent: bool, occasion: Occasion, overwrite: bool
+    ) -> Replaced:
+        await self.require_servers(app, directory)
+        if app in self.unsafe and not overwrite:
+            raise UnsafeError("its directory has another site's files")
+        needed, existed = self.needed.get(app, app), app in self._store.document.apps
         if needed != app and needed not in self._store.document.apps:
             raise InvalidError([Fault("routes./api", f"there is no app {needed}")])
         await deferToThread(shutil.rmtree, self.directory / app, True)
         await deferToThread(shutil.copytree, directory, self.directory / app)
-        await self._store.update(lambda document: document.with_app(app, App(port=3001)))
+        await self.add(app, {}, part_of=msgspec.json.decode((directory / "site.json").read_bytes()))
+        return Replaced(undo=rollback_command(app, occasion.name) if existed else "")
 
     async def check(self, directory: Path) -> None:
         if not (directory / "index.html").exists():
@@ -111,7 +154,7 @@ class Machine:
         self.deployments = Deployments()
         self.events = EventBus()
         self.steps: list[Step] = []
-        self.repositories = Repositories(reactor, MonotonicClock(reactor), self.home)
+        self.repositories = Repositories(reactor, MonotonicClock(reactor), self.home, deferToThread)
         self.backups = Backups(
             reactor,
             MonotonicClock(reactor),
@@ -119,6 +162,9 @@ class Machine:
             self.store,
             self.sites,
             configure=lambda _, changes: self.change(changes),
+            status_of=lambda name: AppStatus(
+                name=name, state="stopped", running=False, wanted=0, port=3001, user=""
+            ),
             events=self.events,
             seed=b"\0\0\0\0",
             in_thread=deferToThread,
@@ -138,6 +184,14 @@ class Machine:
         """Advance the wall clock by ``later``, then make a backup."""
         self.now += timedelta(**later)
         await self.backups.make(self.steps.append)
+
+    async def join(self, other: Machine) -> None:
+        """Keep backups in the same place as another machine."""
+        await self.backups.use(str(other.home / "backups" / "repository"), KEY)
+
+    async def forget(self, *sites: str) -> None:
+        for site in sites:
+            await self.store.update(lambda document, site=site: document.without_app(site))
 
     async def restore(self, *sites: str, **order: Any) -> Any:
         return await self.backups.restore(RestoreOrder(sites=sites, **order), self.steps.append)

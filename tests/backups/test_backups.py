@@ -2,20 +2,30 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
+import shutil
+import socket
 import subprocess
+import threading
 import unittest
 from datetime import timedelta
 from pathlib import Path
 
 from twisted.internet import reactor
 from twisted.internet.task import deferLater
+from twisted.internet.threads import deferToThread
 
-from ood.backups.errors import BackupError, KeyNeededError, NoRoomError, WrongKeyError
+from ood.backups import restic as restic_module
+from ood.backups.disks import Mounts
+from ood.backups.errors import BackupError, KeyNeededError, NoRoomError, SilentError, WrongKeyError
 from ood.backups.repositories import Repositories
+from ood.backups.restic import Restic
+from ood.common import activity
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.model.backups import FAILED, GOOD
+from ood.model.copies import Gap
 from tests.backups.quick import KEY, make_repository
 from tests.backups.support import BackupCase
 from tests.support.sshd import SshServer, is_missing
@@ -214,34 +224,148 @@ class BackupTests(BackupCase):
         subprocess.run(["mount", "--bind", nobody_reads, directory / "orders"], check=True)
         self.addCleanup(subprocess.run, ["umount", directory / "orders"], check=True)
         restic = await here.repositories.open(str(here.home / "backups" / "repository"))
-        saving = restic.save(directory, "here", "2026-03-04 00:30:00", ("ood",), lambda _: None)
+        saving = restic.save(directory, here.now, ("site=shop",), lambda _: None)
         with self.assertRaises(BackupError) as caught:
             await saving
         self.assertIn("orders", caught.exception.message)
         self.assertEqual(await here.backups.saved("", ""), [])
 
-    @unittest.skipUnless(os.geteuid() == 0, "only root can mount a small disk")
-    async def test_full_disk(self) -> None:
-        """A backup aborts before filling the disk, cleans up, and succeeds once the data fits."""
-        here = self.machine()
+    def small_disk(self) -> Path:
         disk = Path(self.mktemp()).absolute()
         disk.mkdir()
-        subprocess.run(["mount", "-t", "tmpfs", "-o", "size=64m", "tmpfs", disk], check=True)
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "size=60m", "tmpfs", disk], check=True)
         self.addCleanup(subprocess.run, ["umount", disk], check=True)
         make_repository(disk / "ood")
+        return disk
+
+    @unittest.skipUnless(os.geteuid() == 0, "only root can mount a small disk")
+    async def test_site_that_does_not_fit_leaves_room_for_the_others(self) -> None:
+        here, disk = self.machine(), self.small_disk()
         await here.backups.use(str(disk / "ood"), KEY)
+        await here.sites.add("album", SHOP)
         await here.sites.add("blog", SHOP)
-        await here.make()
         used = used_bytes(disk)
-        await here.sites.add("shop", SHOP)
-        (here.sites.directory / "shop" / "photos").write_bytes(os.urandom(80 << 20))
-        with self.assertRaises(NoRoomError):
-            await here.make(days=1)
+        (here.sites.directory / "album" / "photos").write_bytes(os.urandom(80 << 20))
+        with self.assertRaises(NoRoomError) as caught:
+            await here.make()
+        self.assertIn("album: ", caught.exception.message)
         self.assertLess(used_bytes(disk), used + (1 << 20))
         self.assertEqual(here.backups.status().state, FAILED)
-        (here.sites.directory / "shop" / "photos").unlink()
+        self.assertEqual((await here.restore()).sites, ("blog",))
+        (here.sites.directory / "album" / "photos").unlink()
         await here.make(days=1)
         self.assertEqual(here.backups.status().state, GOOD)
+
+    @unittest.skipUnless(os.geteuid() == 0, "only root can mount a small disk")
+    async def test_unchanged_data_needs_no_space(self) -> None:
+        """It is saved even if other files have taken a part of the disk's reserve."""
+        here, disk = self.machine(), self.small_disk()
+        await here.backups.use(str(disk / "ood"), KEY)
+        await here.sites.add("album", SHOP)
+        (here.sites.directory / "album" / "video").write_bytes(os.urandom(35 << 20))
+        await here.make()
+        (disk / "other").write_bytes(bytes(shutil.disk_usage(disk).free - (1 << 20)))
+        await here.make(hours=1)
+        self.assertEqual(here.backups.status().state, GOOD)
+
+    async def test_vanished_snapshot_is_not_reported_as_saved(self) -> None:
+        here, retain = self.machine(), Restic.retain
+        await here.sites.add("shop", SHOP)
+
+        async def lose_snapshots(restic: Restic, *policy: str) -> None:
+            await retain(restic, *policy)
+            for path in (here.home / "backups/repository/snapshots").iterdir():
+                path.unlink()
+
+        self.patch(Restic, "retain", lose_snapshots)
+        with self.assertRaises(BackupError) as caught:
+            await here.make()
+        self.assertIn("shop: its snapshot isn't in", caught.exception.message)
+
+    async def test_gaps_are_named_until_a_backup_closes_them(self) -> None:
+        here, gap = self.machine(), Gap(app="shop", text="uploads is a link")
+        await here.sites.add("shop", SHOP)
+        here.sites.lacking["shop"] = (gap,)
+        await here.make()
+        self.assertEqual((await here.backups.check(here.steps.append)).gaps, (gap,))
+        here.sites.lacking.clear()
+        self.assertEqual(await here.backups.gaps(), [gap])
+        await here.make(days=1)
+        self.assertEqual(here.backups.status().gaps, ())
+        self.assertEqual((await here.restore("shop", at="20260304-0030")).gaps, (gap,))
+
+    async def test_check_goes_on_after_a_damaged_site(self) -> None:
+        here = self.machine()
+        for name, files in (("album", {"a": ""}), ("blog", SHOP), ("shop", {"b": ""})):
+            await here.sites.add(name, files)
+        await here.make()
+        with self.assertRaises(BackupError) as caught:
+            await here.backups.check(here.steps.append)
+        self.assertRegex(caught.exception.message, "of album .* of shop .* 1 of 3 sites passed")
+
+    async def test_namesakes_keep_each_others_backups(self) -> None:
+        """Both machines have this host name, and a third one ran an ood that wrote no ID."""
+        first, second = self.machine(), self.machine()
+        first.now = second.now = first.now.replace(year=2024)
+        await second.join(first)
+        await second.change({"backupDaily": 1, "backupWeekly": 0, "backupMonthly": 0})
+        await first.sites.add("shop", {"index.html": "first"})
+        await second.sites.add("shop", {"index.html": "second"})
+        place = first.home / "backups" / "repository"
+        restic = ["restic", "-q", "--no-cache", "-r", place, "-p", place / "recovery.key"]
+        earlier = ["backup", "--tag=ood,site=shop", "--time=2023-01-01 02:00:00", "."]
+        subprocess.run([*restic, *earlier], cwd=first.sites.directory / "shop", check=True)
+        await first.make()
+        await second.make(days=400)
+        await second.make(days=2)
+        await second.backups.check(second.steps.append)
+        by_name = ["forget", "--host", os.uname().nodename, "--group-by=host", "--keep-last=1"]
+        subprocess.run([*restic, *by_name], check=True)
+        saved = await first.backups.saved("", "")
+        self.assertEqual([backup.name[:6] for backup in saved], ["202504", "202403", "202301"])
+        await first.restore("shop")
+        self.assertEqual(first.sites.read("shop"), {"index.html": "first"})
+
+    async def test_renamed_machine_still_prunes_its_backups(self) -> None:
+        here, system = self.machine(), os.uname()
+        await here.change({"backupDaily": 1, "backupWeekly": 0, "backupMonthly": 0})
+        await here.make()
+        self.patch(os, "uname", lambda: os.uname_result((system[0], "renamed", *system[2:])))
+        await here.make(days=2)
+        self.assertEqual([saved.machine for saved in await here.backups.saved("", "")], ["renamed"])
+
+    async def test_silent_place_times_out(self) -> None:
+        """The server accepts connections, and never answers."""
+        here = self.machine()
+        self.patch(activity, "STALLED_SECONDS", 1.0)
+        self.patch(restic_module, "ACTIVITY_SECONDS", 0.2)
+        server = socket.create_server(("127.0.0.1", 0))
+        self.addCleanup(server.close)
+        address = f"127.0.0.1:{server.getsockname()[1]}"
+        # Without credentials, restic would ask a cloud's metadata service for some.
+        wrapper = Path(self.mktemp()).absolute() / "restic"
+        wrapper.parent.mkdir()
+        credentials = "AWS_ACCESS_KEY_ID=test AWS_SECRET_ACCESS_KEY=test"
+        wrapper.write_text(f'#!/bin/sh\n{credentials} exec {shutil.which("restic")} "$@"\n')
+        wrapper.chmod(0o755)
+        self.patch(os, "environ", {**os.environ, "PATH": f"{wrapper.parent}:{os.environ['PATH']}"})
+        self.assertEqual(shutil.which("restic"), str(wrapper))
+        with self.assertRaises(SilentError):
+            await here.backups.use(f"s3:http://{address}/bucket", KEY)
+
+    async def test_hanging_mount_times_out_and_recovers(self) -> None:
+        self.patch(activity, "STALLED_SECONDS", 0.1)
+        mounts, answers = Mounts(reactor, deferToThread), threading.Event()
+        self.addCleanup(answers.set)
+        for call in (answers.wait, self.fail):  # a second thread would hang as well
+            with self.assertRaises(SilentError):
+                await mounts.access(Path("/mnt/nas"), call)
+        answers.set()
+        self.patch(activity, "STALLED_SECONDS", 60.0)
+        while True:
+            with contextlib.suppress(SilentError):
+                return await mounts.access(Path("/mnt/nas"), lambda: None)
+            await deferLater(reactor, 0.01)
 
 
 def used_bytes(disk: Path) -> int:

@@ -48,16 +48,11 @@ class Mover(Machine):
             copies=self.sites,
             ports=lambda: (80, 443),
             start=lambda name: self.monitor.find(name).settled(),
-            delete=self.delete,
             in_thread=maybeDeferred,
             locked=self.deployments.locked,
         )
         self.moves = Moves(tools, lambda: False)
         self.moves.startService()
-
-    async def delete(self, name: str) -> None:
-        await self.store.update(lambda document: document.without_app(name))
-        await self.sites.discard(name)
 
     def left(self) -> list[str]:
         """Return the names of the directories that still hold data of the site."""
@@ -151,7 +146,7 @@ class MoveTests(SynchronousTestCase):
         self.assertEqual((state["database"], state["running"]), ([OLD], (True, None)))
         left = self.old.store.document.apps["shop"]
         self.assertEqual((left.type, left.upstreams[0].address), ("proxy", "192.0.2.1:80"))
-        self.assertEqual(self.new.left(), ["apps", "databases"])
+        self.assertEqual(self.new.left(), ["apps", "databases", "keys"])
 
     def test_locked(self) -> None:
         """A site can't be deployed while it leaves."""
@@ -172,7 +167,7 @@ class MoveTests(SynchronousTestCase):
         self.assertEqual(self.new.store.document.apps["shop"].type, "proxy")
         copies = self.old.sites.copies("shop")
         first = next(one for one in copies if one.release == OLD)
-        done(self.old.sites.take_back("shop", first.name))
+        done(self.old.sites.take_back("shop", [("shop", first.name)]))
         self.assertEqual(self.old.state(), before)
 
     def test_broken_off(self) -> None:
@@ -191,18 +186,39 @@ class MoveTests(SynchronousTestCase):
             self.assertEqual(self.new.store.document, document, last)
             self.assertEqual(self.new.left(), [], last)
 
-    def test_deleted_before(self) -> None:
-        """An aborted move preserves the data of a deleted site with the same name."""
+    def test_failed_move_returns_a_deleted_sites_data(self) -> None:
         self.new.make(release=NEW)
         before = self.new.state()
+        app = self.new.store.document.apps["shop"]
+        self.new.sites.remember("shop", app)
         self.new.store.update(lambda document: document.without_app("shop"))
-        for ending in self.moved(self.old, self.new, last=4):
+        for last in (4, 5):
+            for ending in self.moved(self.old, self.new, last=last):
+                ending.addErrback(lambda _: None)
+                ending.cancel()
+            self.assertNotIn("shop", self.new.store.document.apps)
+        self.new.store.update(lambda document: document.with_app("shop", app))
+        self.assertEqual(self.new.state(), before)
+
+    def test_failed_move_back_can_be_repeated_after_a_kill(self) -> None:
+        self.moved(self.old, self.new)
+        stub = self.old.store.document.apps["shop"]
+        leaving, _ = self.moved(self.new, self.old, last=5)
+        leaving.addErrback(lambda _: None)
+        leaving.cancel()
+        restarted = Mover(self.top / "old")
+        self.assertEqual(restarted.store.document.apps["shop"], stub)
+        self.moved(self.new, restarted)
+        self.assertEqual(restarted.store.document.apps["shop"].type, "node")
+
+    def test_site_created_meanwhile_is_left_alone(self) -> None:
+        endings = self.moved(self.old, self.new, last=4)
+        self.new.make(release=NEW)
+        before = self.new.state()
+        self.failureResultOf(self.new.moves.take("shop", MoveStep(step=moves.LOAD)), ConflictError)
+        for ending in endings:
             ending.addErrback(lambda _: None)
             ending.cancel()
-        self.assertNotIn("shop", self.new.store.document.apps)
-        app = self.old.store.document.apps["shop"]
-        kept = msgspec.structs.replace(app, release=NEW)
-        self.new.store.update(lambda document: document.with_app("shop", kept))
         self.assertEqual(self.new.state(), before)
 
     def test_refused(self) -> None:

@@ -1,68 +1,158 @@
-"""Snapshot selection and expiry, and detection of abandoned locks."""
+"""Selection and expiry of snapshots, dates, keys, and detection of abandoned locks."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import datetime, timedelta, timezone
+from typing import Any
+from zoneinfo import ZoneInfo
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.backups.core.plan import Snapshot, expired_snapshots, select_snapshots
+from ood.backups.core.keys import find_key
+from ood.backups.core.periods import parse_period
+from ood.backups.core.selection import select_snapshots
+from ood.backups.core.snapshots import Origin, Snapshot, expired_snapshots, sets_of
 from ood.backups.restic import Lock, is_abandoned
-from ood.errors import NotFoundError, QuestionError
+from ood.errors import InvalidError, NotFoundError, QuestionError
 from ood.model.backups import RestoreOrder
+from tests.backups.quick import KEY
 
 MONDAY = datetime(2026, 3, 2, 2, tzinfo=timezone.utc)
 TUESDAY = MONDAY + timedelta(days=1)
+FRIDAY = MONDAY + timedelta(days=4)
+WEB, BEFORE_IDS, DB = Origin("web", "aa"), Origin("web"), Origin("db", "bb")
+NAMESAKE, NEW = Origin("web", "cc"), Origin("new", "dd")
 SNAPSHOTS = (
-    Snapshot("1", MONDAY, "a", "shop"),
-    Snapshot("2", MONDAY, "a", "old"),
-    Snapshot("3", MONDAY, "a", "blog"),
-    Snapshot("4", MONDAY, "a", sites=("shop", "old", "blog")),
-    Snapshot("5", TUESDAY, "a", "shop"),
-    Snapshot("6", TUESDAY, "a", sites=("shop", "blog", "new")),
-    Snapshot("7", TUESDAY, "b", "shop"),
+    Snapshot("1", MONDAY, BEFORE_IDS, "shop"),
+    Snapshot("2", MONDAY, BEFORE_IDS, "old"),
+    Snapshot("3", MONDAY, BEFORE_IDS, "blog"),
+    Snapshot("4", MONDAY, BEFORE_IDS, sites=("shop", "old", "blog")),
+    Snapshot("5", TUESDAY, WEB, "shop"),
+    Snapshot("6", TUESDAY, WEB, sites=("shop", "blog", "new")),
+    Snapshot("7", TUESDAY, DB, "shop"),
 )
 
 
-class ChosenTests(SynchronousTestCase):
-    def ids(self, here: str = "a", **order: object) -> list[str]:
-        found = select_snapshots(SNAPSHOTS, RestoreOrder(**order), here)
-        return [one.id for one in found.sites]
+def selected(here: Origin = WEB, more: Sequence[Snapshot] = (), **order: Any) -> list[str]:
+    found = select_snapshots((*SNAPSHOTS, *more), RestoreOrder(**order), here, FRIDAY)
+    return [snapshot.id for snapshot in found.sites]
 
-    def test_newest(self) -> None:
-        """Each site is restored from its newest backup; deleted sites only if they are named."""
-        self.assertEqual(self.ids(), ["5", "3"])
-        self.assertEqual(select_snapshots(SNAPSHOTS, RestoreOrder(), "a").missing, ("new",))
-        self.assertEqual(self.ids(sites=("old",)), ["2"])
-        self.assertRaises(NotFoundError, self.ids, sites=("new",))
 
-    def test_at(self) -> None:
-        """A backup can be selected by date or by a prefix of its name."""
-        for at in ("20260302", "2026-03-02", "20260302-0200"):
-            self.assertEqual(self.ids(at=at, sites=("shop",)), ["1"])
-        for at in ("2025", "yesterday", "2 days ago"):
-            self.assertRaises(NotFoundError, self.ids, at=at)
+class SelectionTests(SynchronousTestCase):
+    def choices(self, *arguments: Any, **order: Any) -> list[str]:
+        error = self.assertRaises(QuestionError, selected, *arguments, **order)
+        return sorted(choice.value for choice in error.choices)
 
-    def test_machines(self) -> None:
-        """A new machine asks which machine to restore if the repository holds several."""
-        with self.assertRaises(QuestionError) as caught:
-            self.ids(here="c")
-        self.assertEqual([choice.value for choice in caught.exception.choices], ["a", "b"])
-        self.assertEqual(self.ids(here="c", machine="b"), ["7"])
+    def test_each_site_comes_from_its_newest_backup(self) -> None:
+        """Deleted sites are only restored if they are named."""
+        self.assertEqual(selected(), ["5", "3"])
+        self.assertEqual(select_snapshots(SNAPSHOTS, RestoreOrder(), WEB, FRIDAY).missing, ("new",))
+        self.assertEqual(selected(sites=("old",)), ["2"])
+        self.assertRaises(NotFoundError, selected, sites=("new",))
 
-    def test_outlived(self) -> None:
-        """Only backups of deleted sites expire by age, after a year."""
+    def test_backup_made_after_the_plan_is_not_used(self) -> None:
+        later = [Snapshot("8", FRIDAY, WEB, "shop")]
+        self.assertEqual(selected(WEB, later, sites=("shop",), until="20260303-020000"), ["5"])
+
+    def test_day_without_backup_suggests_the_one_before(self) -> None:
+        error = self.assertRaises(NotFoundError, selected, sites=("shop",), at="yesterday")
+        self.assertIn("--at 20260303-020000", error.hint)
+
+    def test_new_machine_asks_which_machine(self) -> None:
+        self.assertEqual(self.choices(NEW), ["db", "web"])
+        self.assertEqual(selected(NEW, machine="db"), ["7"])
+
+    def test_reinstalled_machine_finds_its_host_name(self) -> None:
+        """That holds even if it has made a backup before anything was restored."""
+        self.assertEqual(selected(NAMESAKE), ["5", "3"])
+        self.assertEqual(selected(NAMESAKE, [Snapshot("8", FRIDAY, NAMESAKE)]), ["5", "3"])
+
+    def test_namesakes_are_told_apart(self) -> None:
+        more = [Snapshot("8", FRIDAY, NAMESAKE, "shop")]
+        self.assertEqual(selected(WEB, more), ["5", "3"])
+        self.assertEqual(self.choices(NEW, more, machine="web"), ["web/aa", "web/cc"])
+        self.assertEqual(selected(NEW, more, machine="web/cc", sites=("shop",)), ["8"])
+        for backup in sets_of((*SNAPSHOTS, *more)):
+            selected(WEB, more, at=backup.name, machine=backup.machine)
+
+    def test_namesake_without_id_does_not_pass_for_this_machine(self) -> None:
+        more = [Snapshot("8", FRIDAY, BEFORE_IDS, "shop")]
+        self.assertEqual(selected(WEB, more, sites=("shop",)), ["5"])
+
+    def test_other_machine_stands_in_only_for_a_full_name(self) -> None:
+        more = [Snapshot("8", FRIDAY, DB, "shop")]
+        self.assertEqual(self.choices(WEB, more, at="today"), ["db"])
+        self.assertEqual(selected(WEB, more, at="20260306-020000"), ["8"])
+
+    def test_only_backups_of_deleted_sites_expire_by_age(self) -> None:
         later = TUESDAY + timedelta(days=366)
-        self.assertEqual(expired_snapshots(SNAPSHOTS, "a", {"shop", "blog"}, later), ["2"])
-        self.assertEqual(expired_snapshots(SNAPSHOTS, "a", {"shop", "blog"}, TUESDAY), [])
+        self.assertEqual(expired_snapshots(SNAPSHOTS, {"shop", "blog"}, later), ["2"])
+        self.assertEqual(expired_snapshots(SNAPSHOTS, {"shop", "blog"}, TUESDAY), [])
+
+
+class PeriodTests(SynchronousTestCase):
+    """In Sydney, the backup of the 24th at 02:30 is named after the 23rd."""
+
+    now = datetime(2026, 12, 25, 9, tzinfo=ZoneInfo("Australia/Sydney"))
+    night = datetime(2026, 12, 23, 15, 30, 5, tzinfo=timezone.utc)
+
+    def nights(self, text: str) -> list[int]:
+        """Return the local days whose backups a text selects."""
+        period = parse_period(text, self.now)
+        return [24 + days for days in (-1, 0, 1) if self.night + timedelta(days=days) in period]
+
+    def test_date_is_the_machines_day(self) -> None:
+        for text in (
+            *("20261224", "2026-12-24", "2026/12/24", "24.12.2026", "12/24/2026", "24/12/2026"),
+            *("24 Dec 2026", "December 24th, 2026", "dec 24", "yesterday", "1 day ago"),
+            *("2026-12-24 02:30", "2026-12-24T14:00:00", "yesterday 2:00 pm", "2026-12-24_03:00"),
+        ):
+            self.assertEqual(self.nights(text), [24], text)
+
+    def test_names_and_times_with_a_zone_are_exact(self) -> None:
+        for text in (
+            *("20261223-153005", "20261223-15", "202612231530"),
+            *("2026-12-23T15:30:05.000Z", "2026-12-23 16:30 +01:00"),
+        ):
+            self.assertEqual(self.nights(text), [24], text)
+
+    def test_time_excludes_later_backups(self) -> None:
+        self.assertEqual(self.nights("2026-12-24 02:29"), [])
+
+    def test_month_and_year(self) -> None:
+        for text in ("2026", "202612", "2026-12", "Dec 2026"):
+            self.assertEqual(self.nights(text), [23, 24, 25], text)
+        self.assertEqual(self.nights("2026-1-2") + self.nights("2026-1"), [])
+
+    def test_unclear_dates_are_refused(self) -> None:
+        for text in ("01/02/2026", "2026-02-30", "24.12.26", "soon", "2", "2026-12-24 25:00", "-"):
+            self.assertRaises(InvalidError, parse_period, text, self.now)
+
+
+class KeyTests(SynchronousTestCase):
+    def test_key_is_found_as_people_keep_it(self) -> None:
+        for text in (
+            f"Recovery key: {KEY}\nKeep it elsewhere, such as in a password manager.\n",
+            f"\ufeff\r\n{KEY}\r\n",
+            f"Recovery key: {KEY[:17]}\r\n  {KEY[17:]}\r\nKeep it elsewhere\r\n",
+            f"# web-1\n{KEY[:20]}\n{KEY[20:]}\n",
+            f'{{\n  "place": "/mnt/disk",\n  "key": "{KEY}"\n}}\n',
+            KEY.lower().replace("-", " "),
+            KEY.replace("-", "\u2013"),
+        ):
+            self.assertEqual(find_key(text), KEY, text)
+
+    def test_own_password_is_left_alone(self) -> None:
+        self.assertEqual(find_key("Recovery key: correct horse\r\nKeep it"), "correct horse")
 
 
 class LockTests(SynchronousTestCase):
     def test_abandoned(self) -> None:
-        """A local lock is abandoned when its process is gone, a remote lock when it is old."""
+        """A local lock is abandoned when its process is gone, any other when it is old."""
         lock = Lock(time=MONDAY, hostname="a", pid=7)
         soon, late = MONDAY + timedelta(minutes=1), MONDAY + timedelta(hours=1)
-        self.assertTrue(is_abandoned(lock, "a", soon, runs=False))
-        self.assertFalse(is_abandoned(lock, "a", late, runs=True))
-        self.assertFalse(is_abandoned(lock, "b", soon, runs=False))
-        self.assertTrue(is_abandoned(lock, "b", late, runs=False))
+        self.assertTrue(is_abandoned(lock, soon, runs=False))
+        self.assertFalse(is_abandoned(lock, late, runs=True))
+        self.assertFalse(is_abandoned(lock, soon, runs=None))
+        self.assertTrue(is_abandoned(lock, late, runs=None))

@@ -9,6 +9,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.backups.core.plan import RETRY_SECONDS, BackupRecord, state_of
+from ood.backups.errors import IncompleteError
 from ood.backups.schedule import Schedule
 from ood.common.recordfile import RecordFile
 from ood.errors import OodError
@@ -26,6 +27,7 @@ class ScheduleTests(SynchronousTestCase):
         self.directory = Path(self.mktemp())
         self.clock, self.events = Clock(), EventBus()
         self.fault = ""
+        self.kind = OodError
         self.made: list[datetime] = []
         self.checked: list[datetime] = []
         self.schedule = self.begin()
@@ -54,7 +56,7 @@ class ScheduleTests(SynchronousTestCase):
         self.made.append(self.now())
         if self.fault:
             self.record.change(error=self.fault, failures=self.record.record.failures + 1)
-            raise OodError(self.fault)
+            raise self.kind(self.fault)
         self.record.change(good=self.now(), error="", failures=0)
         self.schedule.report_recovery()
 
@@ -100,6 +102,11 @@ class ScheduleTests(SynchronousTestCase):
         self.fault = ""
         self.wait(DAY)
         self.assertEqual(self.told()[1:], ["Backups work again."])
+
+    def test_saved_sites_are_tested_although_one_fails(self) -> None:
+        self.fault, self.kind = "shop: can't read notes.txt", IncompleteError
+        self.wait(8 * DAY)
+        self.assertEqual([time.day for time in self.checked], [5, 12])
 
     def test_second_night(self) -> None:
         """Each night has all its attempts."""

@@ -10,10 +10,12 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from unittest import mock
 
-from twisted.trial.unittest import SynchronousTestCase
+from twisted.trial.unittest import SynchronousTestCase, TestCase
 
+from ood.cli.move import transfer
 from ood.cli.move.command import server_of
 from ood.cli.move.moving import PASSTHROUGH, UnreachableError, check_reachable, upstream_of
+from ood.common import activity
 from ood.testing.certificates import make_certificate
 from tests.support.ports import free_ports
 
@@ -68,3 +70,21 @@ class MoveTests(SynchronousTestCase):
             self.assertEqual(upstream("blog.example"), "http://127.0.0.1:80")
             verified = upstream("shop.example")
         self.assertEqual(verified, f"https://127.0.0.1:{port} serverName=shop.example")
+
+
+class StalledTunnel:
+    """Stands for a machine that accepts no data."""
+
+    def command(self, *_: str) -> list[str]:
+        return ["sleep", "600"]
+
+
+class TransferTests(TestCase):
+    async def test_stalled_transfer_fails(self) -> None:
+        self.patch(activity, "STALLED_SECONDS", 0.5)
+        directory = Path(self.mktemp())
+        directory.mkdir()
+        (directory / "video").write_bytes(os.urandom(1 << 20))
+        with self.assertRaises(transfer.TransferError) as caught:
+            await transfer.send(StalledTunnel(), (f"--directory={directory}", "."), "/unused")
+        self.assertIn("accepted no files", caught.exception.message)

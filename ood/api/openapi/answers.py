@@ -31,6 +31,7 @@ LISTS = {
     "BuildList": ("builds", "Build"),
     "CertificateList": ("certificates", "CertificateStatus"),
     "DatabaseList": ("databases", "Database"),
+    "GapList": ("gaps", "Gap"),
     "UserList": ("users", "User"),
     "Log": ("lines", "LogLine"),
     "NodeList": ("versions", "NodeUse"),

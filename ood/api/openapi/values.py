@@ -18,9 +18,10 @@ from ood.model.backups import (
     BackupStatus,
     Restored,
     RestoreOrder,
+    RestorePlan,
 )
 from ood.model.cluster import Backup, ClusterStatus, Invitation, NewCluster, Newcomer, NewMember
-from ood.model.copies import KeptCopy, Replaced
+from ood.model.copies import Gap, KeptCopy, Replaced
 from ood.model.death import DeathList
 from ood.model.logins import ClientProgram, Database
 from ood.model.moves import MoveOrder, MoveState, MoveStep
@@ -53,6 +54,7 @@ def values() -> Schema:
             Database,
             DeathList,
             Event,
+            Gap,
             History,
             KeptCopy,
             Invitation,
@@ -70,6 +72,7 @@ def values() -> Schema:
             Replaced,
             Restored,
             RestoreOrder,
+            RestorePlan,
             Step,
             User,
             Who,

@@ -36,6 +36,11 @@ class BackupHandlers(Handlers):
         """State of the backups, and time of the next one."""
         return self._backups.status()
 
+    @operation("GET /backups/gaps", "GapList", errors=(503,))
+    async def list_backup_gaps(self, _request: WebRequest) -> object:
+        """What sites need, but their backups don't contain."""
+        return {"gaps": await self._backups.gaps()}
+
     @operation("POST /backups", "BackupEvent", lines=True, errors=(404, 409, 415, 507))
     async def make_backup(self, request: WebRequest) -> object:
         """Create a backup of everything now; continues if the client disconnects."""
@@ -63,6 +68,11 @@ class BackupHandlers(Handlers):
         order = _place_of(request)
         return {"backups": await self._backups.saved(order.place, order.key)}
 
+    @operation("POST /backups/plan", "RestorePlan", body="RestoreOrder", errors=(404, 409, 507))
+    async def plan_restore(self, request: WebRequest) -> object:
+        """What a restore would do; changes nothing."""
+        return await self._backups.plan(_restore_order(request))
+
     @operation(
         "POST /backups/restore",
         "BackupEvent",
@@ -72,8 +82,7 @@ class BackupHandlers(Handlers):
     )
     async def restore_backup(self, request: WebRequest) -> object:
         """Restore sites, after copying their present data; continues if the client disconnects."""
-        order = parse_order(json_body(request), RestoreOrder)
-        order = msgspec.structs.replace(order, place=_checked(order.place))
+        order = _restore_order(request)
         return await self._follow(request, lambda report: self._backups.restore(order, report))
 
     async def _follow(self, request: WebRequest, begin: Callable[[OnStep], Deferred[T]]) -> bytes:
@@ -95,6 +104,11 @@ def explain_cancellation(failure: Failure) -> Failure:
 
 def _place_of(request: WebRequest) -> BackupPlace:
     order = parse_order(json_body(request), BackupPlace)
+    return msgspec.structs.replace(order, place=_checked(order.place))
+
+
+def _restore_order(request: WebRequest) -> RestoreOrder:
+    order = parse_order(json_body(request), RestoreOrder)
     return msgspec.structs.replace(order, place=_checked(order.place))
 
 

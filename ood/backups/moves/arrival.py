@@ -7,18 +7,16 @@ import shutil
 from collections.abc import Awaitable, Callable, Mapping
 from shlex import quote
 
-import msgspec
-from twisted.logger import Logger
-
 from ood.backups.context import Progress
 from ood.backups.errors import NoRoomError
 from ood.backups.moves.differences import complete
 from ood.backups.moves.side import MoveContext, MoveRecord, MoveSide
 from ood.common.atomic import room_bytes
 from ood.common.clock import Periodic
+from ood.common.recordfile import RecordFile
 from ood.errors import ConflictError, UnavailableError
 from ood.model.apptypes import JOB, PROXY
-from ood.model.document import App, to_plain
+from ood.model.document import App
 from ood.model.moves import (
     ALIVE,
     ALIVE_SECONDS,
@@ -33,7 +31,6 @@ from ood.model.moves import (
     MoveState,
     MoveStep,
 )
-from ood.model.schema.checks import parse_document
 
 SILENT_SECONDS = 6 * ALIVE_SECONDS
 """Time without contact after which the command that controls the move is considered dead."""
@@ -44,11 +41,8 @@ COPIES = 2
 class Arrival(MoveSide):
     """Receives a site, and runs it."""
 
-    log = Logger()
-
     def __init__(self, name: str, context: MoveContext, progress: Progress) -> None:
         super().__init__(name, context, progress)
-        self._before = self.file.record
         self._last_contact = context.clock.seconds()
         self._watchdog = Periodic(context.clock, ALIVE_SECONDS, self._check_contact)
 
@@ -63,19 +57,27 @@ class Arrival(MoveSide):
         }
 
     async def begin(self) -> None:
+        self._check_name_is_free()
+        shutil.rmtree(self.directory, ignore_errors=True)
+        for directory in (FIRST, LAST):
+            (self.directory / directory).mkdir(mode=0o700, parents=True)
+        kept = self.context.data.has_traces(self.name) or self.context.copies.copies(self.name)
+        self._record(state=RECEIVE, kept=bool(kept), occasion="")
+        self._watchdog.start()
+
+    def _check_name_is_free(self) -> None:
         present = self.context.store.document.apps.get(self.name)
-        if present is not None and not _is_forwarding_stub(present, self._before):
+        if present is not None and not _is_forwarding_stub(present, self.file.record):
             raise ConflictError(
                 f"the app {self.name} already exists on that machine",
                 f"to replace it, delete it there: ood delete {quote(self.name)} --purge",
             )
-        shutil.rmtree(self.directory, ignore_errors=True)
-        for directory in (FIRST, LAST):
-            (self.directory / directory).mkdir(mode=0o700, parents=True)
-        before = None if present is None else to_plain(present)
-        kept = self.context.data.has_traces(self.name)
-        self.file.change(state=RECEIVE, before=before, kept=kept, upstreams=())
-        self._watchdog.start()
+
+    def _record(self, **values: object) -> None:
+        """Change the record, on which the next ood relies if this one is killed."""
+        self.file.change(**values)
+        if self.context.record(self.name).record != self.file.record:
+            raise UnavailableError("the other machine can't write to its disk")
 
     def _check_contact(self) -> None:
         if (
@@ -109,16 +111,17 @@ class Arrival(MoveSide):
         self.progress(f"starting {self.name} there; visitors wait")
         last = self.directory / LAST
         await self.context.in_thread(complete, self.directory / FIRST, last)
-        await self.context.data.load(self.name, last, spent=True)
+        self._check_name_is_free()
+        occasion = self.context.data.occasion("the move", apps=(self.name,))
+        self._record(occasion=occasion.name)
+        loaded = await self.context.data.load(self.name, last, spent=True, occasion=occasion)
         app = self.context.store.document.app(self.name)
         if app.running and app.type != JOB:  # a job that starts now would run twice
             await self.context.start(self.name)
-        return MoveState()
+        return MoveState(notes=loaded.notes)
 
     async def _expect(self, _: MoveStep) -> MoveState:
-        self.file.change(state=EXPECT)
-        if self.context.record(self.name).record.state != EXPECT:
-            raise UnavailableError("the other machine can't write to its disk")
+        self._record(state=EXPECT)
         return MoveState()
 
     async def _keep(self, _: MoveStep) -> MoveState:
@@ -134,11 +137,7 @@ class Arrival(MoveSide):
         if self.file.record.state == EXPECT:
             self.log.warn("{name} stays: the other machine may have left it here", name=self.name)
             return
-        await remove(self.name, self.context, self.file.record)
-        if self._before.state:
-            self.file.change(**msgspec.structs.asdict(self._before))
-        else:
-            self.file.forget()
+        await undo_arrival(self.name, self.context, self.file)
 
     async def _end(self) -> None:
         self._watchdog.stop()
@@ -147,19 +146,18 @@ class Arrival(MoveSide):
 
 def _is_forwarding_stub(present: App, record: MoveRecord) -> bool:
     """Whether an app is just the forwarding stub left by an earlier move of the site."""
-    upstreams = tuple(one.address for one in present.upstreams)
-    return present.type == PROXY and record.state == LEAVE and upstreams == record.upstreams
+    upstreams = tuple(upstream.address for upstream in present.upstreams)
+    return present.type == PROXY and bool(upstreams) and upstreams == record.upstreams
 
 
-async def remove(name: str, context: MoveContext, record: MoveRecord) -> None:
-    """Remove a site whose move was not completed."""
+async def undo_arrival(name: str, context: MoveContext, file: RecordFile[MoveRecord]) -> None:
+    """Return this machine to its state before a move that was not completed."""
     await context.data.settled(name)
-    if record.before is not None:
-        app = parse_document({"apps": {name: record.before}}).app(name)
-        await context.store.update(lambda document: document.with_app(name, app))
-    elif record.kept:
-        await context.store.update(lambda document: document.without_app(name))
-    elif name in context.store.document.apps:
-        await context.delete(name)
-    else:
+    if file.record.occasion:
+        await context.data.unload(name, file.record.occasion)
+    if not file.record.kept and name not in context.store.document.apps:
         await context.data.discard(name)
+    if file.record.upstreams:
+        file.change(state=LEAVE, occasion="")
+    else:
+        file.forget()

@@ -12,7 +12,7 @@ from ood.backups.moves.differences import write_lists
 from ood.backups.moves.side import MoveSide
 from ood.errors import ConflictError, OodError
 from ood.model.apptypes import PROXY
-from ood.model.copies import KeptCopy
+from ood.model.copies import KeptCopy, Occasion, rollback_command
 from ood.model.document import App
 from ood.model.moves import COPY, HOLD, LEAVE, MoveState, MoveStep
 from ood.model.upstreams import UPSTREAMS
@@ -45,10 +45,6 @@ class Departure(MoveSide):
     def steps(self) -> Mapping[str, Callable[[MoveStep], Awaitable[MoveState]]]:
         return {COPY: self._copy, HOLD: self._hold, LEAVE: self._leave}
 
-    async def run(self) -> MoveState:
-        async with self.context.locked(self.name):
-            return await super().run()
-
     async def begin(self) -> None:
         app = self.context.store.document.app(self.name)
         if app.type == PROXY:
@@ -68,7 +64,7 @@ class Departure(MoveSide):
 
     async def _copy(self, _: MoveStep) -> MoveState:
         self.progress(f"copying {self.name} while it runs")
-        self._first = await self.context.copies.keep(self.name)
+        self._first = await self.context.copies.keep(self.name, self._occasion())
         return self._state(self._first)
 
     async def _hold(self, _: MoveStep) -> MoveState:
@@ -76,7 +72,7 @@ class Departure(MoveSide):
             raise ConflictError(f"{self.name} was not copied yet")
         self.progress("copying the rest; visitors wait")
         self._app = self.context.store.document.app(self.name)
-        self._last = await self.context.copies.hold(self.name)
+        self._last = await self.context.copies.hold(self.name, self._occasion())
         self._held = True
         self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         first, last = self._path(self._first), self._path(self._last)
@@ -107,6 +103,9 @@ class Departure(MoveSide):
         with suppress(OodError, OSError):
             await self.context.copies.forget(self.name, copy.name)
 
+    def _occasion(self) -> Occasion:
+        return self.context.data.occasion("the move", apps=(self.name,))
+
     def _path(self, copy: KeptCopy) -> Path:
         return self.context.copied / self.name / copy.name
 
@@ -116,4 +115,6 @@ class Departure(MoveSide):
             size=copy.size,
             release=copy.release,
             outside=copy.outside,
+            gaps=copy.gaps,
+            undo=rollback_command(self.name, copy.name),
         )

@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred
 from zope.interface import implementer
 
 from ood.backups.context import Progress
-from ood.backups.moves.arrival import Arrival, remove
+from ood.backups.moves.arrival import Arrival, undo_arrival
 from ood.backups.moves.departure import Departure
 from ood.backups.moves.side import MoveContext, MoveSide
 from ood.common.background import Background, TaskService, to_the_end
@@ -45,8 +45,7 @@ class Moves(TaskService):
         if file.record.state == RECEIVE:
             self._interrupted.add(name)
             try:
-                await remove(name, self._context, file.record)
-                file.forget()
+                await undo_arrival(name, self._context, file)
             finally:
                 self._interrupted.discard(name)
         elif name not in self._context.store.document.apps:

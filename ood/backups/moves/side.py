@@ -8,16 +8,16 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import nullcontext
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 import msgspec
 from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.interfaces import IReactorTime
+from twisted.logger import Logger
 
 from ood.backups.context import Progress, SiteLock
 from ood.common.background import InThread, to_the_end
 from ood.common.recordfile import RecordFile
-from ood.errors import ConflictError, Fault, InvalidError
+from ood.errors import ConflictError, Fault, InvalidError, OodError, UnavailableError
 from ood.interfaces import IStore
 from ood.interfaces.data import ISiteCopies, ISiteData
 from ood.model.moves import ABANDON, MoveState, MoveStep
@@ -27,13 +27,13 @@ class MoveRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """State of a move that is kept between runs of the service.
 
     :ivar state: the last step that matters after a crash.
-    :ivar before: settings of the app that the site replaces, which only forwarded requests.
+    :ivar occasion: name of the occasion on which the site is loaded here.
     :ivar kept: whether a deleted site with this name has left data, which must be kept.
     :ivar upstreams: where requests are forwarded after the move.
     """
 
     state: str = ""
-    before: Mapping[str, Any] | None = None
+    occasion: str = ""
     kept: bool = False
     upstreams: tuple[str, ...] = ()
 
@@ -44,7 +44,6 @@ class MoveContext:
     :ivar copied: directory with copies of sites on this machine.
     :ivar ports: returns the ports for HTTP and HTTPS.
     :ivar start: starts an app, and waits until it is online.
-    :ivar delete: deletes an app, with its data.
     """
 
     clock: IReactorTime
@@ -55,7 +54,6 @@ class MoveContext:
     copies: ISiteCopies
     ports: Callable[[], tuple[int, int]]
     start: Callable[[str], Awaitable[object]]
-    delete: Callable[[str], Awaitable[None]]
     in_thread: InThread
     locked: SiteLock = nullcontext
 
@@ -69,6 +67,8 @@ class MoveSide(ABC):
     :ivar directory: data in transit, removed at the end.
     """
 
+    log = Logger()
+
     def __init__(self, name: str, context: MoveContext, progress: Progress) -> None:
         self.name = name
         self.context = context
@@ -78,6 +78,7 @@ class MoveSide(ABC):
         self.ended: Deferred[MoveState] = Deferred()
         self._completed = self._over = False
         self._undone: Deferred[None] = Deferred()
+        self._undo_error = ""
         self._lock = DeferredLock()
 
     @property
@@ -93,12 +94,13 @@ class MoveSide(ABC):
         """Restore the state before the move."""
 
     async def run(self) -> MoveState:
-        await self.begin()
-        self.progress(f"moving {self.name}")
-        try:
-            return await self.ended
-        finally:
-            await to_the_end(self._end())
+        async with self.context.locked(self.name):
+            await self.begin()
+            self.progress(f"moving {self.name}")
+            try:
+                return await self.ended
+            finally:
+                await to_the_end(self._end())
 
     async def _end(self) -> None:
         await self._lock.acquire()
@@ -106,6 +108,9 @@ class MoveSide(ABC):
             self._over = True
             if not self._completed:
                 await self.undo()
+        except (OodError, OSError) as error:
+            self._undo_error = f"the move of {self.name} can't be undone: {error}"
+            self.log.error("{error}", error=self._undo_error)
         finally:
             await self.context.in_thread(shutil.rmtree, self.directory, True)
             self._lock.release()
@@ -119,6 +124,8 @@ class MoveSide(ABC):
         if step.step == ABANDON:
             self.abandon()
             await self._undone
+            if self._undo_error:
+                raise UnavailableError(self._undo_error, retry_seconds=0)
             return MoveState()
         work = self.steps.get(step.step)
         if work is None:

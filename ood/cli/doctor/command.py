@@ -30,6 +30,9 @@ CHECKS: tuple[Callable[[MachineFacts], Iterator[Finding]], ...] = (
     machine.check_npm,
     apps.check_apps,
     service.check_states,
+    service.check_error_pages,
+    service.check_notify,
+    service.check_backups,
     apps.check_stickiness,
     apps.check_upstreams,
     apps.check_names,
@@ -72,6 +75,9 @@ def ask(invocation: Invocation) -> tuple[dict[str, Any], OodError | None]:
         for what in ("apps", "certificates"):
             with suppress(ApiError):  # an ood without certificates says so
                 answers.update(await client.ask("GET", f"/{what}", timeout=ANSWER_SECONDS))
+        with suppress(OodError):
+            answers["backups"] = await client.ask("GET", "/backups", timeout=ANSWER_SECONDS)
+            answers.update(await client.ask("GET", "/backups/gaps", timeout=ANSWER_SECONDS))
         if "machines" in answers:
             answers["cluster"] = await client.ask("GET", "/machines", timeout=ANSWER_SECONDS)
             answers.update(await client.ask("GET", "/cluster/addresses", timeout=ANSWER_SECONDS))

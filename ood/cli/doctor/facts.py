@@ -113,6 +113,9 @@ class MachineFacts:
     :ivar cluster: its machines, from the service; empty if there are no others.
     :ivar floating: the cluster's floating addresses, from the service.
     :ivar certificates: the certificates, from the service.
+    :ivar backups: the state of the backups, from the service; may be empty.
+    :ivar gaps: what they lack.
+    :ivar notify_programs: why each notification program can't be run; empty if it can.
     :ivar node: the path of node, and its version.
     :ivar npm: the path of npm; empty if there is none.
     :ivar ports: the service's ports, by their setting.
@@ -143,6 +146,9 @@ class MachineFacts:
     cluster: Mapping[str, Any] = field(default_factory=dict)
     floating: tuple[Mapping[str, Any], ...] = ()
     certificates: tuple[Mapping[str, Any], ...] = ()
+    backups: Mapping[str, Any] = field(default_factory=dict)
+    gaps: tuple[Mapping[str, str], ...] = ()
+    notify_programs: Mapping[str, str] = field(default_factory=dict)
     node: tuple[str, str] | None = None
     npm: str = ""
     ports: Mapping[str, int] = field(default_factory=dict)

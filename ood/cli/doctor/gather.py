@@ -34,6 +34,7 @@ from ood.common.paths import (
     TOKEN_FILE,
 )
 from ood.common.programs import run_program
+from ood.common.system import SYSTEM_PATH
 from ood.common.userfiles import Identity, user_of
 from ood.errors import OodError
 from ood.model.apptypes import PROXY, STATIC
@@ -62,7 +63,7 @@ TIMEX_BYTES = 512
 
 def gather(home: Path, answers: Mapping[str, Any], fault: OodError | None) -> MachineFacts:
     """:param answers: the service's answers: ``version``, ``settings``, ``apps``, ``certificates``,
-        ``cluster``, ``addresses``.
+        ``cluster``, ``addresses``, ``backups``, ``gaps``.
     :param fault: why there are none.
     """
     document, document_fault = document_of(home / DOCUMENT_FILE)
@@ -92,6 +93,9 @@ def gather(home: Path, answers: Mapping[str, Any], fault: OodError | None) -> Ma
         cluster=answers.get("cluster", {}),
         floating=tuple(answers.get("addresses", ())),
         certificates=tuple(answers.get("certificates", ())),
+        backups=answers.get("backups", {}),
+        gaps=tuple(answers.get("gaps", ())),
+        notify_programs=notify_programs(document or Document()),
         node=_node(runtime),
         npm=_npm(runtime),
         ports=ports,
@@ -201,6 +205,19 @@ def _npm(runtime: NodeRuntime) -> str:
         return runtime.npm()[-1]
     except OodError:
         return ""
+
+
+def notify_programs(document: Document) -> dict[str, str]:
+    """Return why each notification program can't be run; empty if it can."""
+    programs = [target.command[0] for target in document.settings.notify if target.command]
+    return {program: _obstacle(program) for program in programs}
+
+
+def _obstacle(program: str) -> str:
+    path = os.path.join("/", program) if "/" in program else program
+    if shutil.which(path, path=f"{os.environ.get('PATH', '')}:{SYSTEM_PATH}"):
+        return ""
+    return "is not executable" if "/" in path and os.path.exists(path) else "doesn't exist"
 
 
 def listeners() -> dict[int, ListeningPort]:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator, Mapping
 from shlex import quote
 from typing import Any
 
 from ood.cli.doctor.facts import FAIL, OK, WARN, Finding, ListeningPort, MachineFacts
+from ood.cli.gaps import gap_text
+from ood.cli.status.command import backup_sentence, backups_failing
 from ood.cli.status.describe import is_healthy
 from ood.cli.systemd import UNIT_NAME
 from ood.common.paths import DOCUMENT_FILE, TOKEN_FILE
@@ -178,13 +181,54 @@ def _certificate(one: Mapping[str, Any], days: int | None) -> tuple[str, str]:
 
 def check_states(facts: MachineFacts) -> Iterator[Finding]:
     """Check that every started app responds."""
+    common = _unused_error_pages(facts)
     for status in facts.statuses:
         name = status["name"]
-        if not is_healthy({**status, "certificate": None}):  # these have their own check
-            problems = "; ".join(status["trouble"])
+        # Certificates and the service's error pages have their own checks.
+        trouble = [text for text in status["trouble"] if text not in common]
+        if not is_healthy({**status, "certificate": None, "trouble": trouble}):
+            problems = "; ".join(trouble)
             text = f"{name} is {status['state']}{f': {problems}' if problems else ''}"
             why = f"; ood why {quote(name)}" if status["type"] in PROGRAMS else ""
             yield Finding(FAIL, "app", text, f"ood status {quote(name)}" + why)
         elif status["pendingRestart"]:
             text = f"{name} needs a restart to use its new settings"
             yield Finding(WARN, "app", text, f"ood restart {quote(name)}")
+
+
+def _unused_error_pages(facts: MachineFacts) -> dict[str, str]:
+    """Return the problems with the service's error pages, which all apps report, and their keys."""
+    pages = facts.document.settings.error_pages if facts.document else {}
+    return {
+        text: f"errorPages.{name}"
+        for status in facts.statuses
+        for text in status["trouble"]
+        for name, path in pages.items()
+        if text.startswith(f"errorPages.{name}: {os.path.join('/', path)} ")
+    }
+
+
+def check_error_pages(facts: MachineFacts) -> Iterator[Finding]:
+    """Check that the service can read its error pages."""
+    for text, key in _unused_error_pages(facts).items():
+        fix = f"put the file there, readable by all, or: ood config --unset {quote(key)}"
+        yield Finding(FAIL, "error page", text, fix)
+
+
+def check_notify(facts: MachineFacts) -> Iterator[Finding]:
+    """Check that the programs for notifications can be run."""
+    for program, obstacle in facts.notify_programs.items():
+        if obstacle:
+            text = f"{program} {obstacle}, so it gets no notifications"
+            fix = "install it, or correct the setting: ood config -g notify"
+            yield Finding(FAIL if facts.root else WARN, "notify", text, fix)
+        else:
+            yield Finding(OK, "notify", f"{program} can be run")
+
+
+def check_backups(facts: MachineFacts) -> Iterator[Finding]:
+    """Check that backups work, and contain everything that the sites need."""
+    if facts.backups and backups_failing(facts.backups):
+        yield Finding(WARN, "backup", backup_sentence(facts.backups, facts.now), "sudo ood backup")
+    for gap in facts.gaps:
+        yield Finding(WARN, "backup", gap_text(gap), gap["hint"])

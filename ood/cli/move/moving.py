@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 import ssl
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
@@ -18,13 +18,15 @@ from twisted.python.failure import Failure
 from ood.api.types import app_path
 from ood.cli.access import ApiAccess, ApiError
 from ood.cli.client import ApiClient, connect
+from ood.cli.gaps import gap_lines, show_gaps
 from ood.cli.move.transfer import full_copy, incremental_copy, send
+from ood.cli.packages import install_over_ssh
 from ood.cli.progress import Steps
 from ood.cli.remote import SshTunnel
 from ood.cli.session import CommandContext
 from ood.cli.text import decimal_size
 from ood.common.clock import Periodic
-from ood.errors import OodError, UnavailableError
+from ood.errors import NotFoundError, OodError, UnavailableError, UnsafeError
 from ood.model.moves import (
     ABANDON,
     ALIVE,
@@ -40,12 +42,12 @@ from ood.model.moves import (
     LOAD,
     RECEIVE,
 )
-from ood.model.release import OWN_DIRECTORY
 
 CONNECT_SECONDS = 10.0
 """Timeout for connecting to the other machine's public port."""
 
 
+NOT_MOVED = "Not moved"
 INTERNAL = "internal"
 """Code of an error that may occur after the cutover."""
 PASSTHROUGH = "passthrough"
@@ -162,6 +164,8 @@ class Side:
             return UnavailableError(f"the connection to {self._host} is broken", "try again")
         packages = error.error.get("packages")
         error.message = f"{self._host}: {error.message}"
+        if error.code == UnsafeError.code:
+            error.hint = "a move overwrites nothing: clear the way there, then try again"
         if packages:
             error.hint = (
                 f"install it there: ssh {quote(self._host)} sudo apt install {quote(packages[0])}"
@@ -187,10 +191,11 @@ class _Move:
         self._here = Side(session.client, steps, app)
         self._there = Side(there, steps, app, peer.ssh.host)
         self._has_cut_over = False
+        self._gaps: Sequence[Mapping[str, str]] = ()
         self._heartbeat = Periodic(session.client.clock, ALIVE_SECONDS, self._send_heartbeat)
 
     async def run(self) -> Mapping[str, Any]:
-        """Run all steps, unless either machine drops out; return the site's final copy."""
+        """Run all steps, unless either machine drops out; return the final copy, with notes."""
         errors: list[OodError] = []
         work: list[Deferred[Mapping[str, Any]]] = []
 
@@ -218,11 +223,17 @@ class _Move:
 
     async def _abandon(self) -> None:
         """Roll back the move on both machines."""
-        with suppress(OodError):
-            await self._here.step(ABANDON)
-            self._session.output.remark(f"{self._app} stays on this machine.")
-        with suppress(OodError):
-            await self._there.step(ABANDON)
+        for side in (self._here, self._there):
+            try:
+                await side.step(ABANDON)
+            except OodError as error:
+                if error.code != NotFoundError.code:  # else it has ended there, or never began
+                    self._session.output.remark(str(error))
+            else:
+                if side is self._here:
+                    self._session.output.remark(f"{self._app} stays on this machine.")
+        for line in gap_lines(self._gaps, "A move leaves out"):  # this may be why it has failed
+            self._session.output.remark(line)
 
     def _send_heartbeat(self) -> None:
         heartbeat = Deferred.fromCoroutine(self._there.step(ALIVE))
@@ -233,16 +244,17 @@ class _Move:
         status = await self._session.client.ask("GET", app_path(self._app))
         config = await self._session.client.ask("GET", app_path(self._app, "config"))
         first = await here.step(COPY)
+        self._gaps = first.get("gaps", ())
         target = await there.step(RECEIVE, size=first["size"])
         await deferToThread(ssh.check_owner, target["directory"])
         if status["urls"]:
             await deferToThread(check_reachable, self._peer.address, target)
         self._progress.now(f"sending {decimal_size(first['size'])} to {ssh.host}")
         await send(ssh, full_copy(first), f"{target['directory']}/{FIRST}")
-        await there.step(CHECK)
+        await self._check()
         last = await here.step(HOLD)
         await send(ssh, incremental_copy(last), f"{target['directory']}/{LAST}")
-        await there.step(LOAD)
+        loaded = await there.step(LOAD)
         name = PASSTHROUGH if config["tls"] == PASSTHROUGH else _name(status)
         upstream = await deferToThread(upstream_of, self._peer.address, target, name)
         await there.step(EXPECT)
@@ -253,7 +265,21 @@ class _Move:
                 await self._configure()
         except OodError as error:  # the site has moved, even if some settings are missing
             self._session.output.remark(f"some settings may not have been copied: {error}")
-        return last
+        return {**last, "notes": loaded.get("notes", ())}
+
+    async def _check(self) -> None:
+        """Test the first copy on the other machine, and install the servers that it lacks."""
+        installed: list[list[str]] = []
+        while True:
+            try:
+                await self._there.step(CHECK)
+            except ApiError as error:
+                if error.error.get("packages", []) in installed:
+                    raise
+                await install_over_ssh(self._session.output, self._peer.ssh, error)
+                installed.append(error.error["packages"])
+            else:
+                return
 
     async def _cut_over(self, upstream: str) -> None:
         """Cut over: make this machine forward its visitors to the other one.
@@ -331,19 +357,18 @@ async def _show_result(
     status = await session.client.ask("GET", app_path(app))
     output = session.output
     if output.json:
-        output.value(status)
+        output.value({**status, **{key: copy[key] for key in ("gaps", "notes", "undo")}})
         return
     host = peer.ssh.host
     output.sentence(f"{app} is on {host} now.")
-    if copy["outside"]:
-        output.sentence(f"These link targets were not moved: {', '.join(copy['outside'])}")
+    show_gaps(output, copy["gaps"], NOT_MOVED)
+    for note in copy["notes"]:
+        output.sentence(f"On {host}: {note}")
     if status["upstreams"]:
         output.sentence(
             f"This machine sends its visitors there. Point its DNS records to {peer.address}, and "
             f"once no more visitors arrive here: ood delete {quote(app)} --purge"
         )
-    release = copy["release"] or OWN_DIRECTORY
     output.advise(
-        "To return to this machine, losing what is written there from now on: "
-        f"ood rollback {quote(app)} {quote(release)} --data"
+        f"To return to this machine, losing what is written there from now on: {copy['undo']}"
     )

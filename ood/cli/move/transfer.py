@@ -5,12 +5,15 @@ from __future__ import annotations
 import os
 import subprocess
 import tempfile
+import time
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any, BinaryIO
 
 from twisted.internet.threads import deferToThread
 
 from ood.cli.remote import SshTunnel
+from ood.common import activity
 from ood.errors import OodError
 from ood.model.moves import CHANGED, UNCHANGED
 
@@ -27,6 +30,8 @@ FILE_CHANGED = 1
 """tar's exit status if a file changed while being read. This is expected: copies hard-link the
 running site's packages, so each new copy changes their link count.
 """
+ACTIVITY_SECONDS = 1.0
+"""Interval between checks whether the transfer has stalled."""
 
 
 class TransferError(OodError):
@@ -60,6 +65,23 @@ async def send(tunnel: SshTunnel, what: tuple[str, ...], directory: str) -> None
         pipe.end()
 
 
+def _wait_for_progress(source: subprocess.Popen[bytes], target: subprocess.Popen[bytes]) -> None:
+    """Wait until the target has ended.
+
+    :raises TransferError: the transfer has stalled.
+    """
+    sending = activity.Activity(source.pid, time.monotonic())
+    while not sending.has_stalled(time.monotonic()):
+        with suppress(subprocess.TimeoutExpired):
+            target.wait(ACTIVITY_SECONDS)
+            return
+    minutes = activity.STALLED_SECONDS / 60
+    raise TransferError(
+        f"the other machine has accepted no files for {minutes:g} minutes",
+        "check its disk, and the network",
+    )
+
+
 class _Pipe:
     """A pipeline of two commands."""
 
@@ -77,6 +99,7 @@ class _Pipe:
             )
             assert source.stdout is not None
             source.stdout.close()  # so that the source gets SIGPIPE if the reader exits
+            _wait_for_progress(source, target)
             statuses = source.wait(), target.wait()
             stderr.seek(0)
             lines = stderr.read().decode(errors="replace").strip().splitlines()

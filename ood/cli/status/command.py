@@ -10,6 +10,7 @@ import click
 
 from ood.api.types import app_path
 from ood.cli.access import ApiError
+from ood.cli.gaps import gap_lines
 from ood.cli.names import APP
 from ood.cli.output import Output
 from ood.cli.root import command
@@ -166,6 +167,8 @@ def _show_backups(output: Output, backups: Mapping[str, Any]) -> None:
     """Show the backup status; programs that parse the table only get its problems."""
     if output.terminal or backups_failing(backups):
         output.sentence(backup_sentence(backups, wall_time()))
+    for line in gap_lines(backups.get("gaps", ())):
+        (output.sentence if output.terminal else output.remark)(line)
 
 
 def backups_failing(status: Mapping[str, Any]) -> bool:

@@ -102,6 +102,7 @@ class Runner:
         stdin: int | bytes | None = None,
         stdout: int | None = None,
         memory_bytes: int | None = None,
+        on_start: Callable[[int], None] = lambda _: None,
     ) -> CommandResult:
         """Run ``command`` and wait for its end; if cancelled, end it first.
 
@@ -109,6 +110,7 @@ class Runner:
         :param stdin: its input, or a descriptor for it.
         :param stdout: descriptor for its output, which isn't passed to ``on_line`` then.
         :param memory_bytes: memory limit of all its processes together.
+        :param on_start: called with its process id.
         :raises WorkerError: it can't be started.
         """
         changes, written = Condition(self._clock), _LineSplitter(on_line)
@@ -130,6 +132,7 @@ class Runner:
             return process.exited or greedy
 
         try:
+            on_start(pid)
             deadline = self._clock.seconds() + seconds
             pause = None if memory_bytes is None else MEMORY_LOOK_SECONDS
             in_time = await changes.until(over, deadline, pause)

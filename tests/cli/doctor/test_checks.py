@@ -96,6 +96,12 @@ def floating(*machines: str) -> dict[str, Any]:
     return {"floating": ({"address": "203.0.113.10", "machines": machines},)}
 
 
+UNUSED = ("errorPages.503: /etc/503.html is not used: No such file or directory",)
+WITHOUT_PAGE = {
+    "document": a_document(error_pages={"503": "/etc/503.html"}),
+    "statuses": (a_status(trouble=UNUSED), a_status(name="blog", trouble=UNUSED)),
+}
+
 CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
     # check, what differs from a healthy machine, level, part of the text, part of the fix
     (machine.check_node, {"node": None}, OK, "ood downloads", ""),
@@ -403,6 +409,21 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
         "shop: user www can't enter /srv",
         "give www the right",
     ),
+    (service.check_error_pages, WITHOUT_PAGE, FAIL, "/etc/503.html", "--unset errorPages.503"),
+    (
+        service.check_notify,
+        {"notify_programs": {"/bin/page": "doesn't exist"}},
+        FAIL,
+        "/bin/page doesn't exist",
+        "-g notify",
+    ),
+    (
+        service.check_backups,
+        {"gaps": ({"app": "shop", "text": "its database", "hint": "ood database add"},)},
+        WARN,
+        "Not in the backup: shop: its database",
+        "ood database add",
+    ),
     (apps.check_apps, {"apps": {"shop": AppFacts()}}, OK, "can be started", ""),
     (apps.check_names, {"names": {"a.example": "unknown"}}, WARN, "does not resolve", "dig +short"),
     (cluster.check_majority, a_cluster({}, {}, {}), OK, "3 of 3 machines answer; one may", ""),
@@ -548,6 +569,10 @@ class CheckTests(SynchronousTestCase):
                 if finding.level == FAIL and finding.text:
                     self.assertTrue(finding.fix, finding)
         self.assertEqual({check for check, *_ in CASES}, set(CHECKS))
+
+    def test_missing_error_page_of_the_service_is_one_finding(self) -> None:
+        findings = examine(MachineFacts(**{**vars(HEALTHY), **WITHOUT_PAGE}))
+        self.assertEqual([found.check for found in findings if found.level == FAIL], ["error page"])
 
     def test_silent(self) -> None:
         """A check that doesn't apply to the machine reports nothing."""

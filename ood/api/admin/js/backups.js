@@ -38,12 +38,23 @@ const facts = (status) => [
   ["Location", `${status.place}${status.sameMachine ? " (lost if this machine fails)" : ""}`],
 ].filter(([, value]) => value);
 
+const gapText = ({ app, text: what, hint }) => `Not in the backup: ${app || "the settings"}: ${what}${hint ? ` (${hint})` : ""}`;
+
+const restoredLines = ({ times, otherParts, gaps, results }) => [
+  ...Object.entries(times).map(([name, time]) => `${name} is restored as of ${dateTime(time)}.`),
+  ...Object.entries(otherParts).map(([name, parts]) => `The parts of ${name} keep their present data: ${parts.join(", ")}.`),
+  ...gaps.map(gapText),
+  ...Object.values(results).flatMap(({ notes, undo }) => [...notes, ...(undo ? [`To undo that: ${undo}`] : [])]),
+];
+
 export async function backupsView(root) {
   const state = badge("stopped");
   const description = h("span");
   const reason = h("p.error", { hidden: true });
+  const gapList = h("ul", { hidden: true, "aria-label": "Not in the backup" });
   const running = h("span.doc", { role: "status" });
   const factList = h("dl.facts");
+  const outcome = h("div.card.stack", { hidden: true, role: "status" });
   const none = empty("No backups yet.");
   const table = grid("Backups", "", [
     ["Backup", "name", (item) => item.name],
@@ -68,16 +79,28 @@ export async function backupsView(root) {
     for (const item of [backUp, test]) item.disabled = false;
     await load();
   };
-  const backUp = button("Back up now", () => run("/backups", undefined, () => toast("Backup complete")), { class: "btn primary" });
+  const backUp = button("Back up now", () => run("/backups", undefined, ({ gaps }) => toast(gaps.length ? "Backup made, but it is not complete" : "Backup complete")), { class: "btn primary" });
   const test = button("Test latest backup", () => run("/backups/check", undefined, () => toast("The latest backup can be restored")));
 
-  function restore({ name, machine, sites }) {
-    const site = field("site", "Site", h("select", sites.map((item) => h("option", item.name))), "Its current data is saved first.");
+  /** The result stays on the page, because it may contain things to do. */
+  function showRestored(result) {
+    const problems = [
+      ...Object.entries(result.failed).map(([name, why]) => `${name} could not be restored: ${why}`),
+      ...Object.entries(result.down).map(([name, why]) => `${name} is restored, but ${why}`),
+    ];
+    outcome.replaceChildren(...problems.map((line) => h("p.error", line)), ...restoredLines(result).map((line) => h("p", line)));
+    show(outcome, true);
+    if (problems.length) showError(new Error(problems[0]));
+    else toast(`${result.sites.join(", ")} restored`, "ok", result.replaced.length ? "ood keeps a copy of the previous data" : "");
+  }
+
+  function restore({ name, time, machine, sites }) {
+    const site = field("site", "Site", h("select", sites.map((item) => h("option", item.name))), `It goes back to ${dateTime(time)}. Its current data is saved first; its parts keep theirs.`);
     dialog({
       title: `Restore from ${name}`, ok: "Restore", tone: "danger", fields: [site],
       submit: async () => {
         const body = { sites: [site.control.value], at: name, machine };
-        run("/backups/restore", body, ({ replaced }) => toast(`${body.sites[0]} restored`, "ok", replaced.length ? "ood keeps a copy of the previous data" : ""));
+        run("/backups/restore", body, showRestored);
       },
     });
   }
@@ -102,6 +125,9 @@ export async function backupsView(root) {
       text(description, DESCRIPTIONS[status.state]);
       text(reason, status.state === "failed" ? [status.error, status.hint].filter(Boolean).join(". ") : "");
       show(reason, status.state === "failed");
+      const { gaps = [] } = status;
+      gapList.replaceChildren(...gaps.map((gap) => h("li", gapText(gap))));
+      show(gapList, gaps.length);
       if (status.running && !backUp.disabled) text(running, `${status.running} …`);
       factList.replaceChildren(...facts(status).map(([name, value]) => h("div", h("dt", name), h("dd", value))));
       const { backups } = status.tried ? await request("GET", "/backups/saved") : { backups: [] };
@@ -113,7 +139,7 @@ export async function backupsView(root) {
     }
   }
   root.append(heading("Backups", button("Change location", changeLocation, { class: "btn changes" }), test, backUp),
-    h("div.card.stack", h("div.heading", state.node, description, running), reason, factList), none, table.node);
+    h("div.card.stack", h("div.heading", state.node, description, running), reason, gapList, factList), outcome, none, table.node);
   const unsubscribe = reloadOn("backup", null, load);
   await load();
   return { title: "Backups", close: unsubscribe };

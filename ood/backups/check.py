@@ -1,0 +1,65 @@
+"""Tests whether backups can be restored."""
+
+from __future__ import annotations
+
+from ood.backups.context import SETTINGS_FILE, BackupContext, Progress
+from ood.backups.core.snapshots import Snapshot
+from ood.backups.errors import BackupError
+from ood.backups.failures import SETTINGS, Failures, disk_errors
+from ood.backups.restic import Restic
+from ood.errors import OodError
+from ood.model.backups import OFF, RestoreOrder
+from ood.model.schema.checks import read_document
+
+
+async def check(context: BackupContext, progress: Progress) -> None:
+    """Restore the newest backup of each site into a temporary directory, and test it there.
+
+    :raises OodError: a site can't be restored; the others were tested.
+    """
+    if context.place == OFF:
+        raise BackupError("backups are off", "to create some: ood backup --to PLACE")
+    try:
+        with disk_errors():
+            await _check_all(context, progress)
+    except OodError as error:
+        context.record.change(fault=error.message, fault_hint=error.hint)
+        raise
+    context.record.change(checked=context.wall(), fault="", fault_hint="")
+
+
+async def _check_all(context: BackupContext, progress: Progress) -> None:
+    restic = await context.repositories.open(context.place)
+    known, here = await restic.snapshots(), context.origin
+    has_own = any(snapshot.origin.id == here.id for snapshot in known)
+    own = [snapshot for snapshot in known if snapshot.origin.id in {"", here.id}]
+    found = context.select(
+        own if has_own else known, RestoreOrder(machine="" if has_own else here.name)
+    )
+    failures = Failures()
+    for number, snapshot in enumerate(found.sites, 1):
+        progress(f"testing the backup of {snapshot.site}, {number} of {len(found.sites)}")
+        with failures.of(snapshot.site):
+            await _check(context, restic, snapshot)
+    if found.settings is not None:
+        with failures.of(SETTINGS):
+            await _check(context, restic, found.settings)
+    errors = failures.errors
+    texts = [f"the backup of {name} can't be restored: {errors[name].message}" for name in errors]
+    if missing := [site for site in found.missing if site in context.apps]:
+        texts.append(f"there is no backup of {', '.join(missing)}")
+    if texts:
+        passed = sum(snapshot.site not in errors for snapshot in found.sites)
+        texts += [f"{passed} of {len(found.sites) + len(missing)} sites passed"] if passed else []
+        raise BackupError("; ".join(texts), next((error.hint for error in errors.values()), ""))
+
+
+async def _check(context: BackupContext, restic: Restic, snapshot: Snapshot) -> None:
+    async with context.temporary("check") as directory:
+        await context.fetch(restic, snapshot, directory)
+        gaps = await context.gaps_in(snapshot, directory)
+        context.record.change(gaps={**context.record.record.gaps, snapshot.site: gaps})
+        if snapshot.site:
+            await context.data.check(directory)
+        else:
+            read_document((directory / SETTINGS_FILE).read_bytes())

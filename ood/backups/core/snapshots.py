@@ -1,0 +1,158 @@
+"""Describes restic's snapshots, and assigns them to the machines that share a place."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Container, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta, timezone
+from typing import Any, NamedTuple
+
+from ood.backups.core.periods import name_of
+from ood.model.backups import BackupSet, SavedSite
+
+TAG = "ood"
+"""Tag of all of ood's snapshots."""
+DELETED_AFTER = timedelta(days=366)
+"""Time for which the backups of a deleted site are kept."""
+
+
+class Origin(NamedTuple):
+    """The machine that has made a snapshot.
+
+    :ivar name: its host name, which may change, and which others may have as well.
+    :ivar id: identifies it; empty in snapshots of earlier versions of ood.
+    """
+
+    name: str
+    id: str = ""
+
+    @property
+    def host(self) -> str:
+        """The host that restic records.
+
+        It isn't the host name alone, by which an earlier ood on a namesake would prune.
+        """
+        return f"{self.name}/{self.id}" if self.id else self.name
+
+    @property
+    def tag(self) -> str:
+        return f"machine={self.id}"
+
+
+class Snapshot(NamedTuple):
+    """A snapshot of one site, or of the settings.
+
+    :ivar site: name of the site; empty for the settings.
+    :ivar sites: names of all sites; only with the settings.
+    :ivar part_of: the site to which this one belongs; may be empty.
+    """
+
+    id: str
+    time: datetime
+    origin: Origin
+    site: str = ""
+    bytes: int = 0
+    sites: tuple[str, ...] = ()
+    part_of: str = ""
+
+
+def site_tags(site: str, size: int, part_of: str | None) -> tuple[str, ...]:
+    return f"site={site}", f"bytes={size}", *([f"partOf={part_of}"] if part_of else [])
+
+
+def settings_tags(sites: Iterable[str]) -> tuple[str, ...]:
+    """Return the tags of the settings' snapshot.
+
+    :param sites: all sites, in the order in which they are to be restored.
+    """
+    return (f"sites={'/'.join(sites)}",)
+
+
+def parse_snapshot(plain: Mapping[str, Any]) -> Snapshot | None:
+    """Parse one of restic's snapshots; return None if it isn't ood's."""
+    tags: Sequence[str] = plain.get("tags") or ()
+    named = dict(tag.split("=", 1) for tag in tags if "=" in tag)
+    if TAG not in tags or not named.keys() & {"site", "sites"}:
+        return None
+    return Snapshot(
+        id=plain["id"],
+        time=datetime.fromisoformat(plain["time"][:19]).replace(tzinfo=timezone.utc),
+        origin=Origin(plain["hostname"].partition("/")[0], named.get("machine", "")),
+        site=named.get("site", ""),
+        bytes=int(named.get("bytes", 0)),
+        sites=tuple(filter(None, named.get("sites", "").split("/"))),
+        part_of=named.get("partOf", ""),
+    )
+
+
+@dataclass(frozen=True)
+class Machine:
+    """:ivar origin: with its latest host name.
+    :ivar label: its name for users: the host name, and the ID if it has a namesake.
+    :ivar snapshots: newest first.
+    """
+
+    origin: Origin
+    label: str
+    snapshots: tuple[Snapshot, ...]
+
+    @property
+    def has_sites(self) -> bool:
+        return any(snapshot.site for snapshot in self.snapshots)
+
+
+def machines_of(snapshots: Iterable[Snapshot]) -> list[Machine]:
+    """Group snapshots by machine, the most recently active first.
+
+    Snapshots without an ID also count for each machine that went on under their host name.
+    """
+    groups: dict[Origin, list[Snapshot]] = {}
+    for snapshot in sorted(snapshots, key=lambda snapshot: snapshot.time, reverse=True):
+        origin = snapshot.origin
+        groups.setdefault(Origin("", origin.id) if origin.id else origin, []).append(snapshot)
+    continued: set[Origin] = set()
+    for key, own in groups.items():
+        if key.id and any(snapshot.site for snapshot in own):
+            first = own[-1]
+            earlier = groups.get(Origin(first.origin.name), [])
+            own.extend(snapshot for snapshot in earlier if snapshot.time < first.time)
+            if earlier and earlier[0].time < first.time:
+                continued.add(earlier[0].origin)
+    found = {own[0].origin: own for key, own in groups.items() if key not in continued}
+    namesakes = Counter(origin.name for origin in found)
+    return [
+        Machine(origin, origin.host if namesakes[origin.name] > 1 else origin.name, tuple(own))
+        for origin, own in found.items()
+    ]
+
+
+def sets_of(snapshots: Sequence[Snapshot]) -> list[BackupSet]:
+    """Group snapshots into backups, newest first."""
+    labels = {machine.origin.id: machine.label for machine in machines_of(snapshots)}
+    found: dict[tuple[datetime, str], list[SavedSite]] = {}
+    for snapshot in snapshots:
+        origin = snapshot.origin
+        label = labels[origin.id] if origin.id else origin.name
+        sites = found.setdefault((snapshot.time, label), [])
+        if snapshot.site:
+            sites.append(SavedSite(name=snapshot.site, bytes=snapshot.bytes))
+    return [
+        BackupSet(
+            name=name_of(time),
+            time=time.strftime("%Y-%m-%dT%H:%M:%SZ"),
+            machine=machine,
+            sites=tuple(sorted(sites, key=lambda site: site.name)),
+        )
+        for (time, machine), sites in sorted(found.items(), reverse=True)
+    ]
+
+
+def expired_snapshots(own: Sequence[Snapshot], sites: Container[str], now: datetime) -> list[str]:
+    """Return the snapshots of sites that were deleted long ago, to which no other rule applies."""
+    recent = {snapshot.site for snapshot in own if now - snapshot.time < DELETED_AFTER}
+    return [
+        snapshot.id
+        for snapshot in own
+        if snapshot.site and snapshot.site not in recent and snapshot.site not in sites
+    ]

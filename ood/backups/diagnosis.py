@@ -1,0 +1,93 @@
+"""Translates restic's output to errors.
+
+Debian 12 has version 0.14, which reports the reasons of errors only as text.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+import msgspec
+
+from ood.backups.errors import (
+    BackupError,
+    LockedError,
+    NoRepositoryError,
+    NoRoomError,
+    SilentError,
+    WrongKeyError,
+)
+from ood.procmon.system.runner import TOO_SLOW, CommandResult
+
+INSTALL = "install it: sudo apt install restic"
+_MISSING = re.compile(r"does not exist|no such file|not exist", re.IGNORECASE)
+_FULL = re.compile(r"no space left|quota exceeded", re.IGNORECASE)
+_SILENT = re.compile(r"timed out|i/o timeout|Timeout, server .* not responding")
+HINTS: Mapping[str, str] = {
+    "Host key verification failed": "connect once by hand, as the user that ood runs as, to accept "
+    "its key: sudo ssh USER@HOST",
+    "Permission denied (": "give that server this machine's key: sudo ssh-copy-id USER@HOST",
+    "Permission denied": "specify a directory that ood can write to",
+    "Access Key Id": "write the place's access key into ~/.aws/credentials of ood's user",
+    "request signature": "check the secret key in ~/.aws/credentials of ood's user",
+    "rclone": "install and set up rclone: sudo apt install rclone && sudo rclone config",
+}
+"""Advice by text in restic's output."""
+
+
+BY_HAND = (
+    "check that the server accepts this machine's key: sudo ssh USER@HOST; to install the key: "
+    "sudo ssh-copy-id USER@HOST"
+)
+"""Advice for SSH failures: restic may exit before it shows ssh's message."""
+
+HELPERS = ("subprocess ssh: ", "rclone: ")
+"""Prefixes of output from restic's subprocesses, which gives the real cause of an error."""
+
+
+SILENT_HINT = "check that it is running, and the network"
+
+
+def error_of(result: CommandResult, place: str) -> BackupError:
+    """Return the error of a restic that has failed."""
+    text = "\n".join(result.lines)
+    if "wrong password or no key found" in text:
+        hint = "check the recovery key: ood backup key shows it on the machine that made them"
+        return WrongKeyError(f"this recovery key doesn't open the backups in {place}", hint)
+    if "Is there a repository at the following location" in text and _MISSING.search(text):
+        return NoRepositoryError(f"there are no backups in {place}", "is this the right place?")
+    if "repository is already locked" in text:
+        return LockedError(f"{place} is in use")
+    if _FULL.search(text):
+        return NoRoomError(f"there is no space left in {place}", "free some space there")
+    if _SILENT.search(text):
+        return SilentError(f"{place} doesn't respond: {_reason(result)}", SILENT_HINT)
+    unreadable = [item for item in map(_unreadable, result.lines) if item]
+    if unreadable:
+        return BackupError(f"can't read {', '.join(unreadable)}", "look at the disk")
+    for pattern, hint in HINTS.items():
+        if pattern in text:
+            return BackupError(f"can't use {place}: {_reason(result)}", hint)
+    hint = BY_HAND if place.startswith("sftp:") else ""
+    return BackupError(f"restic failed with {place}: {_reason(result)}", hint)
+
+
+def _reason(result: CommandResult) -> str:
+    if result.fault.startswith(TOO_SLOW):
+        return f"it {result.fault}"
+    lines = [line for line in result.lines if line.strip() and not line.startswith("{")]
+    fatal = [line for line in lines if line.startswith("Fatal: ")]
+    first = (fatal or lines or [result.fault])[0]
+    helper = [line.partition(": ")[2] for line in lines if line.startswith(HELPERS)]
+    return (helper or [first.removeprefix("Fatal: ")])[-1]
+
+
+def _unreadable(line: str) -> str:
+    """Return the path in a restic message about an unreadable file; empty for other lines."""
+    if '"during":"archival"' not in line:
+        return ""
+    try:
+        return str(msgspec.json.decode(line)["item"])  # noqa: TID251 - restic's words
+    except (msgspec.DecodeError, KeyError):
+        return line

@@ -1,0 +1,51 @@
+"""Keeps the failure of one site from stopping the others."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from twisted.internet.defer import CancelledError
+from twisted.logger import Logger
+
+from ood.backups.errors import BackupError, SilentError
+from ood.common.atomic import remedy
+from ood.errors import OodError
+
+SETTINGS = "the settings"
+"""Stands for the service's settings among the names of sites."""
+
+
+@contextmanager
+def disk_errors() -> Iterator[None]:
+    """Translate the errors of a disk, such as a stale mount."""
+    try:
+        yield
+    except OSError as error:
+        reason = f"can't use {error.filename or 'the disk'}: {error.strerror}"
+        raise BackupError(reason, remedy(error, "look at the disk")) from None
+
+
+class Failures:
+    """:ivar errors: by the name of the site."""
+
+    log = Logger()
+
+    def __init__(self) -> None:
+        self.errors: dict[str, OodError] = {}
+
+    @contextmanager
+    def of(self, name: str) -> Iterator[None]:
+        """Record the error of a block, unless it concerns all sites."""
+        self.errors.pop(name, None)
+        try:
+            with disk_errors():
+                yield
+        except (CancelledError, SilentError):
+            raise
+        except OodError as error:
+            self.errors[name] = error
+        except Exception as error:
+            self.log.failure("unexpected error with {name}", name=name)
+            reason = f"ood has failed with {type(error).__name__}"
+            self.errors[name] = BackupError(reason, "see the service's log")

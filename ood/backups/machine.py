@@ -1,0 +1,58 @@
+"""Tells this machine from the others that share a place."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import secrets
+from contextlib import suppress
+from functools import cached_property
+from pathlib import Path
+
+import msgspec
+
+from ood.backups.core.snapshots import Origin
+from ood.common.recordfile import RecordFile
+
+SYSTEM_IDS = (Path("/etc/machine-id"), Path("/sys/class/dmi/id/product_uuid"))
+"""Files that differ on a machine with a copy of ood's home, or of the whole disk."""
+ID_DIGITS = 10
+"""Length of the ID: 40 bits keep thousands of machines apart, and can be typed."""
+PROCESSES_KEPT = 8
+"""Number of restic processes to remember; a lock is found by the next command but a few."""
+
+
+class MachineRecord(msgspec.Struct, frozen=True, kw_only=True):
+    """:ivar seed: random, and in no backup.
+    :ivar processes: the last restic processes that may have left a lock.
+    """
+
+    seed: str = ""
+    processes: tuple[int, ...] = ()
+
+
+class ThisMachine:
+    """:param path: the file with its record."""
+
+    def __init__(self, path: Path) -> None:
+        self._file = RecordFile(path, MachineRecord)
+
+    @property
+    def origin(self) -> Origin:
+        return Origin(os.uname().nodename, self._id)
+
+    @cached_property
+    def _id(self) -> str:
+        if not self._file.record.seed:
+            self._file.change(seed=secrets.token_hex())
+        digest = hashlib.sha256(self._file.record.seed.encode())
+        for path in SYSTEM_IDS:
+            with suppress(OSError):
+                digest.update(path.read_bytes())
+        return digest.hexdigest()[:ID_DIGITS]
+
+    def note_process(self, pid: int) -> None:
+        self._file.change(processes=(*self._file.record.processes, pid)[-PROCESSES_KEPT:])
+
+    def has_started(self, pid: int) -> bool:
+        return pid in self._file.record.processes

@@ -1,0 +1,46 @@
+"""Tells a slow transfer from one that has stalled."""
+
+from __future__ import annotations
+
+import psutil
+
+STALLED_SECONDS = 180.0
+"""Time without progress after which a transfer is given up; a router restarts within it."""
+PROGRESS_BYTES = 64 << 10
+"""Traffic that counts as progress: more than keep-alive messages add up to in that time."""
+PROGRESS_CPU_SECONDS = 10.0
+"""Computation that counts as progress: more than a waiting program's housekeeping."""
+
+
+class Activity:
+    """Watches a program that transfers data, and its helpers, such as ssh.
+
+    What the program itself writes doesn't count, because it may keep reporting its state.
+
+    :param now: a monotonic time in seconds.
+    """
+
+    def __init__(self, pid: int, now: float) -> None:
+        self._pid = pid
+        self._since = now
+        self._traffic = 0
+        self._cpu_seconds = 0.0
+
+    def has_stalled(self, now: float) -> bool:
+        """Whether it has made no progress for :data:`STALLED_SECONDS`; call it regularly."""
+        try:
+            process = psutil.Process(self._pid)
+            helpers = [helper.io_counters() for helper in process.children(recursive=True)]
+            traffic = process.io_counters().read_chars
+            traffic += sum(helper.read_chars + helper.write_chars for helper in helpers)
+            cpu_seconds = sum(process.cpu_times()[:2])
+        except psutil.NoSuchProcess:
+            traffic, cpu_seconds = self._traffic, self._cpu_seconds
+        except (psutil.Error, OSError, AttributeError):  # the kernel doesn't tell
+            return False
+        if (
+            abs(traffic - self._traffic) >= PROGRESS_BYTES
+            or cpu_seconds - self._cpu_seconds >= PROGRESS_CPU_SECONDS
+        ):
+            self._since, self._traffic, self._cpu_seconds = now, traffic, cpu_seconds
+        return now - self._since >= STALLED_SECONDS

@@ -1,0 +1,176 @@
+"""What ``ood backup`` and ``ood restore`` report is true, also on a new machine."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import stat
+import unittest
+from pathlib import Path
+
+from twisted.trial.unittest import SkipTest, SynchronousTestCase
+
+from ood.backups.restic import is_installed
+from ood.plugins.ood_databases import SYSTEMD
+from tests.backups.quick import KEY, make_repository
+from tests.support.apps import nodes
+from tests.support.databases import NO_POSTGRES
+from tests.support.http import get
+from tests.support.ood import RunningOod
+
+SERVER = """
+const fs = require('fs');
+if (process.env.NEEDS) fs.statSync(process.env.NEEDS);
+require('http').createServer((request, response) => {
+  response.end(fs.readFileSync(`${__dirname}/state`));
+}).listen(process.env.PORT);
+"""
+OWN_POSTGRES = not NO_POSTGRES and not (os.geteuid() == 0 and SYSTEMD.is_dir())
+"""As root, ood would use the machine's own database server."""
+
+
+class RestoreCase(SynchronousTestCase):
+    """A machine that keeps its backups in ``place``."""
+
+    def setUp(self) -> None:
+        if not is_installed() or not nodes():
+            raise SkipTest("restic or Node is not installed")
+        self.old = self.machine()
+        self.place = self.old.directory / "backups"
+        make_repository(self.place)
+        self.key = self.old.directory / "key.txt"
+        self.key.write_text(f"\ufeffRecovery key: {KEY}\r\nKeep it elsewhere.\r\n")
+
+    def machine(self) -> RunningOod:
+        service = RunningOod(next(iter(nodes().values())))
+        self.addCleanup(service.close)
+        service.start()
+        return service
+
+    def site(self, name: str, *options: str, below: str = "") -> Path:
+        """Create a site that answers with its file ``state``; return its directory."""
+        directory = self.old.directory / (below or name)
+        directory.mkdir(exist_ok=True)
+        (directory / "app.js").write_text(SERVER)
+        (directory / "state").write_text("old")
+        self.old.add(name, directory, "--script", "app.js", "--database", "none", *options)
+        return directory
+
+    def back_up(self) -> str:
+        return self.old.ood("backup", "--to", str(self.place), "--key-file", str(self.key))
+
+    def from_backup(self) -> tuple[str, ...]:
+        return "restore", "--from", str(self.place), "--key-file", str(self.key)
+
+
+class SameMachineTests(RestoreCase):
+    def test_gaps_are_named_by_every_command(self) -> None:
+        directory = self.site(
+            "shop", "--env", "DATABASE_URL=postgres://shop:secret@127.0.0.1:1/shop"
+        )
+        disk = self.old.directory / "disk"
+        disk.mkdir()
+        (directory / "uploads").symlink_to(disk)
+        if os.geteuid() == 0:
+            shutil.chown(disk, "nobody")
+            self.old.ood("config", "-a", "shop", "-s", "user", "nobody")
+        self.assertIn("ood database add shop --url-file", self.old.run("doctor").stdout)
+        outputs = [self.back_up(), self.old.ood("backup", "check"), self.old.run("doctor").stdout]
+        outputs += [self.old.run("status").stderr, self.old.ood("restore", "shop", "--yes")]
+        for output in outputs:
+            self.assertIn("ood database add shop --url-file", output)
+            self.assertRegex(output, f"Not in the backup: shop: .*{disk}")
+            self.assertNotRegex(output, "Everything is saved|secret")
+
+    @unittest.skipUnless(os.geteuid() == 0, "only root can create a device")
+    def test_site_with_an_older_backup_is_told_apart(self) -> None:
+        self.site("fresh")
+        stale = self.site("stale")
+        self.assertIn("Everything is saved", self.back_up())
+        (stale / "state").write_text("new")
+        os.mknod(stale / "device", stat.S_IFCHR, os.makedev(1, 3))
+        self.assertIn("stale: ", self.old.run("backup").stderr)
+        (stale / "device").unlink()
+        asked = self.old.run("restore").stderr
+        self.assertRegex(asked, r"(?s)fresh, .* old\).*stale, .* old\).*--yes")
+        told = self.old.ood("restore", "--yes")
+        self.assertRegex(
+            told, r"Restored as of .*: fresh\nRestored from an older backup, .*: stale"
+        )
+
+    def test_neighbours_files_are_only_replaced_on_request(self) -> None:
+        self.site("outer")
+        inner = self.site("inner", below="outer/api")
+        self.back_up()
+        (inner / "state").write_text("new")
+        refused = self.old.run("restore", "outer", "--yes")
+        self.assertRegex(refused.stderr, "inner.*--overwrite")
+        self.assertEqual((refused.returncode, (inner / "state").read_text()), (1, "new"))
+        undo = re.search(
+            "To undo that: ood (.*)", self.old.ood("restore", "outer", "-y", "--overwrite")
+        )
+        self.assertEqual((inner / "state").read_text(), "old")
+        assert undo is not None
+        self.old.ood(*undo[1].split(), "--yes", "--overwrite")
+        self.assertEqual((inner / "state").read_text(), "new")
+
+    def test_restore_fails_if_the_site_does_not_run(self) -> None:
+        needed = self.old.directory / "needed"
+        needed.touch()
+        self.site("shop", "--env", f"NEEDS={needed}")
+        self.old.ood("config", "-a", "shop", "-s", "maxRestarts", "1")
+        self.back_up()
+        needed.unlink()
+        done = self.old.run("restore", "shop", "--at", "today", "--yes")
+        self.assertEqual(done.returncode, 1)
+        self.assertIn("shop is restored, but it is errored", done.stderr)
+        self.assertIn("To undo that", done.stdout)
+
+    @unittest.skipUnless(OWN_POSTGRES, "ood can't run a PostgreSQL of its own")
+    def test_lost_external_database_comes_back_as_a_local_one(self) -> None:
+        old, lost = self.old, self.old.directory / "url"
+        for name in ("host", "shop"):
+            self.site(name)
+        old.ood("database", "add", "host", "postgres")
+        login = json.loads((old.home / "databases.json").read_text())["apps"]["host"]["postgres"]
+        lost.write_text("postgres://{user}:{password}@{host}:{port}/{database}".format(**login))
+        old.ood("database", "add", "shop", "--url-file", str(lost))
+        dump = old.directory / "orders.sql"
+        dump.write_text("CREATE TABLE orders (name text); INSERT INTO orders VALUES ('tea');\n")
+        old.ood("database", "load", "shop", str(dump), "--yes")
+        self.back_up()
+        for name in ("shop", "host"):
+            old.ood("delete", name, "--purge", "--yes")
+        old.ood("restore", "shop", "--yes", "--overwrite")
+        old.ood("database", "dump", "shop", str(old.directory / "restored.sql"))
+        (database,) = old.json("database", "list")["databases"]
+        self.assertFalse(database["external"])
+
+
+class NewMachineTests(RestoreCase):
+    def test_sites_come_back_with_all_that_they_name(self) -> None:
+        old, named = self.old, self.old.directory / "named"
+        directory = self.site("shop")
+        named.mkdir()
+        for name in ("503.html", "redirects.csv", "page"):
+            (named / name).write_text("/old,/new\n")
+        (named / "page").chmod(0o755)
+        old.ood("config", "-a", "shop", "-s", "redirectsFile", str(named / "redirects.csv"))
+        old.ood("config", "-s", "errorPages.503", str(named / "503.html"))
+        old.ood("config", "-s", "notify", f'[{{"command": ["{named}/page"]}}]')
+        self.assertIn("Everything is saved", self.back_up())
+        old.stop()
+        for path in (directory, named):
+            shutil.rmtree(path)
+
+        new = self.machine()
+        self.assertIn("shop", new.ood(*self.from_backup()))
+        self.assertEqual(get(new.http_port, "shop").body, b"old")
+        self.assertEqual(get(new.http_port, "shop", "/old").status, 301)
+        self.assertEqual((directory / "state").read_text(), "old")
+        self.assertTrue((named / "503.html").exists())
+        self.assertIn(f"{named}/page can be run", new.run("doctor").stdout)
+        (named / "page").unlink()
+        self.assertIn(f"{named}/page doesn't exist", new.run("doctor").stdout)
