@@ -20,9 +20,11 @@ from twisted.internet.threads import deferToThread
 from ood.common.clock import MonotonicClock
 from ood.errors import ReleaseError
 from ood.model.release import Release
+from ood.procmon.appdata.rebuilt import inherit
 from ood.procmon.appdata.release import ASIDE, CACHE_SIGNATURE
 from ood.procmon.appdata.store import AppData, rescue
 from ood.procmon.core.written import SIBLINGS_MAX
+from ood.procmon.system.accounts import find
 from tests.procmon.test_appdata import AppDataCase
 from tests.procmon.test_releases import run
 from tests.support.ood import wait_until
@@ -365,6 +367,36 @@ class DuringTheSwitchTests(HandoverCase):
         self.assert_has(*MANY, "img/second.png", "img/third.png", "third/a.png")
         self.assert_has("second/a.png", "second/b.png")
         self.assert_set_aside({})
+
+
+class RestoreTests(HandoverCase):
+    def test_rollback_does_not_bring_back_what_a_restore_has_dropped(self) -> None:
+        self.update()
+        restored = self.app
+        put(self.update(), "dropped.png")
+        self.app = restored
+        self.switch(2)
+        self.assert_lacks("dropped.png")
+        self.assert_set_aside({"dropped.png": "written"})
+
+    def test_rebuilt_release_has_the_links_and_data_of_the_saved_one(self) -> None:
+        shipped = (*NEXT, "db.json")
+        self.app = replace(self.app, shared=("files",))
+        saved, home = self.update(*shipped), self.apps / "shop"
+        written = (f"{STANDALONE}/files/a.png", f"{STANDALONE}/uploads/a.png", "db.json")
+        put(saved, *written)
+        kept, copy = home / "records", home / "rebuilding" / saved.name
+        put(kept, "release.json", text="{}")
+        (home / f"manifests/{saved.name}.json").rename(kept / "manifest.json")
+        copy.parent.mkdir()
+        saved.rename(copy)
+        self.app = replace(self.app, release=self.path(self.build(*shipped)).name)
+        inherit(home, find(None, None), copy, kept, self.current.name)
+        shutil.rmtree(copy.parent)
+        self.assert_has(*written)
+        self.update(*shipped)
+        self.assert_has(*written)
+        self.assert_has(*NEXT, text="version 3")
 
 
 class LingeringWorkerTests(HandoverCase):

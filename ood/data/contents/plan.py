@@ -29,14 +29,17 @@ from ood.model.document import App, Document, free_port, to_plain
 from ood.model.nodeversions import SYSTEM
 from ood.model.release import Order, Release, data_directory
 from ood.model.schema.checks import parse_document
+from ood.procmon.appdata.rebuilt import inherit
+from ood.procmon.appdata.release import PASSAGE_MODE
 from ood.procmon.core.usernames import PREFIX, candidates
 from ood.procmon.core.written import UNWATCHED
 from ood.procmon.releases.archive import digest_of, platform
 from ood.procmon.releases.files import ReleaseFiles
 from ood.procmon.system.accounts import find
 
+REBUILDING = "rebuilding"
+"""Directory with a copy of the saved release, and with the :data:`SOURCES` to rebuild it from."""
 SOURCES = "sources"
-"""Directory of a site's sources, from which its release is rebuilt."""
 SHAPE = (
     *("type", "cwd", "source", "ref", "answers", "directory", "root", "frontend"),
     *("script", "args", "node_args", "interpreter", "upstreams", "schedule"),
@@ -218,44 +221,50 @@ class Planner:
 
     async def _built(self, name: str, app: App, saved: SavedDirectory, site: SavedSite) -> Planned:
         """Plan to rebuild the release from the saved sources and their lock file."""
-        sources = self.apps / name / SOURCES
-        account = find(app.user, app.group)
+        home, account = self.apps / name, find(app.user, app.group)
+        work = home / REBUILDING
+        sources, whole = work / SOURCES, work / str(app.release)
 
         def copy() -> None:
             with suppress(FileNotFoundError):
-                remove_tree(sources, self.interrupt)
-            sources.mkdir(mode=0o700)
+                remove_tree(work, self.interrupt)
+            work.mkdir()
+            work.chmod(PASSAGE_MODE)
             owners = Owners(site, (account.uid, account.gid))
-            work = TreeCopy(
-                None, owner=owners, interrupt=self.interrupt, left_out=UNWATCHED, everywhere=True
-            )
-            with opened(str(saved.tree(RELEASE))) as source:
-                work.copy(source, str(sources), str(saved.path))
+            for target, left_out in ((sources, UNWATCHED), (whole, frozenset[str]())):
+                target.mkdir(mode=0o700)
+                tree = TreeCopy(
+                    None, owner=owners, interrupt=self.interrupt, left_out=left_out, everywhere=True
+                )
+                with opened(str(saved.tree(RELEASE))) as source:
+                    tree.copy(source, str(target), str(saved.path))
 
         await self.in_thread(copy)
         try:
             digest = await self.in_thread(digest_of, sources)
-            record = self._release_of(name, digest=digest)
+            record = self._unused_release(name, digest)
             if record is None:
                 order = Order(source=str(sources), script=app.script, answers=app.answers)
                 release = await self.releases.build(
                     name, app, order, lambda *_: None, migrate=False
                 )
-                record = self._release_of(name, name=release)
-                assert record is not None, "it was built"
+                record = next(
+                    new for new in self.releases.listed(name, None) if new.name == release
+                )
+            await self.in_thread(inherit, home, account, whole, saved.path / RECORDS, record.name)
         finally:
-            await self.in_thread(remove_tree, sources, self.interrupt)
+            await self.in_thread(remove_tree, work, self.interrupt)
         merged = self.merged(name, app, record)
         app = msgspec.structs.replace(merged, shared=app.shared, node_choice=record.node)
         data = site_trees(self.apps, name, app)[DATA]
         return Planned(app=app, trees={DATA: data}, records={})
 
-    def _release_of(self, site: str, **values: str) -> Release | None:
-        """Return the newest release of a site with these values."""
-        for one in self.releases.listed(site, None):
-            if all(getattr(one, key) == value for key, value in values.items()):
-                return one
-        return None
+    def _unused_release(self, name: str, digest: str) -> Release | None:
+        """Return the release that an earlier plan built from these sources, unless it runs."""
+        present = self.store.document.apps.get(name)
+        current = None if present is None else present.release
+        newest = next(iter(self.releases.listed(name, current)), None)
+        return newest if newest and newest.digest == digest and not newest.current else None
 
 
 def _port(name: str, app: App, document: Document) -> int:

@@ -21,6 +21,7 @@ CODE_WINS = "because the current release's own files take precedence"
 CONFLICT = "because the current release has other files there"
 DELETED = "because the site has deleted them"
 STATIC = "because a static site publishes only the files of its release"
+ABANDONED = "because the site's data was restored since they were written"
 REMOVED = "because only this removed release had them"
 
 

@@ -138,8 +138,9 @@ class SiteFiles:
         """
         place = f"{ASIDE}/{tree.path.name}"
         with suppress(FileNotFoundError):  # the app has deleted it
-            to = self.data.unused(f"{place}/{path}")
-            (self.data.take if move else self.data.join)(tree, path, to)
+            to = f"{place}/{path}"
+            if move or not self.data.has_same(to, tree, path):
+                (self.data.take if move else self.data.join)(tree, path, self.data.unused(to))
             self.tell(f"set aside in {self.data.path / place}, {why}", path)
 
 
@@ -161,6 +162,7 @@ class ReleaseTree:
         self._manifest = site.home / "manifests" / f"{self.name}.json"
         self._handover = self._manifest.with_suffix(".handover")
         self.handover = records.read(self._handover, Handover) or Handover()
+        self.has_handover = self._handover.exists()
 
     def save(self) -> None:
         records.write(self._handover, self.handover)
@@ -183,10 +185,13 @@ class ReleaseTree:
             return False
         return INSTALLED not in (records.read(self._manifest, dict[str, Version]) or {})
 
-    def write_manifest(self) -> None:
-        """Record the files of a new release."""
-        if not self._manifest.exists() and not self.was_a_directory:
-            records.write(self._manifest, records.manifest_of(self.files, _now_ns()))
+    @property
+    def has_manifest(self) -> bool:
+        return self._manifest.exists()
+
+    def write_manifest(self, shipped: Files) -> None:
+        now_ns = int(wall_time().timestamp() * 1e9)
+        records.write(self._manifest, records.manifest_of(shipped, now_ns))
 
     def adopt(self, successor: ReleaseTree | None) -> None:
         """Tell code from data in a former directory: data is what its ``successor`` lacks."""
@@ -195,7 +200,7 @@ class ReleaseTree:
         shipped = {path: version for path, version in self.files.items() if is_installed(path)}
         if successor is not None:
             shipped |= self._shipped_like(successor, self.files.keys() - shipped)
-        records.write(self._manifest, records.manifest_of(shipped, _now_ns()))
+        self.write_manifest(shipped)
 
     def _shipped_like(self, successor: ReleaseTree, paths: Iterable[str]) -> Files:
         shipped = {}
@@ -311,7 +316,3 @@ def below(path: str, directory: str) -> str | None:
     """Return ``path`` relative to ``directory``; None if it is elsewhere."""
     prefix = f"{directory}/" if directory else ""
     return path.removeprefix(prefix) if path.startswith(prefix) else None
-
-
-def _now_ns() -> int:
-    return int(wall_time().timestamp() * 1e9)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import posixpath
 from collections.abc import Collection, Iterable, Iterator
 
-from ood.procmon.appdata.carrying import CODE_WINS, CONFLICT, carry, forget_deleted
+from ood.procmon.appdata.carrying import ABANDONED, CODE_WINS, CONFLICT, carry, forget_deleted
 from ood.procmon.appdata.records import KeptPaths
 from ood.procmon.appdata.release import BESIDE, ReleaseTree, below
 from ood.procmon.core.written import (
@@ -22,6 +22,16 @@ from ood.procmon.core.written import (
     outermost,
     parents,
 )
+
+
+def set_aside_abandoned(release: ReleaseTree, current: ReleaseTree) -> None:
+    """Take out of an earlier release the data that a restore has left behind in it."""
+    for path in sorted(release.changes.data - release.shipped.keys()):
+        if path.endswith("/") or release.is_settled(path):
+            continue
+        tree, inner = current.resolve(current.counterpart(path, release))
+        if not tree.has_same(inner, release.tree, path):
+            release.site.set_aside(release.tree, path, ABANDONED, move=True)
 
 
 class Sharing:
@@ -70,7 +80,7 @@ class Sharing:
                     old.places(key)
                 ):  # the server's own file comes last, and wins
                     self._absorb(old, place, key, found=key in self._found)
-            old.handover.carried = {}
+            old.handover.carried, old.handover.aside = {}, {}
             old.save()
             self._drop_passed_on()
         self._link({place: key for path in self._paths for place, key in self._links(path)})

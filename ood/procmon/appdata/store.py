@@ -31,7 +31,7 @@ from ood.model.written import Written
 from ood.procmon.appdata import carrying, owndirectory
 from ood.procmon.appdata.gathering import Gatherer
 from ood.procmon.appdata.release import BESIDE, ReleaseTree, SiteFiles, below, prepare
-from ood.procmon.appdata.sharing import Sharing
+from ood.procmon.appdata.sharing import Sharing, set_aside_abandoned
 from ood.procmon.appdata.tree import change_owner
 from ood.procmon.appdata.users import SystemUsers, home_of
 from ood.procmon.core.usernames import PREFIX
@@ -151,8 +151,11 @@ class AppData(Service):
         prepare(self._apps / name, find(app.user, app.group))
         with self._opened(name, app) as site:
             new = site.release(app.release, app.directory)
-            new.write_manifest()
+            if not new.has_manifest and not new.was_a_directory:
+                new.write_manifest(new.files)
             old = None if before is None else _predecessor(site, before, new)
+            if old is not None and new.has_handover and new.name not in site.pending.releases:
+                set_aside_abandoned(new, old)
             if before is not None:
                 if before.release is None and before.cwd and before.is_program:
                     owndirectory.copy_shared(site, before.cwd, outermost(app.shared))

@@ -9,11 +9,13 @@ from __future__ import annotations
 import ctypes
 import errno
 import os
+import secrets
 import shutil
 import stat
 import zlib
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
+from itertools import chain, count
 from pathlib import Path
 from typing import NamedTuple
 
@@ -260,17 +262,15 @@ class Tree:
         :raises FileExistsError: ``to`` exists, and isn't to be replaced.
         """
         with other.parent(path) as (from_, name), self.parent(to, make=True) as (into, new):
-            fresh = _free(into, ".ood.tmp") if replace else new
+            fresh = f".ood-{secrets.token_hex(8)}.tmp" if replace else new
             os.link(name, fresh, src_dir_fd=from_, dst_dir_fd=into, follow_symlinks=False)
             if replace:
                 os.rename(fresh, new, src_dir_fd=into, dst_dir_fd=into)
 
     def unused(self, path: str) -> str:
         """Return ``path``, or a similar one if it exists."""
-        if self.status(path) is None:
-            return path
-        with self.parent(path) as (handle, name):
-            return path.removesuffix(name) + _free(handle, name)
+        candidates = chain((path,), (f"{path}.{number}" for number in count(1)))
+        return next(candidate for candidate in candidates if self.status(candidate) is None)
 
     def remove(self, path: str) -> None:
         """Remove a file, link or whole directory, if it exists."""
@@ -321,10 +321,3 @@ def _exchange(first: int, first_name: str, second: int, second_name: str) -> boo
     rename = getattr(_libc, "renameat2", None)
     names = os.fsencode(first_name), os.fsencode(second_name)
     return rename is not None and rename(first, names[0], second, names[1], _RENAME_EXCHANGE) == 0
-
-
-def _free(handle: int, name: str) -> str:
-    """Return an unused name like ``name``."""
-    taken = set(os.listdir(handle))
-    numbered = (f"{name}.{number}" for number in range(1, 1 << 31))
-    return next(candidate for candidate in numbered if candidate not in taken)

@@ -1,0 +1,123 @@
+"""Uploads survive updates and rollbacks under the real service, wherever a site puts them."""
+
+from __future__ import annotations
+
+import json
+import socket
+import threading
+from typing import Any
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.integration.test_releases import HOST
+from tests.support.apps import nodes
+from tests.support.http import get
+from tests.support.ood import RunningOod, wait_until
+
+SERVER = """
+const fs = require('fs');
+process.chdir(__dirname);
+const places = ['uploads', 'dist/uploads', 'public'];
+require('http').createServer(async (request, response) => {
+  response.flushHeaders();
+  for await (const _ of request);
+  const name = request.url.slice(1);
+  for (const place of name ? places : []) {
+    fs.mkdirSync(place, { recursive: true });
+    fs.writeFileSync(`${place}/${name}`, name);
+  }
+  const files = places.map((place) => (fs.existsSync(place) ? fs.readdirSync(place) : []));
+  response.end(JSON.stringify({ version: VERSION, files }));
+}).listen(process.env.PORT);
+for (const signal of ['SIGINT', 'SIGTERM']) {
+  process.on(signal, () => fs.writeFile('public/last-words-VERSION', '', () => process.exit()));
+}
+"""
+BUILD = """
+mkdir -p .next/standalone/dist .next/standalone/public .next/static
+cp site.js .next/standalone/server.js
+touch .next/BUILD_ID .next/standalone/dist/chunk.js .next/standalone/public/logo.png
+"""
+"""Stands in for ``next build`` with ``output: 'standalone'``."""
+
+
+class UploadTests(SynchronousTestCase):
+    if not nodes():
+        skip = "there is no node"
+
+    def setUp(self) -> None:
+        self.service = RunningOod(next(iter(nodes().values())))
+        self.addCleanup(self.service.close)
+        self.service.start()
+        self.site = self.service.directory / "site"
+        self.site.mkdir()
+        scripts = {"build": "sh build.sh", "start": "node .next/standalone/server.js"}
+        (self.site / "package.json").write_text(json.dumps({"scripts": scripts}))
+        (self.site / "build.sh").write_text(BUILD)
+        self.acknowledged: set[str] = set()
+        self.write_version(1)
+        self.service.ood("init", HOST, str(self.site))
+        self.addCleanup(self.service.run, "delete", HOST, "--purge", "--yes")
+        self.service.ood("start", HOST)
+
+    def write_version(self, number: int) -> None:
+        (self.site / "site.js").write_text(SERVER.replace("VERSION", str(number)))
+
+    def answer(self) -> Any:
+        return get(self.service.http_port, HOST).json()
+
+    def upload(self, name: str) -> int:
+        return get(self.service.http_port, HOST, f"/{name}").status
+
+    def run_while_uploading(self, *command: str) -> None:
+        stop, failures = threading.Event(), []
+
+        def upload() -> None:
+            while not stop.wait(0.05):
+                name = f"{len(self.acknowledged)}.png"
+                status = self.upload(name)
+                (self.acknowledged.add if status == 200 else failures.append)(name)
+
+        client = threading.Thread(target=upload)
+        client.start()
+        try:
+            self.service.ood(*command)
+        finally:
+            stop.set()
+            client.join()
+        self.assertEqual(failures, [])
+
+    def test_standalone_server_keeps_every_upload(self) -> None:
+        for command, version, ended in (("update", 2, 1), ("rollback", 1, 2), ("update", 3, 1)):
+            self.write_version(version)
+            self.run_while_uploading(command, HOST)
+            answer = self.answer()
+            self.assertEqual(answer["version"], version)
+            missing = [self.acknowledged - set(files) for files in answer["files"]]
+            self.assertEqual(missing, [set()] * 3, command)
+            self.assertIn(f"last-words-{ended}", answer["files"][-1])
+
+    def test_slow_upload_that_outlasts_the_update_arrives(self) -> None:
+        head = f"POST /slow.png HTTP/1.1\r\nHost: {HOST}\r\nContent-Length: 1\r\n\r\n"
+        with socket.create_connection(("127.0.0.1", self.service.http_port)) as client:
+            client.sendall(head.encode())
+            self.assertIn(b" 200 ", client.recv(4096))
+            self.write_version(2)
+            self.service.ood("update", HOST)
+            client.sendall(b"x")
+            wait_until(
+                lambda: all("slow.png" in files for files in self.answer()["files"]), "it arrives"
+            )
+
+    def test_rollback_with_data_is_not_undone_by_the_next_update(self) -> None:
+        self.upload("kept.png")
+        self.write_version(2)
+        self.service.ood("update", HOST)
+        self.upload("dropped.png")
+        self.service.ood("rollback", HOST, "--data", "--yes")
+        self.upload("later.png")
+        self.write_version(3)
+        self.service.ood("update", HOST)
+        for files in self.answer()["files"]:
+            uploads = {name for name in files if name.endswith(".png")} - {"logo.png"}
+            self.assertEqual(uploads, {"kept.png", "later.png"})
