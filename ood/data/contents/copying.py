@@ -23,6 +23,7 @@ from ood.common.userfiles import Identity
 from ood.data.contents import sqlite
 from ood.data.contents.cloning import CHANGING_SECONDS, FileCopier, is_recent
 from ood.data.contents.interruption import check_interrupted
+from ood.data.contents.links import outside_target
 from ood.data.contents.pausing import paused
 from ood.data.contents.sqlite import DamagedDatabaseError, UnreadableDatabaseError
 from ood.errors import OodError, UnavailableError
@@ -39,13 +40,6 @@ Owner = tuple[int, int]
 
 LISTINGS_MAX = 4
 """Times to list a directory in which entries are renamed or removed while it is copied."""
-SYSTEM_DIRECTORIES = (
-    *(f"{top}/{name}" for top in ("", "/usr", "/usr/local") for name in ("bin", "sbin", "lib")),
-    *("/lib64", "/usr/lib64", "/usr/libexec", "/usr/include", "/usr/local/include", "/snap"),
-    *(f"/usr/share/{name}" for name in ("ca-certificates", "fonts", "nodejs", "zoneinfo")),
-    *("/etc/ssl/certs", "/proc", "/sys"),
-)
-"""Places whose files come with the system if root owns them, so that links to them lose nothing."""
 _READING = os.O_RDONLY | os.O_CLOEXEC
 
 
@@ -420,22 +414,12 @@ class TreeCopy:
         os.utime(target, ns=times, follow_symlinks=False)
 
     def _record_link(self, entry: _Entry) -> None:
-        """Record a link that leads the site to files elsewhere, as on a larger disk."""
-        if self._reader is None:
-            return
-        try:
-            with userfiles.acting_as(self._reader.user):
-                found = os.open(entry.name, os.O_PATH | os.O_CLOEXEC, dir_fd=entry.directory)
-        except OSError:  # its target is missing, or the site can't reach it
-            return
-        try:
-            status, path = os.fstat(found), os.readlink(f"/proc/self/fd/{found}")
-        finally:
-            os.close(found)
-        has_content = stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)
-        is_systems = status.st_uid == 0 and _is_within(path, SYSTEM_DIRECTORIES)
-        if has_content and not is_systems and not _is_within(path, self._reader.roots):
-            self.copied.outside.add(_printable(path))
+        if self._reader is not None:
+            path = outside_target(
+                entry.directory, entry.name, self._reader.user, self._reader.roots
+            )
+            if path is not None:
+                self.copied.outside.add(_printable(path))
 
     def _record_owner(self, status: os.stat_result) -> None:
         self.copied.users.add(status.st_uid)
@@ -483,10 +467,6 @@ def _version(directory: int, name: str) -> tuple[int, int] | None:
     except FileNotFoundError:
         return None
     return status.st_ino, status.st_ctime_ns
-
-
-def _is_within(path: str, directories: Collection[str]) -> bool:
-    return any(f"{path}/".startswith(f"{directory}/") for directory in directories)
 
 
 def _printable(path: str) -> str:

@@ -18,7 +18,7 @@ from pathlib import Path
 from threading import Event
 from typing import Any
 
-from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 from twisted.internet.threads import deferToThread
@@ -327,7 +327,7 @@ class RedisEngine:
             await running
         finally:
             running.cancel()
-            _ = running.addErrback(lambda failure: failure.trap(CancelledError, DatabaseError))
+            _ = running.addErrback(lambda _: None)  # it was cancelled, or its error is known
 
 
 def _copy(dump: Path, copy: Path, user: pwd.struct_passwd | None, interrupt: Event) -> None:

@@ -1,0 +1,40 @@
+"""Finds the links that lead a site to files that its copies don't contain."""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Collection
+
+from ood.common.userfiles import Identity, acting_as
+
+SYSTEM_DIRECTORIES = (
+    *(f"{top}/{name}" for top in ("", "/usr", "/usr/local") for name in ("bin", "sbin", "lib")),
+    *("/lib64", "/usr/lib64", "/usr/libexec", "/usr/include", "/usr/local/include", "/snap"),
+    *(f"/usr/share/{name}" for name in ("ca-certificates", "fonts", "nodejs", "zoneinfo")),
+    *("/etc/ssl/certs", "/proc", "/sys"),
+)
+"""Places whose files come with the system if root owns them, so that links to them lose nothing."""
+
+
+def outside_target(directory: int, name: str, user: Identity, roots: Collection[str]) -> str | None:
+    """Return the real path of a link's target, if that has content and is in none of ``roots``.
+
+    :param user: the site's user, with whose rights the link is followed.
+    """
+    try:
+        with acting_as(user):
+            found = os.open(name, os.O_PATH | os.O_CLOEXEC, dir_fd=directory)
+    except OSError:  # its target is missing, or the site can't reach it
+        return None
+    try:
+        status, path = os.fstat(found), os.readlink(f"/proc/self/fd/{found}")
+    finally:
+        os.close(found)
+    has_content = stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)
+    is_systems = status.st_uid == 0 and _is_within(path, SYSTEM_DIRECTORIES)
+    return path if has_content and not is_systems and not _is_within(path, roots) else None
+
+
+def _is_within(path: str, directories: Collection[str]) -> bool:
+    return any(f"{path}/".startswith(f"{directory}/") for directory in directories)
