@@ -73,6 +73,12 @@ Separate the items of a list with commas, or write it as JSON. `args` and `nodeA
 words as in a shell.
 """
 
+ADMIN_KEYS = [name for name, key in APP_KEYS.items() if not key.in_project and not key.internal]
+PROJECT_NOTE = f"""
+A project's [`ood.json`](projects.md#settings-in-the-project) can set all of these but
+{", ".join(f"`{name}`" for name in ADMIN_KEYS)}.
+"""
+
 DYNAMIC_DEFAULTS = {
     "httpPort": "80 for root, else 8080",
     "httpsPort": "443 for root, else 8443",
@@ -116,6 +122,7 @@ def page() -> str:
             MACHINE_NOTE.rstrip("\n"),
             APP_HEAD.rstrip("\n"),
             *_table(APP_KEYS, App),
+            PROJECT_NOTE.rstrip("\n"),
             "",
         ]
     )

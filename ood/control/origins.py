@@ -18,11 +18,18 @@ from ood.model.logins import DATABASE
 from ood.model.release import Order, Release
 from ood.model.schema import APP_KEYS, check_app, parse_value
 from ood.model.schema.key import stored_key
+from ood.model.tightening import tightened
 
 SHARED = "shared"
 """Paths that releases share; the app's own files are added to them."""
 SCRIPT = "script"
 """The answer that selects the start script; with a source it is detected again in each release."""
+
+
+class Loosening(str):
+    """An overruled key whose value would have loosened another of the user's settings."""
+
+    __slots__ = ()
 
 
 def with_written(app: App, paths: Iterable[str]) -> App:
@@ -50,12 +57,15 @@ def with_release(name: str, app: App, release: Release) -> tuple[App, tuple[str,
     """
     base = without_release(app)
     plain, origins = to_plain(base), dict(base.origins)
+    # An earlier ood may have accepted more keys from the release's file.
+    refused = {key for key, entry in APP_KEYS.items() if not entry.in_project}
+    config = {key: value for key, value in release.config.items() if key not in refused}
     supplied = {
-        key: (value, origin)
-        for values, origin in ((release.found, FOUND), (release.config, release.config_file))
+        stored_key(APP_KEYS, plain, key): (value, origin)
+        for values, origin in ((release.found, FOUND), (config, release.config_file))
         for key, value in _entries(values, origin)
     }
-    overruled = []
+    overruled: list[str] = []
     app_paths = plain.get(SHARED, [])
     if app_paths and SHARED in supplied:  # the app's data is in both, and neither may be lost
         value, _ = supplied.pop(SHARED)
@@ -65,8 +75,12 @@ def with_release(name: str, app: App, release: Release) -> tuple[App, tuple[str,
             if _get(plain, key) != value:
                 overruled.append(key)
             continue
-        _set(plain, key, value)
-        origins[key] = origin
+        kept = tightened(base, key, value)
+        if kept != value:
+            overruled.append(Loosening(key))
+        if kept is not None:
+            _set(plain, key, kept)
+            origins[key] = origin
     return _checked(name, plain, origins), tuple(overruled)
 
 
@@ -198,6 +212,12 @@ def notes(name: str, release: Release, overruled: tuple[str, ...]) -> Iterator[s
         yield f"settings from {release.config_file}: {', '.join(release.config)}"
     for key in overruled:
         where = release.config_file if key.partition(".")[0] in release.config else "the release"
+        if isinstance(key, Loosening):
+            yield (
+                f"{key} from {where} is not used where it could loosen your own settings (to "
+                f"change them: ood config -a {quote(name)} -s {quote(key)} VALUE)"
+            )
+            continue
         yield (
             f"{key} stays as you set it; {where} has another value (to use that: ood config "
             f"-a {quote(name)} --unset {quote(key)})"

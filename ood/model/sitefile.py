@@ -1,7 +1,8 @@
 """The site's own file: ``ood.json``, or the key ``ood`` in ``package.json``.
 
-It has the keys of ``ood config -a``, but is written by the site's developer. Values that would give
-the developer more rights than the site has are ignored.
+It has the keys of ``ood config -a``, but is written by the site's developer. Keys that aren't
+marked ``in_project`` are ignored, and so are values that would give the developer more rights than
+the site has.
 """
 
 from __future__ import annotations
@@ -27,25 +28,6 @@ PACKAGE_FILE = "package.json"
 """Alternative location of the configuration, under :data:`PACKAGE_KEY`."""
 PACKAGE_KEY = "ood"
 
-MACHINE_KEYS = frozenset(
-    {
-        "user",
-        "group",
-        "cwd",
-        "port",
-        "default",
-        "source",
-        "ref",
-        "onPush",
-        "upstreams",
-        "routes",
-        "dependsOn",
-        "partOf",
-        "openPorts",
-        "machines",
-    }
-)
-"""Keys that concern other users, apps, ports and servers."""
 WITHIN_RELEASE = frozenset({"node", "npm", "none"})
 """Interpreters that ood provides, or that are part of the release."""
 _SECRET = re.compile(r"SECRET|TOKEN|KEY|PASS|PWD|CREDENTIAL|PRIVATE|DSN|SALT", re.IGNORECASE)
@@ -132,8 +114,8 @@ def _why_forbidden(app: str, key: str, value: Any) -> str:
     by_hand = f"set it with: ood config -a {quote(app)} -s {quote(key)} VALUE"
     if APP_KEYS[key].internal:
         return f"it is set by {APP_KEYS[key].set_by}"
-    if key in MACHINE_KEYS or (key == "type" and value == PROXY):
-        return f"it affects more than this site; {by_hand}"
+    if not APP_KEYS[key].in_project or (key == "type" and value == PROXY):
+        return f"it is up to the machine's administrator; {by_hand}"
     if key == "interpreter" and value not in WITHIN_RELEASE:
         return f"that program is not part of the release; {by_hand}"
     outside = next(filter(_escapes, _paths(key, value)), "")

@@ -43,39 +43,46 @@ APP_KEYS: Mapping[str, Key] = {
         valuetypes.choice(*APP_TYPES),
         "Type of app: node is a server that ood runs, worker a program without a port, "
         "job a scheduled program; proxy forwards to other servers, static serves files.",
+        in_project=True,
     ),
     "cwd": Key(valuetypes.ABSOLUTE_PATH, "Working directory."),
     "port": Key(valuetypes.port(), "The app's own port on 127.0.0.1, passed to it as PORT."),
     "script": Key(
         valuetypes.TEXT,
         "File to run, relative to cwd; with interpreter npm, a script in package.json.",
+        in_project=True,
     ),
-    "args": Key(appvalues.ARGUMENTS, "Arguments for the script."),
-    "nodeArgs": Key(appvalues.ARGUMENTS, "Arguments for Node itself."),
+    "args": Key(appvalues.ARGUMENTS, "Arguments for the script.", in_project=True),
+    "nodeArgs": Key(appvalues.ARGUMENTS, "Arguments for Node itself.", in_project=True),
     "interpreter": Key(
         valuetypes.TEXT,
         "Program that runs the script: node, npm or another one; none if the script is executable.",
+        in_project=True,
     ),
     "node": Key(
         NODE_VERSION,
         "Acceptable versions of Node, such as 22; downloaded if the machine doesn't have "
         "one. By default what the app's files require (engines, .nvmrc and others).",
+        in_project=True,
     ),
-    "env": Key(appvalues.ENVIRONMENT, "Environment variables."),
+    "env": Key(appvalues.ENVIRONMENT, "Environment variables.", in_project=True),
     "instances": Key(
         appvalues.INSTANCES,
         "Number of workers. Within a range it follows the load; with 0-N, the app sleeps while "
         "nobody visits it.",
+        in_project=True,
     ),
     "idleTimeout": Key(
         valuetypes.DURATION,
         "Time without requests and open WebSockets after which an app with instances 0-N sleeps.",
+        in_project=True,
     ),
     "wakeOnChecks": Key(
         valuetypes.BOOLEAN,
         "Whether health checks from outside wake an app and keep it awake, as visitors do.",
+        in_project=True,
     ),
-    "domains": Key(DOMAINS, "Additional host names of the app."),
+    "domains": Key(DOMAINS, "Additional host names of the app.", in_project=True),
     "default": Key(valuetypes.BOOLEAN, "Whether the app gets requests for unknown hosts."),
     "user": Key(
         USER,
@@ -87,77 +94,104 @@ APP_KEYS: Mapping[str, Key] = {
         valuetypes.choice("auto", "guard", "cluster", "never"),
         "How connections reach Node: handed over by ood's guard module or cluster's "
         "channel, always proxied (never), or auto.",
+        in_project=True,
     ),
     "waitReady": Key(
-        valuetypes.BOOLEAN, "Whether a worker is online only after it calls process.send('ready')."
+        valuetypes.BOOLEAN,
+        "Whether a worker is online only after it calls process.send('ready').",
+        in_project=True,
     ),
-    "listenTimeout": Key(valuetypes.DURATION, "Time a new worker has to start answering."),
+    "listenTimeout": Key(
+        valuetypes.DURATION, "Time a new worker has to start answering.", in_project=True
+    ),
     "killTimeout": Key(
         valuetypes.DURATION,
         "Time a worker has to finish its requests when it is stopped, and the same again to exit.",
+        in_project=True,
     ),
-    "stopSignal": Key(STOP_SIGNAL, "Signal that asks a worker to exit."),
+    "stopSignal": Key(STOP_SIGNAL, "Signal that asks a worker to exit.", in_project=True),
     "healthPath": Key(
         URL_PATH,
         "Path for health checks of new workers and of upstream servers; a status from 200 "
         "to 399 is healthy.",
+        in_project=True,
     ),
-    "healthTimeout": Key(valuetypes.DURATION, "Timeout of a health check."),
+    "healthTimeout": Key(valuetypes.DURATION, "Timeout of a health check.", in_project=True),
     "hangTimeout": Key(
         valuetypes.DURATION,
         "Time a worker can be silent while other visitors wait for it, before it is replaced; 0 is "
         "no limit.",
+        in_project=True,
     ),
-    "autorestart": Key(valuetypes.BOOLEAN, "Whether a worker that exits is restarted."),
+    "autorestart": Key(
+        valuetypes.BOOLEAN, "Whether a worker that exits is restarted.", in_project=True
+    ),
     "minUptime": Key(
-        valuetypes.DURATION, "A worker that exits before this time has failed to start properly."
+        valuetypes.DURATION,
+        "A worker that exits before this time has failed to start properly.",
+        in_project=True,
     ),
     "maxRestarts": Key(
         valuetypes.integer(1, 1000),
         "Consecutive exits before minUptime after which the app is errored.",
+        in_project=True,
     ),
     "expBackoffRestartDelay": Key(
-        valuetypes.DURATION, "First delay after an exit before minUptime; it doubles up to 15 s."
+        valuetypes.DURATION,
+        "First delay after an exit before minUptime; it doubles up to 15 s.",
+        in_project=True,
     ),
     "restartDelay": Key(
-        valuetypes.DURATION, "Minimum delay before a worker that died is replaced."
+        valuetypes.DURATION, "Minimum delay before a worker that died is replaced.", in_project=True
     ),
     "maxMemoryRestart": Key(
         valuetypes.SIZE,
         "Memory that a worker and its child processes can use before it is gracefully replaced.",
+        in_project=True,
     ),
     "memoryLimit": Key(
         valuetypes.SIZE,
         "Memory that a worker and its child processes can't exceed: the kernel kills a process "
         "that tries.",
+        in_project=True,
     ),
     "cpuLimit": Key(
-        appvalues.PROCESSORS, "Processor time that a worker and its child processes can use."
+        appvalues.PROCESSORS,
+        "Processor time that a worker and its child processes can use.",
+        in_project=True,
     ),
     "overlap": Key(
         valuetypes.BOOLEAN,
         "Whether a restart starts the new worker before it stops the old one. If not, "
         "requests wait in between. By default, ood finds out what the app needs.",
+        in_project=True,
     ),
-    "cronRestart": Key(appvalues.SCHEDULE, "When the workers are gracefully restarted."),
-    "schedule": Key(appvalues.SCHEDULE, "When the job runs (type job)."),
-    "timezone": Key(appvalues.TIMEZONE, "Time zone of schedule and cronRestart."),
+    "cronRestart": Key(
+        appvalues.SCHEDULE, "When the workers are gracefully restarted.", in_project=True
+    ),
+    "schedule": Key(appvalues.SCHEDULE, "When the job runs (type job).", in_project=True),
+    "timezone": Key(appvalues.TIMEZONE, "Time zone of schedule and cronRestart.", in_project=True),
     "watch": Key(
         appvalues.WATCH,
         "Whether workers are gracefully restarted when files in cwd change, or only the "
         "named files and directories.",
+        in_project=True,
     ),
     "ignoreWatch": Key(
         appvalues.GLOBS,
         "Files that watch ignores, besides node_modules, logs, uploads, databases, editors' files "
         "and hidden files (except .env).",
+        in_project=True,
     ),
     "spare": Key(
         valuetypes.integer(0, 1),
         "1 keeps an extra worker without requests, which replaces one that dies; its "
         "NODE_APP_INSTANCE is a higher number.",
+        in_project=True,
     ),
-    "accessLog": Key(ACCESS_LOG, "Format of the app's access log (ood log APP --access)."),
+    "accessLog": Key(
+        ACCESS_LOG, "Format of the app's access log (ood log APP --access).", in_project=True
+    ),
     "dependsOn": Key(
         APPS,
         "Apps that must answer before this one starts; after 30 s it starts anyway.",
@@ -165,7 +199,7 @@ APP_KEYS: Mapping[str, Key] = {
     "partOf": Key(
         APP,
         "The site that this app is a part of, such as its API: it is started, stopped, restarted, "
-        "updated, rolled back and deleted together with the site.",
+        "updated, rolled back and deleted together with the site, whose guards cover it.",
     ),
     "openPorts": Key(
         appvalues.PORTS,
@@ -191,11 +225,13 @@ APP_KEYS: Mapping[str, Key] = {
     "directory": Key(
         appvalues.DIRECTORY,
         "The app's directory within its sources, if they contain several apps.",
+        in_project=True,
     ),
     "shared": Key(
         appvalues.SHARED,
         "Files and directories that the app writes to; they are kept in its data "
         "directory and available in every release.",
+        in_project=True,
     ),
     **SITE_KEYS,
     "maintenance": Key(

@@ -20,11 +20,15 @@ class Key:
     """:ivar kind: type of the value.
     :ivar doc: its description, one sentence.
     :ivar set_by: the commands that set it, if ``ood config`` doesn't.
+    :ivar in_project: whether a project's own ``ood.json`` may set it. That requires that it
+        concerns no other site, user or port, and that :mod:`ood.model.tightening` keeps it from
+        loosening the administrator's guards.
     """
 
     kind: ValueType
     doc: str
     set_by: str = ""
+    in_project: bool = False
 
     @property
     def internal(self) -> bool:

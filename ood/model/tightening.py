@@ -1,0 +1,123 @@
+"""Limits the guards that a release brings to what the administrator allows.
+
+A release may add guards. Ignoring them whenever the administrator has some too would open what they
+protect, so a client has to pass both.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from ipaddress import ip_network
+from typing import Any
+
+import msgspec
+
+from ood.model.document import App
+from ood.model.networks import EVERYBODY, Network
+from ood.model.rules import PathRule, rate_of
+from ood.model.urlpath import is_below
+
+
+def tightened(admin: App, key: str, value: Any) -> Any:
+    """Return a release's value without what would loosen a guard; None if nothing is left.
+
+    :param admin: the app with the administrator's settings only; ``key`` is not among them.
+    :param key: a key, or ``KEY.ENTRY``.
+    :param value: as it is stored.
+    """
+    head, _, entry = key.partition(".")
+    if head in {"basicAuth", "basicAuthPaths"}:
+        return None if admin.basic_auth else value
+    if head == "rateLimitBurst":
+        return None if admin.rate_limit else value
+    if head == "rateLimitAllow":
+        limited = admin.rate_limit or any(rule.rate_limit for rule in admin.rules.values())
+        return None if limited else value
+    if head == "allow":
+        # The longer prefix would win. For the same network, deny does.
+        denied = _Access((), admin.deny)
+        allowed = [str(denied.match(ip_network(text)) or text) for text in value]
+        return value if allowed == list(value) else list(dict.fromkeys(allowed))
+    if head == "rules":
+        rule = msgspec.convert(value, PathRule)
+        kept = _rule(admin, entry, rule)
+        return value if kept == rule else msgspec.to_builtins(kept) or None
+    return value
+
+
+def _rule(admin: App, path: str, rule: PathRule) -> PathRule:
+    """Return a rule for ``path`` that only adds to the administrator's settings there."""
+    above = [
+        admin.rules[prefix]
+        for prefix in sorted(admin.rules, key=len, reverse=True)
+        if not path.startswith("/") or is_below(path.encode(), prefix.rstrip("/").encode())
+    ]
+    inherited = (admin.headers, *(rule.headers for rule in above))
+    fixed = {name.lower() for headers in inherited for name in headers}
+    headers = {name: text for name, text in rule.headers.items() if name.lower() not in fixed}
+    changes: dict[str, Any] = {"headers": headers}
+
+    def source(*fields: str) -> App | PathRule:
+        """Return the administrator's settings from which ``path`` inherits these fields."""
+        rules = (rule for rule in above if any(getattr(rule, name) is not None for name in fields))
+        return next(rules, admin)
+
+    access = source("allow", "deny")
+    if (rule.allow is not None or rule.deny is not None) and (access.allow or access.deny):
+        changes |= _both(_Access(access.allow, access.deny), _Access(rule.allow, rule.deny))
+    if rule.basic_auth is not None:
+        changes["basic_auth"] = _users(admin, source("basic_auth"), rule.basic_auth)
+    if rule.rate_limit is not None and _is_faster(rule, source("rate_limit")):
+        changes |= {"rate_limit": None, "rate_limit_burst": None}
+    for name in ("body_limit", "response_timeout"):
+        most, wanted = getattr(source(name), name), getattr(rule, name)
+        if most and wanted is not None and not 0 < wanted <= most:
+            changes[name] = None
+    return msgspec.structs.replace(rule, **changes)
+
+
+def _users(admin: App, source: App | PathRule, wanted: tuple[str, ...]) -> tuple[str, ...] | None:
+    """Return the users for a rule that names ``wanted``; None if it has to inherit them."""
+    admitted = tuple(source.basic_auth or admin.basic_auth)
+    if not wanted:
+        return None if admitted or admin.basic_auth_paths else wanted
+    return tuple(user for user in wanted if user in admitted) or admitted or wanted
+
+
+def _is_faster(rule: PathRule, limit: App | PathRule) -> bool:
+    """Whether a rule admits more requests than ``limit``, in the long run or at once."""
+    if not limit.rate_limit:
+        return False
+    if not rule.rate_limit:
+        return True
+    (requests, seconds), (most, period) = rate_of(rule.rate_limit), rate_of(limit.rate_limit)
+    burst = rule.rate_limit_burst or requests
+    return requests * period > most * seconds or burst > (limit.rate_limit_burst or most)
+
+
+class _Access:
+    """``allow`` and ``deny``, asked about whole networks."""
+
+    def __init__(self, allow: Iterable[str] | None, deny: Iterable[str] | None) -> None:
+        self.decisions = {ip_network(text): True for text in allow or ()}
+        self._otherwise = not self.decisions
+        self.decisions |= {ip_network(text): False for text in deny or ()}
+
+    def match(self, network: Network) -> Network | None:
+        """Return the narrowest listed network that contains ``network``."""
+        around = (network.supernet(bits) for bits in range(network.prefixlen + 1))
+        return next((wider for wider in around if wider in self.decisions), None)
+
+    def allows(self, network: Network) -> bool:
+        found = self.match(network)
+        return self._otherwise if found is None else self.decisions[found]
+
+
+def _both(first: _Access, second: _Access) -> dict[str, Sequence[str]]:
+    """Return ``allow`` and ``deny`` for the clients that both admit."""
+    networks = {**dict.fromkeys(map(ip_network, EVERYBODY)), **first.decisions, **second.decisions}
+    allowed = {network: first.allows(network) and second.allows(network) for network in networks}
+    return {
+        "allow": tuple(str(network) for network in networks if allowed[network]),
+        "deny": tuple(str(network) for network in networks if not allowed[network]),
+    }

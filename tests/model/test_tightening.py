@@ -1,0 +1,84 @@
+"""A release may add guards to the administrator's, and never loosens them."""
+
+from __future__ import annotations
+
+from ipaddress import ip_network
+from typing import Any
+
+from hypothesis import given
+from hypothesis import strategies as st
+from twisted.trial.unittest import SynchronousTestCase
+
+from ood.control.origins import with_release
+from ood.model.document import App, to_plain
+from ood.model.passwords import make_hash
+from ood.model.schema import changed_app
+from ood.proxy.core.rules.networks import AccessRules
+from tests.control.test_origins import NAME, release
+
+HASH = make_hash(b"secret", b"0123456789abcdef")
+NETWORKS = ("0.0.0.0/0", "10.0.0.0/8", "10.1.0.0/16", "10.1.1.0/24", "192.0.2.0/24", "fd00::/8")
+CLIENTS = ("::1", *(str(ip_network(text)[1]) for text in NETWORKS))
+networks = st.lists(st.sampled_from(NETWORKS), max_size=3, unique=True)
+
+
+def deployed(admin: dict[str, Any], project: dict[str, Any]) -> App:
+    app = changed_app("a", App(port=3001, source="/srv/site", release=NAME), admin)
+    return with_release("a", app, release({}, project))[0]
+
+
+def admitted(allow: Any, deny: Any) -> set[str]:
+    return set(filter(AccessRules(allow or (), deny or ()).allows, CLIENTS))
+
+
+def lists(allow: list[str], deny: list[str]) -> dict[str, list[str]]:
+    return {key: value for key, value in (("allow", allow), ("deny", deny)) if value}
+
+
+class TighteningTests(SynchronousTestCase):
+    @given(networks, networks, networks.filter(bool), networks)
+    def test_rule_admits_the_addresses_that_both_admit(
+        self, allow: list[str], deny: list[str], wanted: list[str], unwanted: list[str]
+    ) -> None:
+        rule = deployed(lists(allow, deny), {"rules": {"/a": lists(wanted, unwanted)}}).rules["/a"]
+        both = admitted(allow, deny) & admitted(wanted, unwanted)
+        self.assertEqual(both, admitted(rule.allow, rule.deny))
+
+    @given(networks, networks.filter(bool))
+    def test_allow_makes_no_exception_from_deny(self, deny: list[str], wanted: list[str]) -> None:
+        app = deployed(lists([], deny), {"allow": wanted})
+        self.assertEqual(admitted((), deny) & admitted(wanted, ()), admitted(app.allow, app.deny))
+
+    def test_loosening_values_are_not_used(self) -> None:
+        admin = {
+            "basicAuth.ann": HASH, "rateLimit": "10/s", "bodyLimit": "1M", "responseTimeout": "5s",
+            "headers.X-Frame-Options": "DENY", "rules./login": "rateLimit=5/m",
+        }  # fmt: skip
+        before = {**to_plain(deployed(admin, {})), "origins": None}
+        for project in (
+            {"basicAuth": {"eve": HASH}},
+            {"basicAuthPaths": ["/nothing"]},
+            {"rateLimitBurst": 1000},
+            {"rateLimitAllow": ["all"]},
+            {"maintenanceAllow": ["all"]},
+            {"headers": {"x-frame-options": ""}},
+            {"rules": {"/": "basicAuth=off rateLimit=off bodyLimit=off responseTimeout=0"}},
+            {"rules": {"/a": "rateLimit=1/s rateLimitBurst=99 bodyLimit=2M"}},
+            {"rules": {"/login/x": "rateLimit=1/s"}},
+            {"rules": {"*.html": {"headers": {"x-frame-options": ""}}}},
+        ):
+            after = {**to_plain(deployed(admin, project)), "origins": None}
+            self.assertEqual(before, after, project)
+
+    def test_tighter_values_are_used(self) -> None:
+        admin = {"basicAuth.ann": HASH, "basicAuth.bob": HASH, "rules./a": "basicAuth=bob",
+                 "rateLimit": "10/s", "bodyLimit": "1M"}  # fmt: skip
+        tight = "basicAuth=ann rateLimit=5/m bodyLimit=1K"
+        app = deployed(admin, {"rules": {"/b": tight, "/a/b": "basicAuth=ann,bob"}})
+        self.assertEqual(changed_app("a", app, {"rules./b": tight}).rules["/b"], app.rules["/b"])
+        self.assertEqual(("bob",), app.rules["/a/b"].basic_auth)
+
+    def test_project_keeps_its_own_guards_and_exceptions(self) -> None:
+        project = {"basicAuth": {"dev": HASH}, "rules": {"/hook": "basicAuth=off"}}
+        app = deployed({"deny": "192.0.2.0/24"}, project)
+        self.assertEqual((["dev"], ()), (list(app.basic_auth), app.rules["/hook"].basic_auth))
