@@ -177,6 +177,7 @@ def _confirm_user(output: Output, values: dict[str, Any], *, confirmed: bool) ->
     """Ask whether an app should really run as root.
 
     Scripts aren't prompted: for them, an app in a root-owned directory has always run as root.
+    They get a warning.
 
     :raises RootRefusedError: the user declined.
     """
@@ -186,6 +187,11 @@ def _confirm_user(output: Output, values: dict[str, Any], *, confirmed: bool) ->
     root_owned = "user" not in values and Path(values["cwd"]).stat().st_uid == 0
     if root_owned and not asks:
         values["user"] = "root"
+        if not confirmed:
+            output.remark(
+                f"Warning: this app runs as root, because root owns {values['cwd']}. Pass "
+                "--user new to give it a user of its own, or --user root if it needs root."
+            )
     elif asks:
         if root_owned:
             values["user"] = choose_user(output)
