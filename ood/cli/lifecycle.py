@@ -18,7 +18,7 @@ from ood.cli.session import CommandContext, Invocation
 from ood.cli.status.describe import Status, advice_line, closed_ports, one_line_status, with_parts
 from ood.cli.text import count
 from ood.errors import NotFoundError, OodError
-from ood.model.remarks import OPEN_PORTS
+from ood.model.remarks import EXPOSED, OPEN_PORTS
 
 ALL = "all"
 """Means every app, unless one has this name."""
@@ -121,7 +121,8 @@ def _show(session: CommandContext, status: Status) -> None:
     else:
         session.output.sentence(one_line_status(status))
         show_problems(session, status)
-        for text in closed_ports(status):
+        advice = (entry["text"] for entry in status.get("advice", ()))
+        for text in (*(text for text in advice if text.startswith(EXPOSED)), *closed_ports(status)):
             session.output.sentence(f"{status['name']}: {text}")
 
 

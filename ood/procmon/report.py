@@ -7,11 +7,12 @@ from collections.abc import Iterator, Sequence
 import msgspec
 
 from ood.model.apptypes import NODE
-from ood.model.remarks import HELD, OLDER_SETTINGS, OPEN_PORTS
+from ood.model.remarks import EXPOSED, HELD, OLDER_SETTINGS, OPEN_PORTS
 from ood.model.status import Advice, AppStatus, WorkerStatus
 from ood.procmon.baseapp import BaseApp
 from ood.procmon.endpoints.base import HandoffEndpoint
 from ood.procmon.endpoints.joined import JoinedEndpoint
+from ood.procmon.endpoints.port import PortEndpoint
 from ood.procmon.system.accounts import name_of
 from ood.procmon.workers.launcher import Launcher
 from ood.procmon.workers.slot import Slot
@@ -157,15 +158,26 @@ def app_status(launcher: Launcher, slots: Sequence[Slot], work: Sequence[str]) -
         requests_per_second=recent.requests_per_second,
         **recent.status_fields(),
         loop_lag_ms=max(lags, default=None),
-        proxied_because=settings.proxied_because(),
+        proxied_because=settings.proxied_because() or (("partOf",) if app.hosts.every else ()),
         workers=(*wanted, *rest),
         advice=(
+            *_exposure_advice(launcher),
             *_port_advice(app),
             *_session_advice(app),
             *_sleep_advice(app, work),
             *_memory_advice(app),
         ),
     )
+
+
+def _exposure_advice(launcher: Launcher) -> Iterator[Advice]:
+    """Yield a warning about workers that have opened their ports to other machines."""
+    endpoints = (endpoint for worker in launcher.workers for endpoint in worker.endpoints)
+    ports = (endpoint for endpoint in endpoints if isinstance(endpoint, PortEndpoint))
+    exposed = [str(endpoint.port) for endpoint in ports if endpoint.listening and endpoint.exposed]
+    if exposed:
+        where = f"(port {', '.join(exposed)}), where no password, rule or HTTPS applies"
+        yield Advice(text=f"{EXPOSED} {where}; make the program listen on 127.0.0.1")
 
 
 def _port_advice(app: BaseApp) -> Iterator[Advice]:

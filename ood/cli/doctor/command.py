@@ -8,7 +8,7 @@ from dataclasses import asdict
 from typing import Any
 
 from ood.cli.access import ApiError
-from ood.cli.doctor import apps, cluster, machine, service
+from ood.cli.doctor import apps, cluster, exposure, machine, service
 from ood.cli.doctor.facts import FAIL, OK, WARN, Finding, MachineFacts
 from ood.cli.doctor.gather import gather
 from ood.cli.output import Output, adapt_sudo
@@ -33,6 +33,7 @@ CHECKS: tuple[Callable[[MachineFacts], Iterator[Finding]], ...] = (
     service.check_error_pages,
     service.check_notify,
     service.check_backups,
+    exposure.check_exposure,
     apps.check_stickiness,
     apps.check_upstreams,
     apps.check_names,

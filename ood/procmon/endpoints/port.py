@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import random
 import socket
+from contextlib import suppress
+from ipaddress import ip_address
 
 from ood.errors import WorkerError
 from ood.interfaces import Backend, BackendConnection
 from ood.net.connect import accepts, connect_local
+from ood.net.interfaces import addresses
+from ood.net.socketowners import listening_user
 from ood.procmon.endpoints.base import Endpoint
 
 FREE_PORT_FIRST = 20_000
@@ -58,6 +62,20 @@ class PortEndpoint(Endpoint):
     def drained(self) -> bool:
         """Whether the proxy's last connection to it is closed."""
         return self.backend.pipes == 0
+
+    @property
+    def exposed(self) -> bool:
+        """Whether its port is open on an address other than loopback, as the kernel reports."""
+        for address in ("0.0.0.0", "::", *addresses()):  # noqa: S104 - nothing is bound to it
+            parsed = ip_address(address)
+            family = socket.AF_INET if parsed.version == 4 else socket.AF_INET6
+            with suppress(OSError):  # the kernel has no IPv6, or the address has a zone
+                if (
+                    not parsed.is_loopback
+                    and listening_user(family, address, self.port) is not None
+                ):
+                    return True
+        return False
 
     def connect(self) -> BackendConnection | None:
         sock = connect_local(self.port, self.owner)

@@ -19,6 +19,7 @@ from ood.errors import ConflictError, OodError, WorkerError
 from ood.model.apptypes import JOB
 from ood.model.document import App
 from ood.model.placeholders import INSTANCE, with_databases
+from ood.net.connect import LOOPBACK
 from ood.net.fdchannel import FdChannel
 from ood.procmon.baseapp import BaseApp
 from ood.procmon.core import environment, join
@@ -30,6 +31,9 @@ from ood.procmon.system.command import OWN_PROGRAMS, ResolvedCommand, command, p
 from ood.procmon.system.inheritance import SavedWorker
 from ood.procmon.system.process import AdoptedProcess, RootProcess, silent_input, spawn
 from ood.procmon.workers.worker import Worker, WorkerOwner
+
+LOOPBACK_PRELOAD = "loopback.cjs"
+"""The module beside the guard for workers without it."""
 
 
 def mode(app: App, guard_unsupported: bool) -> str:
@@ -57,6 +61,11 @@ def _uses_permission_model(app: App) -> bool:
         script = str(scripts.get(app.script or "start")) if isinstance(scripts, dict) else ""
     options = [*app.node_args, *app.env.get("NODE_OPTIONS", "").split(), *script.split()]
     return any(option in ("--permission", "--experimental-permission") for option in options)
+
+
+def _takes_preload(app: App) -> bool:
+    """Whether the program is Node, and may load the module that keeps its port to this machine."""
+    return app.interpreter in ("node", "npm") and not _uses_permission_model(app)
 
 
 def _has_ipc(app: App) -> bool:
@@ -197,7 +206,13 @@ class Launcher:
         options = env.get("NODE_OPTIONS", "")
         if settings.node_args and settings.interpreter != "node":
             env["NODE_OPTIONS"] = options = environment.with_arguments(options, settings.node_args)
-        if record.mode == "guard" or (record.mode == "port" and settings.handoff != "never"):
+        if port is not None and "HOST" not in app_env and not _takes_preload(settings):
+            env["HOST"] = LOOPBACK  # only here: some apps take it for their public name
+        if port is not None and settings.handoff == "never":
+            if not _uses_permission_model(settings):
+                preload = str(Path(context.guard).with_name(LOOPBACK_PRELOAD))
+                env["NODE_OPTIONS"] = environment.with_arguments(options, ("--require", preload))
+        elif record.mode in ("guard", "port"):
             debugged = bool(settings.inspectors)
             env["NODE_OPTIONS"] = environment.with_guard(options, context.guard, debugged=debugged)
             env.update(OOD_JOIN=str(listener.join_path), OOD_BACK=str(listener.back_path))

@@ -1,0 +1,20 @@
+"""Checks for ways to an app that go round ood."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from shlex import quote
+
+from ood.cli.doctor.facts import WARN, Finding, MachineFacts
+from ood.model.remarks import EXPOSED
+
+
+def check_exposure(facts: MachineFacts) -> Iterator[Finding]:
+    """Check that other machines can't connect to workers."""
+    for status in facts.statuses:
+        name = status["name"]
+        for advice in status.get("advice", ()):
+            if advice["text"].startswith(EXPOSED):
+                yield Finding(
+                    WARN, "app", f"{name}: {advice['text']}", f"then: ood restart {quote(name)}"
+                )
