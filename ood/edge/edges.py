@@ -56,7 +56,7 @@ APP_FIELDS = (
     *RULE_FIELDS,
     *("type", "running", "port", "cwd", "domains", "default", "access_log", "sticky"),
     *("upstreams", "balance", "max_fails", "fail_timeout", "wake_on_checks"),
-    *("health_path", "health_timeout", "health_interval"),
+    *("health_path", "health_timeout", "health_interval", "part_of"),
 )
 """Fields of an app that edges need: nothing with secrets of its program or its source."""
 

@@ -316,6 +316,17 @@ class App(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
         keys = tuple(key for key in EVERY_REQUEST if getattr(self, names[key]))
         return (*keys, "sticky") if self.sticky == "cookie" else keys
 
+    @property
+    def guards_paths(self) -> bool:
+        """Whether it admits other clients at some paths than at others."""
+        return bool(self.basic_auth_paths) or any(rule.is_guard for rule in self.rules.values())
+
+    @property
+    def is_guarded(self) -> bool:
+        """Whether it may refuse a client."""
+        limits = (self.basic_auth, self.allow, self.deny, self.client_ca, self.rate_limit)
+        return any(limits) or self.maintenance is not None or self.guards_paths
+
     def stickiness(self) -> str:
         if self.type == PROXY and self.sticky == "off":
             return {"ipHash": "ip", "cookie": "cookie"}.get(self.balance, "off")
@@ -355,6 +366,22 @@ class Document(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     def parts(self, name: str) -> tuple[str, ...]:
         """Return the apps that are parts of the site ``name``."""
         return tuple(one for one, app in self.apps.items() if app.part_of == name != one)
+
+    def enclosing(self, name: str) -> tuple[App, ...]:
+        """Return the site that the app ``name`` is a part of, that site's site, and so on."""
+        names = [name]
+        while (site := self.apps[names[-1]].part_of or "") in self.apps and site not in names:
+            names.append(site)
+        return tuple(self.apps[site] for site in names[1:])
+
+    def inherits_guards(self, name: str) -> bool:
+        """Whether the app ``name`` is a part of a site that may refuse a client."""
+        return self.apps[name].is_site and any(site.is_guarded for site in self.enclosing(name))
+
+    def proxied_because(self, name: str) -> tuple[str, ...]:
+        """Return the keys that make ood proxy every request of the app ``name``."""
+        keys = self.apps[name].proxied_because()
+        return (*keys, "partOf") if self.inherits_guards(name) else keys
 
     def with_app(self, name: str, app: App) -> Document:
         return msgspec.structs.replace(self, apps={**self.apps, name: app})

@@ -61,6 +61,12 @@ class PathRule(msgspec.Struct, frozen=True, omit_defaults=True, rename="camel"):
     request_buffering: bool | None = None
     headers: Mapping[str, str] = {}
 
+    @property
+    def is_guard(self) -> bool:
+        """Whether it changes who has access."""
+        values = (self.allow, self.deny, self.basic_auth, self.rate_limit)
+        return any(value is not None for value in values)
+
 
 class Redirect(msgspec.Struct, frozen=True, omit_defaults=True):
     to: str

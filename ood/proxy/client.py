@@ -449,7 +449,7 @@ class ClientConnection(ClientStream):
     def _start(self, request: Request) -> None:
         repeated = self._context.repeated
         if repeated.by_request:
-            cached = repeated.find(request, self._entry)
+            cached = repeated.find(request, self._entry, self._peer.address)
             if cached is not None:
                 self._repeat(cached.data, request)
                 return

@@ -130,7 +130,7 @@ class ProxyContext:
         self.any_worker = {
             name for name, app in apps.items() if app.type == NODE and app.stickiness() == "off"
         }
-        self.direct = {name for name in self.any_worker if not apps[name].proxied_because()}
+        self.direct = {name for name in self.any_worker if not document.proxied_because(name)}
         cached = set(self.cached_sites.default_lifetimes)
         self.cached_sites.converge(document)
         for name in cached - set(self.cached_sites.default_lifetimes):

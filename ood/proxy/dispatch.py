@@ -79,7 +79,9 @@ class Dispatcher:
         """Route a connection whose first request is known."""
         if isinstance(head, Request):
             if head.keep_alive:
-                app = incoming.entry.app or self._context.routes[head.host]
+                app = incoming.entry.app or self._context.routes.for_client(
+                    head.host, incoming.address[0], head.fields
+                )
                 backends = (
                     self.handoff_backends(app, head.target, incoming)
                     if app and head.plain

@@ -35,7 +35,7 @@ def serve_fast(
     if context.repeated.by_request and _repeat(context, incoming, request):
         return True
     entry = incoming.entry
-    app = entry.app or context.routes[request.host]
+    app = entry.app or context.routes.for_client(request.host, incoming.address[0], request.fields)
     if (
         app is None
         or app not in context.direct
@@ -68,7 +68,7 @@ def _repeat(context: ProxyContext, incoming: UnreadConnection, request: Request)
     """Resend the response to a recent identical request; return False if there is none."""
     if incoming.entry.scheme != b"http":
         return False
-    cached = context.repeated.find(request, incoming.entry)
+    cached = context.repeated.find(request, incoming.entry, incoming.address[0])
     if cached is not None:
         _send_last(context, incoming, request.end, cached.data)
     return cached is not None

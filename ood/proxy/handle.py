@@ -25,7 +25,7 @@ from ood.proxy.listener import EntryPoint
 from ood.proxy.paused import PausedRequest
 from ood.proxy.pushes import PushHandler
 from ood.proxy.siterules import Hold
-from ood.proxy.static.handler import StaticHandler, from_frontend, from_site
+from ood.proxy.static.choice import file_handler
 from ood.traffic.traffic import OpenRequest
 
 
@@ -33,9 +33,12 @@ def handle(
     context: ProxyContext, downstream: Downstream, entry: EntryPoint, request: Request, peer: Peer
 ) -> None:
     """Start the handler for ``request``, or respond at once."""
-    app = entry.app or context.routes[request.host]
+    routes = context.routes
+    app = entry.app or routes.for_client(request.host, peer.address, request.fields)
     if context.sites.behind_proxy and entry.sender in ("", app):
         peer = context.sites.real_peer(peer, request)
+        if app is not None and entry.app is None:
+            app = routes.for_client(request.host, peer.address, request.fields)
     downstream.peer = peer
     downstream.stats = OpenRequest(
         context.traffic, app or "", request, peer.address, downstream.version
@@ -55,7 +58,9 @@ def handle(
             downstream.page(_looped(context, app, request) or page)
             return
     if app is None:
-        downstream.page(context.sites.customize_page(localreply.unknown_host(request.host), ""))
+        local = routes.is_local(request.host)
+        missing = localreply.local_host() if local else localreply.unknown_host(request.host)
+        downstream.page(context.sites.customize_page(missing, ""))
     elif app in context.direct:
         _serve(context, downstream, RoutedRequest(app, request, peer), request, app)
     else:
@@ -153,17 +158,12 @@ def handler_of(
         changes = (*routed.changes, Compression(original))
         original, request = own_tags(original), own_tags(routed.request)
         routed = msgspec.structs.replace(routed, changes=changes, request=request)
-    if routed.app in context.statics:
-        request = routed.request.changed(fields=original.fields)
-        routed = msgspec.structs.replace(routed, request=request)
-        return StaticHandler(
-            context, downstream, routed, from_site(routed, context.statics[routed.app])
-        )
-    if routed.app in context.frontends:
-        found = from_frontend(routed, context.frontends[routed.app])
-        if not isinstance(found, RoutedRequest):
-            return StaticHandler(context, downstream, routed, found)
-        routed = found
+    if routed.app in context.statics or routed.app in context.frontends:
+        return file_handler(context, downstream, routed, original, _app_handler)
+    return _app_handler(context, downstream, routed)
+
+
+def _app_handler(context: ProxyContext, downstream: Downstream, routed: RoutedRequest) -> Handler:
     if routed.request.length and needs_buffering(context, routed):
         return BufferedRequest(context, downstream, routed)
     return Exchange(context, downstream, routed)

@@ -17,12 +17,14 @@ from ood.net.fdchannel import close_all
 
 REQUEST_BYTES_MAX = 8500
 """Longest request: two paths of up to 4,096 bytes, the kernel's limit."""
-ANSWER_BYTES_MAX = 64
-"""Longest answer: two numbers."""
+ANSWER_BYTES_MAX = 4200
+"""Longest answer: two numbers and a path."""
 
 Kind = Literal["site", "socket", "tls"]
 Openable = Mapping[Kind, Set[str]]
 """Files for edges: the roots of static apps, unix sockets, and files for TLS."""
+Opened = tuple[int, bytes]
+"""A descriptor, and :attr:`Answer.path`."""
 ANSWER_SECONDS = 2.0
 """Timeout of the answer, which blocks the edge: twice the time for opening, because there are other
 edges.
@@ -55,10 +57,12 @@ class Answer(msgspec.Struct, frozen=True, array_like=True, gc=False):
     """The helper's reply to a :class:`Request`.
 
     :ivar error: why there is no descriptor, an ``errno``; 0 if there is one.
+    :ivar path: where a site's file is below its root, without symbolic links.
     """
 
     number: int
     error: int = 0
+    path: bytes = b""
 
 
 encode = msgspec.msgpack.Encoder().encode
@@ -78,7 +82,7 @@ class Opener:
         self._sock = sock
         self._numbers = itertools.count(1)
 
-    def site_file(self, root: str, path: bytes) -> int:
+    def site_file(self, root: str, path: bytes) -> Opened:
         """Open the file at ``path`` below the root of a static app, if everybody may read it.
 
         :raises IsADirectoryError: it is a directory.
@@ -88,13 +92,13 @@ class Opener:
 
     def unix_socket(self, path: str) -> int:
         """Connect to a server of an app of type proxy."""
-        return self._ask("socket", path)
+        return self._ask("socket", path)[0]
 
     def tls_file(self, path: str) -> int:
         """Open a file for TLS to such a server."""
-        return self._ask("tls", path)
+        return self._ask("tls", path)[0]
 
-    def _ask(self, kind: Kind, place: str, path: bytes = b"") -> int:
+    def _ask(self, kind: Kind, place: str, path: bytes = b"") -> Opened:
         request = Request(next(self._numbers), kind, place, path)
         data = encode(request)
         if len(data) > REQUEST_BYTES_MAX:
@@ -111,7 +115,7 @@ class Opener:
             raise _error(answer.error)
         if not descriptors:
             raise _error(errno.EMFILE)  # the process has no free descriptor
-        return descriptors[0]
+        return descriptors[0], answer.path
 
     def _answer(self) -> tuple[Answer, list[int]]:
         data, descriptors, _, _ = socket.recv_fds(self._sock, ANSWER_BYTES_MAX, 1)
@@ -130,34 +134,33 @@ class RecentFiles:
     :param ask: opens a file by a site's root and its path below that.
     """
 
-    def __init__(self, clock: IReactorTime, ask: Callable[[str, bytes], int]) -> None:
+    def __init__(self, clock: IReactorTime, ask: Callable[[str, bytes], Opened]) -> None:
         self._clock = clock
         self._ask = ask
-        self._cache: dict[tuple[str, bytes], int] = {}  # descriptors, or negated errnos
+        self._cache: dict[tuple[str, bytes], Opened] = {}  # descriptors, or negated errnos
         self._timer: IDelayedCall | None = None
 
-    def open(self, root: str, path: bytes) -> int:
-        """Return a descriptor of a file; it belongs to the caller.
+    def open(self, root: str, path: bytes) -> Opened:
+        """Open a file; the descriptor belongs to the caller.
 
         :raises OSError: it can't be opened.
         """
         found = self._cache.get((root, path))
-        if found is not None and found >= 0 and not os.fstat(found).st_nlink:
+        if found is not None and found[0] >= 0 and not os.fstat(found[0]).st_nlink:
             self.forget()  # the file was replaced, and others may have been too
             found = None
-        if found is None:
-            found = self._open_uncached(root, path)
-        if found < 0:
-            raise OSError(-found, os.strerror(-found))
-        return os.dup(found)
+        descriptor, real = found or self._open_uncached(root, path)
+        if descriptor < 0:
+            raise _error(-descriptor)
+        return os.dup(descriptor), real
 
-    def _open_uncached(self, root: str, path: bytes) -> int:
+    def _open_uncached(self, root: str, path: bytes) -> Opened:
         try:
             found = self._ask(root, path)
         except OSError as error:
             if error.errno not in _CACHED_ERRORS:
                 raise
-            found = -error.errno
+            found = -error.errno, b""
         if len(self._cache) >= RECENT_MAX:
             self.forget()
         if self._timer is None:
@@ -166,9 +169,9 @@ class RecentFiles:
         return found
 
     def forget(self) -> None:
-        for found in self._cache.values():
-            if found >= 0:
-                os.close(found)
+        for descriptor, _ in self._cache.values():
+            if descriptor >= 0:
+                os.close(descriptor)
         self._cache.clear()
         if self._timer is not None and self._timer.active():
             self._timer.cancel()

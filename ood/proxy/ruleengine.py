@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import secrets
 from collections import Counter
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 import msgspec
 from mypy_extensions import mypyc_attr
@@ -15,8 +15,9 @@ from twisted.logger import Logger
 
 from ood.common.background import Background, InThread
 from ood.common.clock import Throttle
-from ood.model.document import App, Document
+from ood.model.document import Document
 from ood.proxy import limits
+from ood.proxy.contentguards import guard_file, guard_part
 from ood.proxy.core.forward import Peer, client_key
 from ood.proxy.core.heads import Request
 from ood.proxy.core.localreply import LocalReply
@@ -24,6 +25,7 @@ from ood.proxy.core.routed import RoutedRequest
 from ood.proxy.core.rules.basicauth import PasswordCache, PasswordCheck
 from ood.proxy.core.rules.forwarded import real_peer
 from ood.proxy.core.rules.networks import among
+from ood.proxy.core.static.paths import FileName
 from ood.proxy.siterules import RuleContext, SiteRules, Verdict, decide
 from ood.proxy.state import COMMON, NO_FILES, SiteFiles
 
@@ -46,6 +48,7 @@ class RuleEngine:
         self._background = background
         self._in_thread = in_thread
         self._sites: Mapping[str, SiteRules] = {}
+        self._parts: frozenset[str] = frozenset()
         self._verdicts = PasswordCache(secrets.token_bytes(32))
         self._trusted = among(())
         self._proxy_protocol_peers = among(())
@@ -65,7 +68,8 @@ class RuleEngine:
         self._trusted = among(settings.trusted_proxies)
         self._proxy_protocol_peers = among(settings.proxy_protocol)
         self.behind_proxy = bool(settings.trusted_proxies or settings.proxy_protocol)
-        self._sites = {name: self._rules(name, app) for name, app in document.apps.items()}
+        self._sites = {name: self._rules(name, document) for name in document.apps}
+        self._parts = frozenset(name for name, site in self._sites.items() if site.part_of)
         for name in list(self._holding):
             app = document.apps.get(name)
             if app is None or app.maintenance is None:
@@ -73,9 +77,12 @@ class RuleEngine:
                     waiting.callback(None)
         self.use_files(self._files)
 
-    def _rules(self, name: str, app: App) -> SiteRules:
-        before = self._sites.get(name)
-        return before if before is not None and before.app == app else SiteRules(name, app, before)
+    def _rules(self, name: str, document: Document) -> SiteRules:
+        app, before = document.apps[name], self._sites.get(name)
+        part_of = (app.part_of or "") if document.inherits_guards(name) else ""
+        if before is not None and before.app == app and before.part_of == part_of:
+            return before
+        return SiteRules(name, app, before, part_of)
 
     def use_files(self, files: Mapping[str, SiteFiles]) -> None:
         """Use the contents of the sites' files, by app."""
@@ -121,16 +128,33 @@ class RuleEngine:
 
     def decide(self, app: str, request: Request, peer: Peer, *, again: bool = False) -> Verdict:
         site = self._sites.get(app)
-        verdict = (
+        uniform = (
             RoutedRequest(app, request, peer)
             if site is None
             else site.decide_uniform(request, peer)
         )
-        if verdict is not None:
-            return verdict
-        now = self._clock.seconds()
-        context = RuleContext(now, self._verdicts, secrets.token_hex, again)
-        return decide(self._sites, app, request, peer, context)
+        if uniform is not None:
+            return uniform
+        context = self._context(again)
+        verdict = decide(self._sites, app, request, peer, context)
+        parts = self._parts
+        if parts and isinstance(verdict, RoutedRequest) and (app in parts or verdict.app in parts):
+            return guard_part(self._sites, verdict, request, context)
+        return verdict
+
+    def guards_files(self, routed: RoutedRequest) -> bool:
+        """Whether a file may have other guards than the URL for which it is sent."""
+        sites = (self._sites.get(routed.site), self._sites.get(routed.app))
+        return any(site is not None and site.guards_paths for site in sites)
+
+    def decide_file(
+        self, routed: RoutedRequest, original: Request, names: Iterable[FileName], *, again: bool
+    ) -> Verdict:
+        """Decide whether a file with these names may be sent for an admitted request."""
+        return guard_file(self._sites, routed, original, names, self._context(again))
+
+    def _context(self, again: bool) -> RuleContext:
+        return RuleContext(self._clock.seconds(), self._verdicts, secrets.token_hex, again)
 
     def customize_page(self, page: LocalReply, app: str) -> LocalReply:
         """Apply a site's error page and headers to a local reply; ``app`` may be empty."""

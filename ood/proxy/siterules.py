@@ -94,6 +94,9 @@ class SiteRules:
     """The compiled rules of one app.
 
     :ivar app: the app's settings.
+    :ivar part_of: the site whose guards cover the app too; empty if there are none.
+    :ivar guards_paths: access depends on the path, or may do so through ``part_of``.
+    :ivar by_address: access depends on the client's address.
     :ivar every_request: some rule must see every request of the app.
     :ivar uniform: no rule depends on the client, the path or the time, nor changes requests.
     :ivar response_seconds: timeout for the beginning of the app's response.
@@ -102,15 +105,19 @@ class SiteRules:
     :ivar error_pages: the site's own pages by status, or ``maintenance``.
     """
 
-    def __init__(self, name: str, app: App, before: SiteRules | None = None) -> None:
+    def __init__(
+        self, name: str, app: App, before: SiteRules | None = None, part_of: str = ""
+    ) -> None:
         self.name = name
         self.app = app
-        self.every_request = bool(app.proxied_because())
+        self.part_of = part_of
+        self.guards_paths = bool(part_of) or app.guards_paths
+        self.every_request = bool(part_of or app.proxied_because())
         self.error_pages: Mapping[str, bytes] = {} if before is None else before.error_pages
         self.listed: ListedRedirects | None = None if before is None else before.listed
         self._access = AccessRules(app.allow, app.deny) if app.allow or app.deny else None
         self.rate = _rate(app, before)
-        self._by_address = bool(
+        self.by_address = bool(
             app.allow or app.deny or app.rate_limit or (app.maintenance and app.maintenance_allow)
         )
         self._bypass = among(app.maintenance_allow)
@@ -135,12 +142,13 @@ class SiteRules:
             or app.rewrites
             or app.basic_auth_paths
             or app.rules
+            or part_of
         )
         hosts = (host for host in app.hosts(name) if not host.startswith("*"))
         self._own_host = next(hosts, name).encode()
         self.uniform = not (
             self._paths
-            or self._by_address
+            or self.by_address
             or self._basic_auth
             or self._request_change
             or app.client_ca
@@ -189,7 +197,7 @@ class SiteRules:
         if self.app.client_ca and not peer.local and peer.certified != self.name:
             asked = peer.certified == UNCERTIFIED + self.name
             return self.customize_page(localreply.no_client_certificate(asked=asked))
-        if self._by_address and not (has_address and peer.sender in ("", self.name)):
+        if self.by_address and not (has_address and peer.sender in ("", self.name)):
             return localreply.misdirected()  # don't trust another site's report of the client
         if self.rate is not None and not counted and not self._unlimited.find(peer.address):
             late = self.rate.take(peer.address, now)
@@ -202,6 +210,9 @@ class SiteRules:
         if maintenance.hold:
             return Hold(self.name, maintenance.hold / 1000, page)
         return page
+
+    def needs_password(self, paths: Sequence[UrlPath]) -> bool:
+        return self._basic_auth is not None and self._basic_auth.guards(paths)
 
     def authenticate(
         self, request: Request, paths: Sequence[UrlPath], context: RuleContext

@@ -92,6 +92,8 @@ class EdgeTests(ClosedTestCase):
         self.assertIsInstance(as_edge(Root, str(root)), PermissionError)
         self.assertEqual((b"packed", "gzip"), as_edge(look, b"a.txt"))
         self.assertEqual((b"hello", ""), as_edge(look, b"sub/b.txt"))
+        (root / "link").symlink_to("sub")
+        self.assertEqual(b"sub/b.txt", as_edge(opener.site_file, str(root), b"link/b.txt")[1])
         self.assertIsNone(as_edge(look, b""))
         self.assertIsNone(as_edge(look, b"sub"))
         self.assertIsInstance(as_edge(look, b"mine.txt"), UnreadableError)

@@ -10,7 +10,7 @@ from shutil import rmtree
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.proxy.opener import RECENT_MAX, RECENT_SECONDS, RecentFiles
+from ood.proxy.opener import RECENT_MAX, RECENT_SECONDS, Opened, RecentFiles
 from tests.support.descriptors import open_descriptors
 
 
@@ -28,12 +28,12 @@ class RecentTests(SynchronousTestCase):
         self.assertEqual(self.before, open_descriptors())
         self.assertEqual([], self.clock.getDelayedCalls())
 
-    def ask(self, root: str, path: bytes) -> int:
+    def ask(self, root: str, path: bytes) -> Opened:
         self.asked.append(path)
-        return os.open(os.path.join(os.fsencode(root), path), os.O_RDONLY)
+        return os.open(os.path.join(os.fsencode(root), path), os.O_RDONLY), path
 
     def content(self, path: str) -> str:
-        with open(self.recent.open(str(self.root), path.encode())) as file:
+        with open(self.recent.open(str(self.root), path.encode())[0]) as file:
             return os.pread(file.fileno(), 100, 0).decode()
 
     def test_again(self) -> None:

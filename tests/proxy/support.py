@@ -195,7 +195,10 @@ class ProxyTestCase(TestCase):
     def converge(self, *names: str, **ports: int) -> None:
         ports = {**{name: free_port() for name in names if name not in ports}, **ports}
         self.ports = ports
-        apps = {name: App(cwd="/", port=port) for name, port in ports.items()}
+        apps = {
+            name: App(cwd="/", port=port, domains=(f"{name}.invalid",))
+            for name, port in ports.items()
+        }
         self.proxy.converge(Document(apps=apps))
 
     def listen(self, backend: Server) -> tuple[str, int] | str:

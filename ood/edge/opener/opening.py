@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from ood.common import userfiles
 from ood.net.connect import connecting_socket
 from ood.proxy.core.static.paths import is_public
-from ood.proxy.opener import REQUEST_BYTES_MAX, Answer, Request, decode_request, encode
+from ood.proxy.opener import REQUEST_BYTES_MAX, Answer, Opened, Request, decode_request, encode
 from ood.proxy.privileges import give_up_privileges
 from ood.proxy.static.files import Root
 
@@ -21,11 +21,11 @@ def serve(sock: socket.socket) -> None:
     while data := sock.recv(REQUEST_BYTES_MAX):
         request = decode_request(data)
         try:
-            descriptor = OPENERS[request.kind](request)
+            descriptor, path = OPENERS[request.kind](request)
         except OSError as error:
             sock.send(encode(Answer(request.number, _number(error))))
         else:
-            socket.send_fds(sock, [encode(Answer(request.number))], [descriptor])
+            socket.send_fds(sock, [encode(Answer(request.number, path=path))], [descriptor])
             os.close(descriptor)
 
 
@@ -34,7 +34,7 @@ def _number(error: OSError) -> int:
     return error.errno or (errno.ENOENT if absent else errno.EACCES)
 
 
-def _site_file(request: Request) -> int:
+def _site_file(request: Request) -> Opened:
     """Open a world-readable file.
 
     Links are safe, because the opened file must be in the site, and accessible to everybody.
@@ -56,7 +56,7 @@ def _owner(place: str) -> int:
         return 0
 
 
-def _public_file(request: Request) -> int:
+def _public_file(request: Request) -> Opened:
     if b"\0" in request.path or not is_public(request.path.split(b"/")):
         raise FileNotFoundError
     try:
@@ -67,24 +67,24 @@ def _public_file(request: Request) -> int:
         file = root.open(request.path)
     if file is None:
         raise IsADirectoryError(errno.EISDIR, "it is a directory")
-    return file.descriptor
+    return file.descriptor, file.path
 
 
-def _unix_socket(request: Request) -> int:
+def _unix_socket(request: Request) -> Opened:
     """Connect with the rights of the user who can replace the socket, or place a link there."""
     with userfiles.entry(request.place) as (directory, name):
         place = os.open(name, userfiles.PATH_FLAGS, dir_fd=directory)
         try:
-            return connecting_socket(socket.AF_UNIX, f"/proc/self/fd/{place}").detach()
+            return connecting_socket(socket.AF_UNIX, f"/proc/self/fd/{place}").detach(), b""
         finally:
             os.close(place)
 
 
-def _tls_file(request: Request) -> int:
-    return userfiles.open_file(request.place, keys=True)
+def _tls_file(request: Request) -> Opened:
+    return userfiles.open_file(request.place, keys=True), b""
 
 
-OPENERS: Mapping[str, Callable[[Request], int]] = {
+OPENERS: Mapping[str, Callable[[Request], Opened]] = {
     "site": _site_file,
     "socket": _unix_socket,
     "tls": _tls_file,

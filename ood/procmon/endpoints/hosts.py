@@ -6,9 +6,11 @@ import os
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 
+import msgspec
+
 from ood.health import CHECKS
 from ood.interfaces import ReservedRequests
-from ood.model.document import App, Document
+from ood.model.document import Document
 from ood.procmon.core.join import Hosts
 from ood.traffic.records import OFF
 from ood.traffic.traffic import access_format
@@ -61,7 +63,7 @@ class HostsByApp:
             default=default,
             port=app.port,
             log=access_format(name, document) != OFF,
-            every=_returns_every(app),
+            every=_returns_every(document, name),
             public=self._public,
             signal=app.stop_signal,
             timeout=app.kill_timeout,
@@ -82,10 +84,15 @@ class HostsByApp:
         return tuple(sorted(found))
 
 
-def _returns_every(app: App) -> bool:
+def _returns_every(document: Document, name: str) -> bool:
     """Whether ood has to see all requests, including those on connections that the app already has.
 
     An app that is stopped during maintenance still answers them itself: requests that wait for its
     end would prevent it.
     """
-    return any(app.running or key != "maintenance" for key in app.proxied_because())
+    app = document.apps[name]
+    if not app.running:
+        sites = (app, *document.enclosing(name))
+        ended = [msgspec.structs.replace(site, maintenance=None) for site in sites]
+        return bool(ended[0].proxied_because()) or any(site.is_guarded for site in ended[1:])
+    return bool(document.proxied_because(name))

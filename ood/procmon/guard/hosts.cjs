@@ -6,6 +6,10 @@ const net = require('net');
 const CACHE_ENTRIES = 1000;
 const CACHE_KEY_LENGTH = 260;
 const SLASH = 47;
+const LOCAL_NAME = /\.localhost\.?(?::\d*)?$/i;
+const LOOPBACK = /^(?:::ffff:)?127\.|^::1$/;
+/** On a socket: whether its client is on another machine. */
+const kStranger = Symbol('ood.stranger');
 
 class Hosts {
   constructor() {
@@ -15,6 +19,8 @@ class Hosts {
     this.cache = new Map();
     this.last = null; // the last Host value that matched, which is usually the next one too
     this.proxies = null;
+    this.named = null; // the last Host value, and whether it is below `localhost`
+    this.namedLocal = false;
   }
 
   /** Apply the `hosts` message; see docs/join-protocol.md. */
@@ -53,10 +59,24 @@ class Hosts {
   }
 
   /** Whether a request must go through ood, whatever its host. */
-  mustProxy({ method, url }, socket) {
+  mustProxy({ method, url, headers }, socket) {
     if (this.all || method === 'CONNECT') return false;
     const absolute = url.charCodeAt(0) !== SLASH; // the host in an absolute URL overrides the header
-    return (absolute || this.matchesRule(url, socket) || this.isFromProxy(socket)) && !this.isExtraPort(socket);
+    const forOod = absolute || this.matchesRule(url, socket) || this.isFromProxy(socket)
+      || this.isStrangerWithLocalName(headers, socket);
+    return forOod && !this.isExtraPort(socket);
+  }
+
+  /** Whether another machine asks for a name below `localhost`; ood decides whether it may. */
+  isStrangerWithLocalName(headers, socket) {
+    const { host } = headers;
+    if (host !== this.named) {
+      this.named = host;
+      this.namedLocal = LOCAL_NAME.test(host);
+    }
+    if (!this.namedLocal) return false;
+    if (socket[kStranger] === undefined) socket[kStranger] = !LOOPBACK.test(socket.remoteAddress);
+    return socket[kStranger];
   }
 
   matchesRule(url, socket) {

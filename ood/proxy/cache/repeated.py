@@ -16,6 +16,7 @@ from ood.proxy.core import forward
 from ood.proxy.core.caching.sharing import is_anonymous
 from ood.proxy.core.caching.stored import IMPLIED
 from ood.proxy.core.heads import Request, Response
+from ood.proxy.core.route import is_forwarded, is_loopback
 from ood.traffic import histogram
 from ood.traffic.records import OFF
 from ood.traffic.traffic import CACHE, CLASSES
@@ -48,19 +49,21 @@ _Key = tuple[bytes | None, bytes, bytes, bool, tuple[tuple[bytes, bytes], ...]]
 class RepeatedResponse:
     """:ivar request: what :class:`~ood.proxy.core.forward.HeadCache` returns for the same bytes.
     :ivar port: the local port of the request.
+    :ivar local: its Host is only for clients on this machine.
     :ivar entry: the stored response; the answer is valid as long as it is stored.
     :ivar head: the answer's head.
     :ivar data: the whole answer in HTTP/1.1.
     :ivar hits: number of times it was repeated.
     """
 
-    __slots__ = ("data", "entry", "head", "hits", "port", "request")
+    __slots__ = ("data", "entry", "head", "hits", "local", "port", "request")
 
     def __init__(
         self, request: Request, port: int, entry: Entry, head: Response, data: bytes
     ) -> None:
         self.request = request
         self.port = port
+        self.local = False
         self.entry = entry
         self.head = head
         self.data = data
@@ -77,7 +80,9 @@ class RepeatedResponses:
         self._by_key: dict[_Key, RepeatedResponse] = {}
         self._hosts: set[bytes | None] = set()
 
-    def find(self, request: Request, entry_point: EntryPoint) -> RepeatedResponse | None:
+    def find(
+        self, request: Request, entry_point: EntryPoint, address: str
+    ) -> RepeatedResponse | None:
         """Return the previous response to this request, if any, and count the hit."""
         found = self.by_request.get(id(request))
         if (
@@ -90,9 +95,13 @@ class RepeatedResponses:
             personal = found is not None and found.entry.stored.freshness.personal
             if personal and not is_anonymous(request.fields):
                 return None
+            if found is not None and found.local and is_forwarded(request.fields):
+                return None
         if found is None or found.entry.gone:
             return None
         if found.port != entry_point.port or entry_point.sender:
+            return None
+        if found.local and not is_loopback(address):
             return None
         found.hits += 1
         return found
@@ -131,6 +140,7 @@ class RepeatedResponses:
         encoded = forward.response_head(head, chunked=False, close=close, fields=fields)
         port = routed.peer.local_port
         answer = RepeatedResponse(original, port, entry, head, encoded + stored.body)
+        answer.local = context.routes.is_local(original.host)
         self.by_request[id(original)] = answer
         if all(name in SELECTING for name, _ in stored.selecting):
             self._by_key[_key_of(original)] = answer

@@ -54,7 +54,9 @@ class CachedSites:
             if app.cache and app.running and app.type != STATIC  # files are read as fast as memory
         }
         self.client_independent = frozenset(
-            name for name, app in apps if CLIENT_INDEPENDENT.issuperset(app.proxied_because())
+            name
+            for name, _ in apps
+            if CLIENT_INDEPENDENT.issuperset(document.proxied_because(name))
         )
         self.replaced_fields = {
             name: _replaced_fields(app)

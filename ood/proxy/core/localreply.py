@@ -17,6 +17,7 @@ import msgspec
 
 from ood.errors import RETRY_SECONDS
 from ood.model.units import format_size_bytes
+from ood.proxy.core.route import is_forwarded, is_loopback
 
 _ACCEPT = re.compile(rb"\n(?i:accept):([^\r]*)")
 _HTML = """<!doctype html>
@@ -37,11 +38,6 @@ TITLES = {status.value: status.phrase for status in HTTPStatus} | {
 
 
 _UNAVAILABLE = "This site is temporarily unavailable. Please try again in a moment."
-_LOOPBACK = re.compile(r"127\.[0-9.]+|::1|::ffff:127\.[0-9.]+")
-_FORWARDED = re.compile(
-    rb"\n(?i:via|forwarded|x-(?:forwarded-[a-z-]+|real-ip|client-ip)|cf-[a-z-]+|true-client-ip):"
-)
-"""Fields that only proxies and tunnels set: the client isn't on this machine then."""
 _TEXTS = {
     408: "Your request took too long to arrive. Please try again.",
     431: "Your browser sent too much data in its headers. Deleting this site's cookies may help.",
@@ -92,9 +88,7 @@ def explained(page: LocalReply, address: str, fields: bytes) -> LocalReply:
     :param address: the client's address.
     :param fields: the request's fields.
     """
-    if not (page.reason or page.hint) or not _LOOPBACK.fullmatch(address):
-        return page
-    if _FORWARDED.search(b"\n" + fields):
+    if not (page.reason or page.hint) or not is_loopback(address) or is_forwarded(fields):
         return page
     return msgspec.structs.replace(page, shows_reason=True)
 
@@ -213,6 +207,12 @@ def unknown_host(host: bytes | None) -> LocalReply:
         f"There is no site at {name or 'this address'}.",
         "No app has this name among its domains.",
         "To add it: ood config -a APP -s domains NAME",
+    )
+
+
+def local_host() -> LocalReply:
+    return LocalReply(
+        404, "Names that end in .localhost only work on the server itself, without a proxy."
     )
 
 

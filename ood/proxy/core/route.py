@@ -2,11 +2,27 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
-from typing import Protocol
+from typing import Final, Protocol
 
 REMEMBERED_HOSTS_MAX = 1024
 """Maximum number of cached hosts, because clients can send any number."""
+LOCAL_SUFFIX: Final = ".localhost"
+
+_FORWARDED: Final = re.compile(
+    rb"\n(?:[Vv](?i:ia)|[Ff](?i:orwarded)|[Xx]-(?i:forwarded-[a-z-]+|real-ip|client-ip)"
+    rb"|[Cc](?i:f-[a-z-]+)|[Tt](?i:rue-client-ip)):"
+)
+
+
+def is_loopback(address: str) -> bool:
+    return address.startswith(("127.", "::ffff:127.")) or address == "::1"
+
+
+def is_forwarded(fields: bytes) -> bool:
+    """Whether a request has fields that only proxies and tunnels set, so its client is unknown."""
+    return _FORWARDED.search(b"\n" + fields) is not None
 
 
 def normalise(host: bytes) -> str:
@@ -24,6 +40,10 @@ class RoutedApp(Protocol):
     def default(self) -> bool:
         """Whether it serves unknown hosts."""
 
+    @property
+    def domains(self) -> tuple[str, ...]:
+        """The host names that its administrator has added."""
+
     def hosts(self, name: str) -> tuple[str, ...]:
         """Return the host names of the app called ``name``."""
 
@@ -33,6 +53,10 @@ class Table(dict[bytes | None, str | None]):
 
     An exact name wins over ``*.example.com``, a longer wildcard over a shorter one, and unknown
     hosts go to the default app: the one with this setting, or the only one.
+
+    Anybody can send any Host, so names below ``localhost`` are only for clients on this machine,
+    unless they are among an app's ``domains``, or of the default app, which any Host reaches.
+    Use :meth:`for_client` to route a visitor.
 
     :ivar apps: the names of all apps.
     :ivar default: the app for unknown hosts.
@@ -51,12 +75,47 @@ class Table(dict[bytes | None, str | None]):
                 names.setdefault(key, name)
         chosen = [name for name, app in apps.items() if app.default]
         self.default = chosen[0] if chosen else next(iter(apps)) if len(apps) == 1 else None
+        self._added = {host for app in apps.values() for host in app.domains}
+        self._public = {
+            name
+            for name, app in apps.items()
+            if not all(self._is_local(host) for host in app.hosts(name))
+        }
+        self._local: set[bytes | None] = set()
 
     def __missing__(self, host: bytes | None) -> str | None:
         if len(self) >= REMEMBERED_HOSTS_MAX:
             self.clear()
-        app = self[host] = self.default if host is None else self._look_up(normalise(host))
+            self._local.clear()
+        if host is None:
+            app = self.default
+        else:
+            name = normalise(host)
+            app = self._look_up(name)
+            if app != self.default and self._is_local(name):
+                self._local.add(host)
+        self[host] = app
         return app
+
+    def _is_local(self, name: str) -> bool:
+        return name.endswith(LOCAL_SUFFIX) and name not in self._added
+
+    def is_local(self, host: bytes | None) -> bool:
+        """Whether a Host names an app for clients on this machine only."""
+        return self[host] is not None and host in self._local
+
+    def for_client(self, host: bytes | None, address: str, fields: bytes) -> str | None:
+        """Return the app for a client's request; None if there is none for this client.
+
+        A proxy on this machine makes every visitor look local. It may use the local name of an app
+        that visitors can reach anyway, but of no other.
+        """
+        app = self[host]
+        if host not in self._local:
+            return app
+        if is_loopback(address) and (app in self._public or not is_forwarded(fields)):
+            return app
+        return None
 
     def _look_up(self, name: str) -> str | None:
         app = self._exact.get(name)

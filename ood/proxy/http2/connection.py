@@ -265,7 +265,7 @@ class Http2Connection(ClientStream):
 
         Such a stream has no timeout, so few bytes may wait for the client's windows.
         """
-        cached = self.context.repeated.find(request, self._entry)
+        cached = self.context.repeated.find(request, self._entry, self.peer.address)
         if cached is None:
             return False
         body = cached.entry.stored.body

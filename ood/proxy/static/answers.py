@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
 from contextlib import suppress
 from functools import partial
-from urllib.parse import quote
 
 import msgspec
 from msgspec import structs
@@ -14,22 +12,17 @@ from msgspec import structs
 from ood.model.apptypes import STATIC
 from ood.model.document import App, Document
 from ood.model.rules import index_names
-from ood.model.urlpath import read_target
 from ood.proxy.core import localreply
 from ood.proxy.core.compress import compressible, ranked
 from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.localreply import LocalReply
-from ood.proxy.core.rules.basicauth import BasicAuth
 from ood.proxy.core.rules.preflight import is_preflight
 from ood.proxy.core.static import conditional, media
 from ood.proxy.core.static.conditional import Piece, Version
 from ood.proxy.core.static.media import SNIFFED_BYTES, charset_of
-from ood.proxy.core.static.paths import PAGE_SUFFIX, StaticPath, place_of
+from ood.proxy.core.static.paths import PAGE_SUFFIX, SUFFIXES, FileName, StaticPath, place_of
 from ood.proxy.opener import Opener
 from ood.proxy.static.files import Ask, File, Root, UnreadableError
-
-SUFFIXES: Mapping[str, bytes] = {"br": b".br", "zstd": b".zst", "gzip": b".gz"}
-"""Suffixes of precompressed files by coding, in order of preference."""
 
 CHARSET = "; charset=utf-8"
 """Added to text types that don't specify another encoding."""
@@ -62,7 +55,6 @@ class StaticSite(msgspec.Struct, frozen=True):
 
     :ivar root: the document root.
     :ivar indexes: the names of a directory's page, the best one first.
-    :ivar private_fallback: a password protects the fallback, whatever path it is shown for.
     :ivar running: whether the app is started.
     :ivar ask: opens its files where this process may not enter ``root``.
     """
@@ -70,7 +62,6 @@ class StaticSite(msgspec.Struct, frozen=True):
     root: str
     indexes: tuple[bytes, ...] = (b"index.html",)
     fallback: bytes | None = None
-    private_fallback: bool = False
     precompressed: bool = True
     cache_control: bytes | None = None
     running: bool = True
@@ -81,12 +72,14 @@ class Answer(msgspec.Struct, frozen=True):
     """A file, or a part of it, to send.
 
     :ivar file: None without a body.
+    :ivar names: the paths by which the file was found.
     """
 
     response: Response
     file: File | None = None
     start: int = 0
     length: int = 0
+    names: tuple[FileName, ...] = ()
 
 
 def statics(document: Document, opener: Opener | None = None) -> dict[str, StaticSite]:
@@ -104,14 +97,10 @@ def frontends(document: Document, opener: Opener | None = None) -> dict[str, Sta
 
 def _site(app: App, opener: Opener | None) -> StaticSite:
     fallback = app.fallback.encode() if app.fallback else None
-    lock = BasicAuth(app.basic_auth, app.basic_auth_paths) if app.basic_auth else None
     return StaticSite(
         app.cwd,
         tuple(name.encode() for name in index_names(app.index)),
         fallback,
-        lock is not None
-        and fallback is not None
-        and lock.guards([read_target(b"/" + quote(fallback).encode())]),
         app.precompressed,
         app.cache_control.encode("ascii") if app.cache_control else None,
         app.running,
@@ -225,10 +214,12 @@ class _Search(msgspec.Struct, frozen=True):
             file = self.root.open(fallback)
         except OSError:
             file = None
-        return _MISSING if file is None else self._answer(fallback, file)
+        return _MISSING if file is None else self._answer(fallback, file, derived=False)
 
-    def _answer(self, path: bytes, file: File) -> Answer:
+    def _answer(self, path: bytes, file: File, *, derived: bool = True) -> Answer:
+        """:param derived: whether ``path`` follows from the requested one."""
         request, now = self.request, int(self.now)
+        found = file.path
         conditions = conditional.asked(request.fields)
         kind = media.media_type(path)
         if kind.endswith(CHARSET):
@@ -261,7 +252,12 @@ class _Search(msgspec.Struct, frozen=True):
         response = Response(piece.status, reason, b"".join(fields), length)
         if not length:
             file.close()
-        return Answer(response, file if length else None, piece.start, length)
+        names = [FileName(path, derived)]
+        if coding:
+            names.append(FileName(path + SUFFIXES[coding], derived=True))
+        if found != path or file.path != names[-1].path:  # symbolic links
+            names += (FileName(found), FileName(file.path))
+        return Answer(response, file if length else None, piece.start, length, tuple(names))
 
 
 def _content_fields(piece: Piece, version: Version, kind: str, coding: str) -> list[bytes]:

@@ -22,7 +22,7 @@ ABSENT = frozenset((errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENAMETOOLONG
 """Errors that mean a missing file; any other is a server error."""
 READ_FLAGS = os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
 
-Ask = Callable[[bytes], int]
+Ask = Callable[[bytes], tuple[int, bytes]]
 
 
 class UnreadableError(OSError):
@@ -33,15 +33,17 @@ class File:
     """An open regular file.
 
     :ivar descriptor: to read from; -1 once it is closed.
+    :ivar path: its path below the root, without symbolic links.
     :ivar size: its length in bytes when it was opened.
     :ivar modified_ns: its modification time.
     :ivar version_ns: the same, or the ctime if the mtime is a placeholder set by a build tool.
     """
 
-    __slots__ = ("descriptor", "modified_ns", "size", "version_ns")
+    __slots__ = ("descriptor", "modified_ns", "path", "size", "version_ns")
 
-    def __init__(self, descriptor: int, status: os.stat_result) -> None:
+    def __init__(self, descriptor: int, status: os.stat_result, path: bytes) -> None:
         self.descriptor = descriptor
+        self.path = path
         self.size = status.st_size
         self.modified_ns = status.st_mtime_ns
         is_real = status.st_mtime >= REAL_TIMES_BEGIN
@@ -133,17 +135,17 @@ class Root:
             raise UnreadableError(path) from None
         finally:
             os.close(handle)
-        return File(descriptor, status)
+        return File(descriptor, status, real[len(self._real) + 1 :])
 
     def _open_by_helper(self, path: bytes) -> File | None:
         assert self._ask is not None, "__init__ raises without a helper"
         try:
-            descriptor = self._ask(path)
+            descriptor, real = self._ask(path)
         except IsADirectoryError:
             return None
         except PermissionError:
             raise UnreadableError(path) from None
-        return File(descriptor, os.fstat(descriptor))
+        return File(descriptor, os.fstat(descriptor), real)
 
     def variants(self, path: bytes, file: File, codings: Sequence[tuple[str, bytes]]) -> str:
         """Replace ``file`` by the first existing precompressed variant that isn't older.
@@ -162,7 +164,7 @@ class Root:
                 other.close()
                 continue
             file.close()
-            file.descriptor, file.size = other.descriptor, other.size
+            file.descriptor, file.path, file.size = other.descriptor, other.path, other.size
             file.modified_ns, file.version_ns = other.modified_ns, other.version_ns
             return coding
         return ""

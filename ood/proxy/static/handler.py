@@ -1,22 +1,15 @@
-"""Serves the files of static apps, and the static front ends of other apps."""
+"""Sends a file."""
 
 from __future__ import annotations
 
-import re
-from dataclasses import replace
-from shlex import quote
-
-from msgspec import structs
 from twisted.internet.interfaces import IDelayedCall
 
 from ood.proxy import limits
 from ood.proxy.context import ProxyContext
-from ood.proxy.core import localreply
-from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.localreply import LocalReply
-from ood.proxy.core.routed import BodyFilter, ReplacedBody, RoutedRequest, changed, filtered
-from ood.proxy.downstream import Downstream, Handler, epoch_seconds
-from ood.proxy.static.answers import Answer, StaticSite, answer_to
+from ood.proxy.core.routed import BodyFilter, RoutedRequest, changed, filtered
+from ood.proxy.downstream import Downstream, Handler
+from ood.proxy.static.answers import Answer
 from ood.proxy.static.files import File
 
 VIA = "static"
@@ -25,61 +18,6 @@ TURN_BYTES = 262_144
 """Size of data to compress before other connections get a turn: some 5 ms."""
 CHUNK_BYTES = 65_536
 """Read size: a smaller file is sent with its head, in one write."""
-
-
-PAGE_BYTES_MAX = 4 << 20
-"""Maximum size of a page held in memory while it is sent; most are a few kilobytes."""
-
-_WANTS_PAGE = re.compile(rb"\n(?i:accept):[^\r\n]*text/html")
-
-
-def from_site(routed: RoutedRequest, site: StaticSite) -> Answer | LocalReply:
-    if not site.running:
-        hint = f"Start it: ood start {quote(routed.app)}"
-        return localreply.unavailable(f"{routed.app} is stopped", hint, 0)
-    if site.private_fallback and not routed.user:
-        site = structs.replace(site, fallback=None)
-    return answer_to(routed.request, site, epoch_seconds(), below=routed.below)
-
-
-def from_frontend(routed: RoutedRequest, site: StaticSite) -> Answer | RoutedRequest:
-    """Return the front end's file for a request, or else the request for the app behind it."""
-    request = routed.request
-    if request.method not in {b"GET", b"HEAD"} or request.upgrade or not site.running:
-        return routed
-    files = structs.replace(site, fallback=None)
-    found = answer_to(request, files, epoch_seconds(), below=routed.below)
-    if isinstance(found, Answer):
-        return found
-    if _WANTS_PAGE.search(b"\n" + request.fields) and (routed.user or not site.private_fallback):
-        return structs.replace(routed, changes=(_FrontendFallback(request, site), *routed.changes))
-    return routed
-
-
-class _FrontendFallback:
-    """Serves the front end when the app has no such page, which may be a client-side route."""
-
-    def __init__(self, request: Request, site: StaticSite) -> None:
-        self._request = request
-        self._site = site
-
-    def change(self, response: Response) -> tuple[Response, BodyFilter | None]:
-        """Replace the app's "not found"."""
-        if response.status != 404:
-            return response, None
-        found = answer_to(self._request, self._site, epoch_seconds())
-        if isinstance(found, LocalReply):
-            return response, None
-        page = b""
-        if found.file is not None:
-            if found.length <= PAGE_BYTES_MAX:
-                page = found.file.read(found.start, found.length)
-            found.file.close()
-        if len(page) != found.length:
-            return response, None
-        changed_head = response.changed(found.response.fields, length=found.length)
-        status, reason = found.response.status, found.response.reason
-        return replace(changed_head, status=status, reason=reason), ReplacedBody(page)
 
 
 class StaticHandler(Handler):

@@ -72,7 +72,9 @@ class TlsAcceptor(TlsServer):
         default = self.context.routes.default
         self._default_hosts = () if default is None else document.apps[default].hosts(default)
         self._passthrough_apps = frozenset(
-            name for name, app in document.apps.items() if app.tls == "passthrough"
+            name
+            for name, app in document.apps.items()
+            if app.tls == "passthrough" and not document.inherits_guards(name)
         )
 
     def accepted(self, incoming: UnreadConnection) -> None:
@@ -91,7 +93,8 @@ class TlsAcceptor(TlsServer):
     def on_client_hello(self, handshake: TlsHandshake, hello: ClientHello) -> None:
         """Choose a certificate and start the handshake, or refuse it."""
         validation = ACME in hello.protocols and self._certificates.challenge(hello.server_name)
-        app = self.context.routes[hello.server_name.encode("ascii") or None]
+        host = hello.server_name.encode("ascii") or None
+        app = self.context.routes.for_client(host, handshake.incoming.address[0], b"")
         if app is not None and app in self._passthrough_apps and not validation:
             self._pass_through(handshake, app)
             return

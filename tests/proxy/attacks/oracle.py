@@ -225,7 +225,7 @@ class OracleTestCase(ProxyTestCase):
     def setUp(self) -> None:
         self.node = node_parser()
         super().setUp()
-        app = App(cwd="/", port=self.ports["site"], **self.keys)
+        app = App(cwd="/", port=self.ports["site"], domains=("site.invalid",), **self.keys)
         # a second app, so that unknown hosts don't default to the site
         apps = {"site": app, "other": App(cwd="/", port=free_port())}
         self.proxy.converge(Document(apps=apps))

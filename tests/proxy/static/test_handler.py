@@ -204,7 +204,8 @@ class StaticTests(ProxyTestCase):
         self.site(fallback="in/app.html", basic_auth_paths=("/in",), **lock)
         login = f"Authorization: Basic {b64encode(b'ann:x').decode()}"
         for target, fields, status in (
-            ("/nowhere", (), "404"),
+            ("/nowhere", (), "401"),
+            ("/nowhere", (login,), "200"),
             ("/in/nowhere", (), "401"),
             ("/in/nowhere", (login,), "200"),
         ):

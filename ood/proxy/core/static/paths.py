@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from urllib.parse import quote
 
 import msgspec
@@ -12,6 +12,8 @@ WELL_KNOWN = b".well-known"
 """The only public name that begins with a dot (RFC 8615)."""
 PAGE_SUFFIX = b".html"
 """Suffix that links may omit, as those of many site generators do."""
+SUFFIXES: Mapping[str, bytes] = {"br": b".br", "zstd": b".zst", "gzip": b".gz"}
+"""Suffixes of precompressed files by coding, in order of preference."""
 SEGMENTS_MAX = 64
 """Maximum depth, because each level takes the kernel time."""
 SEGMENT_BYTES_MAX = 255
@@ -51,6 +53,38 @@ class StaticPath(msgspec.Struct, frozen=True):
         """
         path = "".join(quote(name, safe="!$&'()*+,;=:@~") + "/" for name in self.names)
         return b"%b/%b%b" % (below, path.encode("ascii"), self.query)
+
+
+class FileName(msgspec.Struct, frozen=True):
+    """A name of a file's content, by which a rule may guard it.
+
+    :ivar path: below the root.
+    :ivar derived: it only adds or omits a suffix or an index page's name, so the guards of its
+        directory were considered with the name that it comes from.
+    """
+
+    path: bytes
+    derived: bool = False
+
+    @property
+    def target(self) -> bytes:
+        return b"/" + quote(self.path, safe="/!$&'()*+,;=:@~[]^|").encode("ascii")
+
+    @property
+    def neighbour(self) -> bytes:
+        """A target in the same directory that no rule can name."""
+        return self.target.rpartition(b"/")[0] + b"/*"
+
+
+def with_shorter(names: Iterable[FileName]) -> Iterator[FileName]:
+    """Yield each name, and the names without suffixes for which the same content is sent."""
+    for name in names:
+        yield name
+        path = name.path
+        for suffix in (*SUFFIXES.values(), PAGE_SUFFIX):
+            if path.endswith(suffix):
+                path = path.removesuffix(suffix)
+                yield FileName(path, derived=True)
 
 
 def place_of(target: bytes) -> StaticPath | None:

@@ -1,0 +1,231 @@
+"""A guard holds by every way to its content: other names, other URLs, and the workers' ports."""
+
+from __future__ import annotations
+
+import gzip
+import json
+import os
+import socket
+import subprocess
+import sys
+from base64 import b64encode
+from ipaddress import ip_address
+from pathlib import Path
+
+from twisted.trial.unittest import SkipTest, SynchronousTestCase
+
+from ood.model.passwords import make_hash
+from ood.model.remarks import EXPOSED
+from ood.net.interfaces import addresses
+from tests.support.apps import nodes
+from tests.support.http import ANSWER_SECONDS, Client, get
+from tests.support.ood import OOD, RunningOod, wait_until
+from tests.support.ports import free_ports
+
+NAMED = """
+const server = require('http').createServer((request, response) => {
+  response.setHeader('Cache-Control', 'public, max-age=600');
+  response.end(JSON.stringify({ port, login: request.headers.authorization }));
+}).listen(process.env.PORT);
+const { port } = server.address();
+"""
+PYTHON_SERVER = """
+import http.server, os, sys
+address = os.environ.get(sys.argv[1], ""), int(os.environ["PORT"])
+http.server.HTTPServer(address, http.server.SimpleHTTPRequestHandler).serve_forever()
+"""
+HASH = make_hash(b"secret", b"0123456789abcdef")
+ANN = "Basic " + b64encode(b"ann:secret").decode()
+
+
+def outer_address() -> str:
+    """Return an address of this machine from which a client looks like any visitor."""
+    for address in addresses():
+        if ip_address(address).version == 4 and not ip_address(address).is_loopback:
+            return address
+    raise SkipTest("this machine has no address but loopback")
+
+
+class WaysTestCase(SynchronousTestCase):
+    def setUp(self) -> None:
+        if not nodes():
+            raise SkipTest("node is not installed")
+        self.service = RunningOod(next(iter(nodes().values())))
+        self.addCleanup(self.service.close)
+        self.service.start()
+
+    def set(self, app: str, values: dict[str, str]) -> None:
+        pairs = (word for pair in values.items() for word in ("-s", *pair))
+        self.service.ood("config", *(("-a", app) if app else ()), *pairs)
+
+    def status(self, host: str, path: str = "/", address: str = "127.0.0.1", **fields: str) -> int:
+        return get(self.service.http_port, host, path, address=address, **fields).status
+
+
+class LocalNameTests(WaysTestCase):
+    def test_local_name_is_for_this_machine_only(self) -> None:
+        outer, port = outer_address(), self.service.http_port
+        self.service.add_script("shop.example", NAMED)
+        self.service.add_script("inner", NAMED)
+        self.set("inner", {"cache": "true"})
+        for host in ("inner.localhost", "INNER.localhost.:80", "shop.example.localhost"):
+            for _ in range(3):  # so that the cache repeats it
+                self.assertEqual(200, self.status(host), host)
+            self.assertEqual(404, self.status(host, address=outer), host)
+            self.assertEqual(404, self.status(host, address=outer, Connection="close"), host)
+            with Client(port, "shop.example", outer) as held:
+                self.assertEqual(200, held.ask().status)
+                self.assertEqual(404, held.ask(host=host).status, host)
+                self.assertEqual(404, held.ask(f"http://{host}/").status, host)
+        self.assertEqual(404, self.status("inner.localhost", Via="1.1 tunnel"))
+        self.assertEqual(200, self.status("shop.example.localhost", X_Forwarded_For="192.0.2.1"))
+        self.set("", {"trustedProxies": "127.0.0.1"})
+        self.assertEqual(404, self.status("shop.example.localhost", X_Forwarded_For="192.0.2.1"))
+        self.assertEqual(200, self.status("inner.localhost"))
+        self.set("inner", {"domains": "inner.localhost"})
+        self.assertEqual(200, self.status("inner.localhost", address=outer))
+
+
+class PartTests(WaysTestCase):
+    def test_guards_of_a_site_cover_its_part(self) -> None:
+        self.service.add_script("shop", NAMED)
+        self.service.add_script("other", NAMED)
+        own_port = self.service.add_script("api", NAMED)
+        self.set("api", {"partOf": "shop", "domains": "api.example"})
+        self.set("other", {"routes./x": "api strip"})
+        ways = (("api.localhost", ""), ("api.example", ""), ("other.localhost", "/x"))
+
+        def statuses(path: str, **fields: str) -> set[int]:
+            return {self.status(host, below + path, **fields) for host, below in ways}
+
+        with Client(self.service.http_port, "api.example") as held:
+            self.assertEqual(200, held.ask().status)
+            self.set("shop", {"routes./api": "api strip", "basicAuth.ann": HASH})
+            wait_until(lambda: held.ask().status == 401, "the worker returns its requests")
+        self.assertEqual({401}, statuses("/orders"))
+        self.assertEqual({200}, statuses("/orders", Authorization=ANN))
+        answer = get(self.service.http_port, "api.example", Authorization=ANN)
+        self.assertNotIn("login", answer.json())
+        self.assertEqual(200, get(own_port, "127.0.0.1", address="127.0.0.1").status)
+
+        self.set("api", {"cache": "true"})
+        self.set("shop", {"basicAuthPaths": "/api/admin", "rules./api/office": "deny=all"})
+        self.assertEqual({200}, statuses("/orders"))
+        for _ in range(3):
+            self.assertEqual({200}, statuses("/admin", Authorization=ANN))
+        for path in ("/admin", "/ADMIN/x", "/x/../admin"):
+            self.assertEqual({401}, statuses(path), path)
+        self.assertEqual(401, self.status("api.example", "/../admin"))
+        self.assertEqual({403}, statuses("/office"))
+        self.service.ood("maintenance", "shop", "on")
+        self.assertEqual({503}, statuses("/orders"))
+
+
+class FileTests(WaysTestCase):
+    def files(self, *names: str) -> Path:
+        root = self.service.directory / "www"
+        for name in names:
+            (root / name).parent.mkdir(parents=True, exist_ok=True)
+            (root / name).write_text(name)
+        return root
+
+    def test_guards_of_a_file_hold_for_every_url(self) -> None:
+        root = self.files(
+            "report.json", "private/index.htm", "app.html", "plan.html", "open.html", "vault/a.txt"
+        )
+        (root / "report.json.gz").write_bytes(gzip.compress(b"report.json"))
+        (root / "latest").symlink_to("vault")
+        self.service.ood("init", "files", "--static", str(root), "--port", str(*free_ports(1)))
+        self.service.ood("start", "files")
+        self.service.add_script("front", NAMED)
+        self.set("front", {"routes./f": "files strip"})
+        self.set("files", {
+            "basicAuth.ann": HASH, "basicAuthPaths": "/report.json,/private/index.htm,/plan,/vault",
+            "rules./app.html": "allow=192.0.2.0/24", "fallback": "app.html",
+        })  # fmt: skip
+        for host, below in (("files.localhost", ""), ("front.localhost", "/f")):
+            for path in ("/report.json.gz", "/private/", "/plan.html", "/latest/a.txt"):
+                self.assertEqual(401, self.status(host, below + path), path)
+                answer = get(self.service.http_port, host, below + path, Authorization=ANN)
+                self.assertEqual(200, answer.status, path)
+                self.assertIn("private", answer.headers["Cache-Control"])
+            self.assertEqual(403, self.status(host, f"{below}/anything"))
+            self.assertEqual(200, self.status(host, f"{below}/open"))
+        self.set("front", {"rules./f/open": "deny=all"})
+        self.assertEqual(403, self.status("front.localhost", "/f/open.html"))
+
+        self.service.ood("config", "-a", "files", "--unset", "basicAuthPaths")
+        self.set("files", {"rules./open": "basicAuth=off", "rules./plan.html": "basicAuth=off"})
+        for path, status in (("/open", 200), ("/plan.html", 200), ("/open/missing", 403)):
+            self.assertEqual(status, self.status("files.localhost", path), path)
+
+    def test_guards_of_a_front_end_hold_for_its_fallback(self) -> None:
+        self.service.add_script(
+            "shop", NAMED.replace("response.end", "response.writeHead(404).end")
+        )
+        self.files("index.html").rename(self.service.directory / "shop" / "dist")
+        self.set("shop", {"frontend": "dist", "rules./index.html": "allow=192.0.2.0/24"})
+        self.assertEqual(404, self.status("shop.localhost", "/cart", Accept="text/html"))
+        self.set("shop", {"rules./index.html": "allow=127.0.0.1"})
+        self.assertEqual(200, self.status("shop.localhost", "/cart", Accept="text/html"))
+
+
+class WorkerPortTests(WaysTestCase):
+    def test_port_of_node_without_the_guard_is_closed(self) -> None:
+        outer = outer_address()
+        self.service.add_script("shop", NAMED)
+        self.set("shop", {"handoff": "never"})
+        self.assertNotIn(EXPOSED, self.service.ood("restart", "shop"))
+        address = outer, get(self.service.http_port, "shop.localhost").json()["port"]
+        self.assertRaises(ConnectionRefusedError, socket.create_connection, address, ANSWER_SECONDS)
+
+    def start_python(self, name: str, variable: str) -> str:
+        """Start a server that listens on the address in ``variable``; return what ood says."""
+        directory = self.service.directory / name
+        directory.mkdir()
+        (directory / "server.py").write_text(PYTHON_SERVER)
+        place = ("--cwd", str(directory), "--port", str(*free_ports(1)))
+        self.service.ood("init", name, *place, "--script", "server.py")
+        self.set(name, {"interpreter": sys.executable, "args": variable})
+        return self.service.ood("start", name)
+
+    def test_open_port_of_another_program_is_reported(self) -> None:
+        self.assertNotIn(EXPOSED, self.start_python("careful", "HOST"))
+        self.assertIn(EXPOSED, self.start_python("careless", "NOTHING"))
+        findings = " ".join(self.service.run("doctor").stdout.split())
+        self.assertIn(f"careless: {EXPOSED}", findings)
+        self.assertNotIn(f"careful: {EXPOSED}", findings)
+
+
+class OwnerTests(WaysTestCase):
+    def test_project_cannot_open_what_the_administrator_closed(self) -> None:
+        source = self.service.directory / "source"
+        source.mkdir()
+        (source / "index.html").write_text("secret")
+        user = ("--user", "root") if os.geteuid() == 0 else ()
+        self.service.ood("init", "stage", str(source), "--port", str(*free_ports(1)), *user)
+        self.set("stage", {"basicAuth.ann": HASH, "allow": "192.0.2.0/24"})
+        self.service.ood("start", "stage")
+        opened = {"rules": {"/": {"basicAuth": [], "allow": ["0.0.0.0/0"]}}}
+        (source / "ood.json").write_text(json.dumps(opened))
+        done = self.service.run("update", "stage")
+        self.assertIn("could loosen", " ".join((done.stdout + done.stderr).split()))
+        self.assertEqual(403, self.status("stage.localhost", Authorization=ANN))
+        self.service.ood("config", "-a", "stage", "--unset", "allow")
+        self.assertEqual(401, self.status("stage.localhost"))
+
+    def test_script_is_told_each_time_that_a_site_runs_as_root(self) -> None:
+        if os.geteuid() != 0:
+            raise SkipTest("this needs root")
+        (self.service.directory / "server.js").write_text(NAMED)
+        place = ("--cwd", str(self.service.directory), "--port", str(*free_ports(1)))
+        for options in ((), ("--json",)):
+            done = subprocess.run(
+                [*OOD, *options, "init", "shop", *place, "--script", "server.js"],
+                env=self.service.environment,
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                text=True,
+                check=True,
+            )
+            self.assertIn("runs as root", done.stderr)
