@@ -82,7 +82,8 @@ class JoinTests(MachinesCase):
         one.start()
         two.start()
         one.add_script("shop", SITE, "--port", "3001")
-        two.add_script("blog", SITE, "--port", "3001")  # the port ood would choose
+        port = ("--port", "3001")  # the one that ood would choose
+        two.add_script("blog", SITE, *port, "--domain", "blog.localhost")
         one.ood("cluster", "create")
         token = one.json("cluster", "invite")["token"]
         join = ("cluster", "join", "server1", "--token", token)

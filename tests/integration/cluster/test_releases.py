@@ -58,7 +58,7 @@ class ReleaseTests(ClusterCase):
         """Deploys that succeed, fail on one machine, miss a machine, or lose their coordinator."""
         one, two, three = self.machines.values()
         self.write("first")
-        one.ood("init", "shop", str(self.site), "--user", "nobody")
+        one.ood("init", "shop", str(self.site), "--user", "nobody", "--domain", HOST)
         one.ood("start", "shop")
         self.assertEqual(self.texts(), {"first"})
 
