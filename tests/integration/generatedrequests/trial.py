@@ -101,7 +101,8 @@ class Trial:
             script = APP.replace("GUARDED", "true" if name in GUARDED else "false")
             (directory / "server.js").write_text(script)
             options = ("--cwd", str(directory), "--port", str(free_port()))
-        self._service.ood("init", name, *options)
+        # Requests that forge a proxy's fields don't count as local.
+        self._service.ood("init", name, *options, "--domain", f"{name}.localhost")
         if settings:
             words = [word for pair in settings.items() for word in ("-s", *pair)]
             self._service.ood("config", "-a", name, *words)
