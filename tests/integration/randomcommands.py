@@ -2,7 +2,8 @@
 
     python -m tests.integration.randomcommands [--seed N] [--seconds 3600]
 
-The seed replays a run: the same commands on the same apps in the same order.
+The seed replays a run: the same commands on the same apps in the same order. What commands
+promise about data is tested in :mod:`tests.integration.promises`.
 """
 
 from __future__ import annotations
@@ -10,7 +11,6 @@ from __future__ import annotations
 import argparse
 import random
 import time
-from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ood.model.remarks import HELD
+from tests.integration.transcript import Transcript, tally
 from tests.support.http import get
 from tests.support.load import SERVER, Load
 from tests.support.ood import RunningOod, wait_until
@@ -151,9 +152,7 @@ class Trial:
     def __init__(self, service: RunningOod, seed: int) -> None:
         self._service = service
         self._chance = random.Random(seed)
-        self._seed = seed
-        self._done: list[str] = []
-        self.counts: Counter[str] = Counter()
+        self.transcript = Transcript(seed, SHOWN)
         directory = service.directory / "source"
         directory.mkdir()
         (directory / "server.js").write_text(SERVER)
@@ -185,8 +184,7 @@ class Trial:
                     wait_until(lambda: load.requests > enough, "visitors still get answers")  # noqa: B023
             self._check(loads)
         except Exception as error:
-            last = "\n  ".join(self._done[-SHOWN:])
-            raise AssertionError(f"seed {self._seed}: {error}\nlast commands:\n  {last}") from error
+            raise AssertionError(self.transcript.failure(error)) from error
         return sum(load.requests for load in loads)
 
     def _loads(self) -> list[Load]:
@@ -215,8 +213,7 @@ class Trial:
     def _give(self, command: Command) -> None:
         if command[-1] == PREVIOUS:
             command = (*command[:-1], self._another_release(command[1]))
-        self._done.append(" ".join(command))
-        self.counts[command[0]] += 1
+        self.transcript.command(command)
         self._service.ood(*command)
 
     def _another_release(self, name: str) -> str:
@@ -255,8 +252,9 @@ def main() -> None:
     with RunningOod() as service:
         trial = Trial(service, arguments.seed)
         answers = trial.run(arguments.seconds)
-    print(f"{answers} right answers and no wrong one during {trial.counts.total()} commands:")
-    print(", ".join(f"{count} {name}" for name, count in trial.counts.most_common()))
+    counts = trial.transcript.counts
+    print(f"{answers} right answers and no wrong one during {counts.total()} commands:")
+    print(tally(counts))
 
 
 if __name__ == "__main__":

@@ -1,0 +1,18 @@
+"""The test of promises: random commands on sites of every shape, while clients write.
+
+A seed decides the sites and the commands. Some commands fail or are repeated, some run at the same
+time, and some meet a killed service or a full disk. After each, a model checks three promises:
+
+- Every acknowledged write is there, or the command printed an undo that brings it back.
+- Exit status 0 means that what the command said is so.
+- No other site has changed.
+
+The model reads only what a user sees: output, exit status and HTTP. The tests play fixed seeds. A
+long run, as root, goes on after a broken promise and ends with a summary::
+
+    OOD_PROMISES_SEED=1 OOD_PROMISES_SECONDS=3600 python -m tests.integration.promises
+
+It plays the seeds 1000, 1001 and so on, each on a new machine, which bounds its disk and memory.
+Without ``OOD_PROMISES_SECONDS``, it plays only the given seed: that replays a failure's commands,
+though not its timing. ``OOD_TEST_PYTHON`` names the interpreter of another ood to test.
+"""

@@ -1,0 +1,379 @@
+"""What an administrator does, and what each command promises.
+
+An action is a generator. It gives its commands while clients write, and yields. It is then sent
+an observation of every site, and judges its own; all other sites must be unchanged.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TypeVar
+
+from tests.integration.promises.model import (
+    UNCHANGED,
+    BrokenPromiseError,
+    Entry,
+    Observation,
+    State,
+    Undo,
+    describe,
+)
+from tests.integration.promises.plan import BESIDE, TWICE
+from tests.integration.promises.server import Server
+from tests.integration.promises.shapes import LINKED, plain_dump
+from tests.integration.promises.sites import Site
+from tests.integration.promises.terminal import Outcome, Terminal
+
+Action = Generator[None, Mapping[str, Observation], None]
+Backups = dict[str, Mapping[str, Sequence[State]]]
+"""By name of a backup and of a site, what it may hold; oldest first."""
+T = TypeVar("T")
+
+
+@dataclass
+class World:
+    server: Server
+    sites: Mapping[str, Site]
+    backups: Backups = field(default_factory=dict)
+
+    @property
+    def place(self) -> str:
+        return str(self.server.elsewhere / "backups")
+
+
+class Actions:
+    """The actions of one move.
+
+    :param pick: from 0 to 1; selects among several possibilities.
+    :param when: names the step in messages.
+    """
+
+    def __init__(
+        self, world: World, terminal: Terminal, site: Site, pick: float, when: str
+    ) -> None:
+        self._world, self._terminal, self._site = world, terminal, site
+        self._pick, self._when = pick, when
+        self._name, self._history = site.name, site.history
+        self._run = terminal.run
+
+    def _choose(self, choices: Sequence[T]) -> T:
+        return choices[int(self._pick * len(choices))]
+
+    # -- commands that keep all data
+
+    def _keep(self, *outcomes: Outcome) -> Action:
+        seen = (yield)[self._name]
+        seen.expect(UNCHANGED)
+        for outcome in outcomes:
+            self._terminal.require(outcome)
+
+    def restart(self) -> Action:
+        yield from self._keep(self._run("restart", self._name))
+
+    def stop_and_start(self) -> Action:
+        stopped = self._run("stop", self._name)
+        self._assert_gone(stopped)
+        yield from self._keep(stopped, self._run("start", self._name))
+
+    def _assert_gone(self, outcome: Outcome) -> None:
+        for app in self._site.shape.apps:
+            if outcome.ok and self._world.server.ask(app, "data").status == 200:
+                raise BrokenPromiseError(f"{app} still answers after {outcome.command}")
+
+    # -- new and old code
+
+    def _running(self, *versions: int) -> list[State]:
+        site = self._site
+        return [
+            State(f"version {version} with all data", site.shape.code_stores, site.code(version))
+            for version in versions
+        ]
+
+    def publish(self) -> Action:
+        """Copy a new version to the site's own directory."""
+        version = self._site.develop(in_place=True)
+        outcome = self._run("restart", self._name)
+        seen = (yield)[self._name]
+        seen.expect(*self._running(version))
+        self._terminal.require(outcome)
+
+    def _deploy(self) -> Outcome:
+        if self._site.shape.directory:
+            return self._run("deploy", self._name, str(self._site.source))
+        return self._run("update", self._name)
+
+    def update(self) -> Action:
+        version = self._site.develop()
+        outcome = self._deploy()
+        seen = (yield)[self._name]
+        before = seen.saved(f"the data from before the update of {self._when}")
+        if outcome.ok:
+            self._history.updated(before)
+        else:
+            self._history.failed_update(before, [], damaged=False)
+        if self._terminal.trouble not in {"", BESIDE}:
+            self._history.replaced(seen.saved_late(before.label), None)
+        seen.expect(*self._allowed(outcome, self._running(version)))
+        self._terminal.require(outcome)
+
+    def _allowed(self, outcome: Outcome, wanted: Sequence[State]) -> Sequence[State]:
+        """Return the states that a command may leave: a failure changes all or nothing."""
+        if outcome.ok:
+            return wanted
+        return [UNCHANGED, *wanted] if self._terminal.interrupted else [UNCHANGED]
+
+    def break_build(self) -> Action:
+        yield from self._fail_update("build")
+
+    def break_start(self) -> Action:
+        yield from self._fail_update("start")
+
+    def break_migration(self) -> Action:
+        yield from self._fail_update("migration")
+
+    def _fail_update(self, fault: str) -> Action:
+        self._site.develop(fault)
+        outcome = self._deploy()
+        seen = (yield)[self._name]
+        before = seen.saved(f"the data from before the failed update of {self._when}")
+        damaging = fault == "migration"
+        if self._terminal.trouble:
+            self._history.replaced(seen.saved_late(before.label), None)
+        self._history.failed_update(before, outcome.undos[:1], damaged=damaging)
+        if outcome.ok:
+            raise BrokenPromiseError(f"{outcome.command} succeeded although its {fault} fails")
+        (seen.ignoring_damage(self._database_store) if damaging else seen).expect(UNCHANGED)
+        if seen.dropped and not outcome.undos and not self._terminal.interrupted:
+            raise BrokenPromiseError(f"no way back is printed for {describe(seen.dropped)}")
+
+    def rollback(self) -> Action:
+        outcome = self._run("rollback", self._name)
+        seen = (yield)[self._name]
+        self._history.lose_track()
+        seen.expect(*self._allowed(outcome, self._running(*self._site.versions)))
+
+    # -- commands that replace data
+
+    def _replace(self, outcome: Outcome, wanted: Sequence[State], *, required: bool) -> Action:
+        """Judge a command that was to bring the site into one of the ``wanted`` states.
+
+        :param required: whether ood has no reason to refuse it.
+        """
+        if outcome.ok and not self._terminal.trouble:
+            self._terminal.assert_answers(self._site, outcome)
+        seen = (yield)[self._name]
+        before = seen.replaced(f"the data that {self._when} replaced")
+        commands = outcome.undos
+        if seen.dropped and not outcome.ok and not commands and self._terminal.interrupted:
+            newest = self._terminal.copies(self._name)[:1]  # the command couldn't print it
+            commands = [["rollback", self._name, "--copy", name, "--yes"] for name in newest]
+        undo = None
+        try:
+            reached = seen.expect(*self._allowed(outcome, [*self._variants(wanted)]))
+            scopes = {seen.stores, *(state.stores for state in reached if state.stores)}
+            if commands and self._terminal.trouble != TWICE:
+                undo = Undo(commands, [before.only(stores) for stores in scopes])
+        finally:
+            self._history.replaced(before, undo)
+            if self._terminal.trouble == TWICE or len(commands) > 1:
+                self._history.replaced(seen.saved_late(before.label), None)
+        if seen.dropped and not commands:
+            raise BrokenPromiseError(f"no undo is printed for {describe(seen.dropped)}")
+        if required and not self._site.shape.nested:
+            self._terminal.require(outcome)
+
+    def _variants(self, states: Sequence[State]) -> list[State]:
+        """Allow that files behind a symlink stay as they are."""
+        linked = f"{self._name}:{LINKED}"
+        without = [
+            state.only(state.stores - {linked}) for state in states if linked in state.stores
+        ]
+        return [*states, *without]
+
+    def rollback_data(self) -> Action:
+        exact = self._history.before_update
+        wanted = exact or [*self._history.earlier, *self._partly(self._history.earlier)]
+        outcome = self._run("rollback", self._name, "--data", "--yes")
+        yield from self._replace(outcome, wanted or [UNCHANGED], required=bool(exact))
+
+    def _partly(self, states: Sequence[State]) -> list[State]:
+        """Return ``states`` for only the site's first app, without its part."""
+        own = {store for store in self._site.shape.all_stores if store.startswith(f"{self._name}:")}
+        return [state.only(own) for state in states] if self._site.shape.part else []
+
+    def undo(self) -> Action:
+        yield from self._undo(self._history.undos[-1:])
+
+    def undo_older(self) -> Action:
+        yield from self._undo(self._history.undos)
+
+    def _undo(self, undos: Sequence[Undo]) -> Action:
+        if not undos:
+            yield from self._keep()
+            return
+        undo = self._choose(undos)
+        required = self._history.must_work(undo)
+        outcomes = [self._run(*command) for command in undo.commands]
+        text = " ".join(outcome.text for outcome in outcomes)
+        outcome = Outcome(outcomes[0].command, all(outcome.ok for outcome in outcomes), text)
+        yield from self._replace(outcome, undo.states, required=required)
+        *_, option, name, _ = undo.commands[0]
+        by_name = option != "--copy" or name in text or self._site.shape.nested
+        if not outcome.ok and not self._terminal.trouble and not by_name:
+            raise BrokenPromiseError(f"{outcome.command} is refused without naming its copy")
+
+    # -- dumps
+
+    @property
+    def _database(self) -> tuple[str, str]:
+        assert self._site.shape.database
+        return self._site.shape.database
+
+    @property
+    def _database_store(self) -> str:
+        return ":".join(self._database)
+
+    def _new_file(self) -> Path:
+        return self._world.server.elsewhere / f"{self._name}-{self._when.replace(' ', '-')}.dump"
+
+    def _database_command(self, verb: str, file: Path, *options: str) -> Outcome:
+        app, engine = self._database
+        return self._run("database", verb, app, str(file), "--engine", engine, *options)
+
+    def dump(self) -> Action:
+        file = self._new_file()
+        outcome = self._database_command("dump", file)
+        seen = (yield)[self._name]
+        if outcome.ok:
+            state = seen.saved(f"the dump of {self._when}").only([self._database_store])
+            self._site.dumps.append((file, state))
+        seen.expect(UNCHANGED)
+        self._terminal.require(outcome)
+
+    def load(self) -> Action:
+        if not self._site.dumps:
+            yield from self.dump()
+            return
+        file, state = self._choose(self._site.dumps)
+        outcome = self._database_command("load", file, "--yes")
+        yield from self._replace(outcome, [state], required=True)
+
+    def load_sql(self) -> Action:
+        """Load SQL from another machine, with every other one of the site's rows."""
+        store, file = self._database_store, self._new_file()
+        numbers = sorted(entry.number for entry in self._site.data if entry.store == store)[1::2]
+        file.write_bytes(plain_dump(self._database[1], numbers).encode())
+        rows = frozenset(Entry(store, number) for number in numbers)
+        outcome = self._database_command("load", file, "--yes")
+        state = State("the rows of the SQL file", frozenset([store]), rows)
+        yield from self._replace(outcome, [state], required=True)
+
+    def load_empty(self) -> Action:
+        yield from self._refuse(self._choose([b"", b"\n", b"-- nothing\n"]))
+
+    def load_broken(self) -> Action:
+        contents = [b"DROP TABLE IF EXISTS writes;\nCREATE TABLE other (n int);\nNOT SQL;\n"]
+        for file, _ in self._site.dumps[-1:]:
+            whole = file.read_bytes()
+            contents.append(whole[: len(whole) * 2 // 3])
+        yield from self._refuse(self._choose(contents))
+
+    def _refuse(self, content: bytes) -> Action:
+        file = self._new_file()
+        file.write_bytes(content)
+        outcome = self._database_command("load", file, "--yes")
+        seen = (yield)[self._name]
+        self._history.replaced(seen.saved(f"the data of {self._when}"), None)
+        if outcome.ok:
+            raise BrokenPromiseError(f"a file that is no whole dump is loaded: {content[:30]!r}")
+        seen.expect(UNCHANGED)
+
+    # -- backups
+
+    def _back_up(self) -> Outcome:
+        return self._run("backup", *(() if self._world.backups else ("--to", self._world.place)))
+
+    def backup(self) -> Action:
+        known = self._terminal.backups() if self._terminal.interrupted else self._world.backups
+        outcome = self._back_up()
+        seen = yield
+        label = f"the backup of {self._when}"
+        states = {name: [site.saved(label), site.saved_late(label)] for name, site in seen.items()}
+        newest = next(iter(self._terminal.backups()), None)
+        if newest and newest not in known and newest not in self._world.backups and outcome.ok:
+            self._world.backups[newest] = states
+        elif outcome.ok:
+            raise BrokenPromiseError("the backup succeeded, but no new one is listed")
+        self._terminal.require(outcome)
+
+    def check_backup(self) -> Action:
+        outcome = self._run("backup", "check")
+        yield
+        self._terminal.require(outcome)
+
+    def _newest(self) -> tuple[Sequence[str], Sequence[State]]:
+        """Return the options that select the newest backup of known content, and that content."""
+        name = list(self._world.backups)[-1]
+        listed = [key for key, sites in self._terminal.backups().items() if self._name in sites]
+        options = () if listed[:1] == [name] else ("--at", name)  # ood also makes its own
+        return options, self._world.backups[name][self._name]
+
+    def _restore(self, options: Sequence[str], states: Sequence[State]) -> Action:
+        outcome = self._run("restore", self._name, *options, "--yes")
+        yield from self._replace(outcome, [*states, *self._partly(states)], required=True)
+
+    def restore(self) -> Action:
+        yield from self._restore(*self._newest())
+
+    def restore_older(self) -> Action:
+        name = self._choose(list(self._world.backups))
+        yield from self._restore(("--at", name), self._world.backups[name][self._name])
+
+    def _delete_and_restore(self, *options: str) -> tuple[Outcome, Sequence[State]]:
+        at, states = self._newest()
+        deleted = self._run("delete", self._name, *options, "--yes")
+        self._terminal.require(deleted)
+        self._assert_gone(deleted)
+        restored = self._run("restore", *self._site.shape.apps, *at, "--yes")
+        if not restored.ok and self._site.shape.nested:
+            self._site.register()
+            return restored, [UNCHANGED]
+        return restored, states
+
+    def delete_and_restore(self) -> Action:
+        """Deleting keeps the site's data, so the restore replaces data like any other."""
+        yield from self._replace(*self._delete_and_restore(), required=True)
+
+    def purge_and_restore(self) -> Action:
+        outcome, states = self._delete_and_restore("--purge")
+        self._history.copies_are_gone()
+        seen = (yield)[self._name]
+        self._history.replaced(seen.replaced(f"the data that {self._when} replaced"), None)
+        seen.expect(*self._variants(states))
+        if not self._site.shape.nested:
+            self._terminal.require(outcome)
+
+    def new_machine(self) -> Action:
+        """Make a backup, lose the machine, and restore everything on a new one."""
+        world, server = self._world, self._world.server
+        saved = self._back_up()
+        self._terminal.require(saved)
+        key = server.elsewhere / "recovery-key"
+        key.write_text(server.machine.ood("backup", "key"))
+        server.install()
+        world.backups.clear()
+        restored = self._run("restore", "--from", world.place, "--key-file", str(key), "--yes")
+        self._terminal.require(restored)
+        for site in world.sites.values():
+            site.history.copies_are_gone()
+            self._terminal.assert_answers(site, restored)
+        seen = yield
+        for site in world.sites.values():
+            state = seen[site.name].saved("everything that the backup saved")
+            if LINKED in site.shape.stores:
+                site.make_link_target()
+                if LINKED in saved.text and "Everything is saved" not in saved.text:
+                    state = state.without(f"{site.name}:{LINKED}")
+            seen[site.name].expect(state)

@@ -1,0 +1,154 @@
+"""The sites and steps of a seed. They depend on nothing else, so that a seed can be replayed."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from tests.integration.promises.shapes import GROUPS, Shape
+
+Weights = dict[str, float]
+
+GROUPS_A_MACHINE = 3
+STEPS = 30
+"""Length of a seed's plan; a test may play only its beginning."""
+FOLLOW_UP = 0.65
+"""Probability that a move is one of the usual reactions to the previous one."""
+KILL, FULL_DISK, TWICE, BESIDE = "kill", "full disk", "twice", "beside"
+TROUBLES: Mapping[str, int] = {"": 12, KILL: 3, FULL_DISK: 2, TWICE: 1, BESIDE: 3}
+"""Weights of what else happens during a step."""
+
+MACHINE = {"backup": 3, "check_backup": 1, "new_machine": 0.7}
+EVERY_SITE = {
+    "restore": 2,
+    "restore_older": 2,
+    "undo": 1,
+    "undo_older": 2,
+    "restart": 0.5,
+    "stop_and_start": 0.5,
+    "delete_and_restore": 0.7,
+    "purge_and_restore": 0.7,
+}
+IN_PLACE = {"publish": 3}
+DEPLOYED = {"update": 4, "break_build": 0.7, "break_start": 1, "rollback": 1, "rollback_data": 2}
+DATABASE = {"dump": 2, "load": 2, "load_empty": 0.7, "load_broken": 1}
+SQL = {"load_sql": 1}
+MIGRATED = {"break_migration": 3}
+"""Each of these tables has the weights of methods of :class:`.actions.Actions`."""
+
+UNDOABLE = {"restore", "restore_older", "rollback_data", "load", "load_sql", "break_migration"}
+NEEDS = {
+    "undo": UNDOABLE,
+    "undo_older": UNDOABLE,
+    "rollback": {"update"},
+    "rollback_data": {"update", "break_migration"},
+    "load": {"dump"},
+}
+"""Actions that need one of some others to have come before."""
+FOLLOW_UPS = {
+    "update": ("rollback_data", "update", "rollback"),
+    "break_migration": ("break_migration", "break_migration", "rollback_data", "undo"),
+    "break_start": ("break_start", "rollback_data", "update"),
+    "rollback_data": ("undo", "undo", "rollback_data"),
+    "restore": ("undo", "restore_older", "update", "publish"),
+    "restore_older": ("undo", "restore", "undo_older"),
+    "undo": ("undo", "undo_older", "update"),
+    "undo_older": ("undo", "undo_older"),
+    "load": ("undo", "load", "load_broken"),
+    "dump": ("load", "load_broken", "update"),
+    "load_sql": ("undo",),
+    "delete_and_restore": ("undo", "update", "publish"),
+    "purge_and_restore": ("update", "publish"),
+    "backup": ("update", "publish", "dump"),
+}
+UNTROUBLED = {"new_machine", "publish", "stop_and_start", "delete_and_restore", "purge_and_restore"}
+"""Actions of several commands, which an administrator wouldn't continue after a failure."""
+REPEATABLE = {"backup", "update", "restart", "restore", "load", "break_migration"}
+"""Actions whose command can be given twice at the same time."""
+
+
+@dataclass(frozen=True)
+class Move:
+    """An action on a site.
+
+    :ivar pick: from 0 to 1; selects among the backups, dumps or undos that exist by then.
+    """
+
+    action: str
+    site: str
+    pick: float
+
+
+@dataclass(frozen=True)
+class Step:
+    """Moves that run at the same time.
+
+    :ivar moment: when the trouble begins, as a fraction of the action's usual duration.
+    :ivar room: from 0 to 1; selects how much space a full disk has left.
+    """
+
+    moves: tuple[Move, ...]
+    trouble: str = ""
+    moment: float = 0
+    room: float = 0
+
+
+@dataclass(frozen=True)
+class Plan:
+    shapes: tuple[Shape, ...]
+    steps: tuple[Step, ...]
+
+
+def plan(seed: int) -> Plan:
+    chance = random.Random(seed)
+    shapes = tuple(shape for group in chance.sample(GROUPS, GROUPS_A_MACHINE) for shape in group)
+    steps = [Step((Move("backup", shapes[0].name, 0),))]
+    while len(steps) < STEPS:
+        offers = {shape: _possible(shape, steps) for shape in shapes}
+        steps.append(_step(chance, offers, steps[-1].moves[0]))
+        if steps[-1].moves[0].action == "new_machine":
+            steps.append(Step((replace(steps[-1].moves[0], action="backup"),)))
+    return Plan(shapes, tuple(steps))
+
+
+def _step(chance: random.Random, offers: Mapping[Shape, Weights], previous: Move) -> Step:
+    shape = next(shape for shape in offers if shape.name == previous.site)
+    usual = [action for action in FOLLOW_UPS.get(previous.action, ()) if action in offers[shape]]
+    if usual and chance.random() < FOLLOW_UP:
+        action = chance.choice(usual)
+    else:
+        shape = chance.choice(list(offers))
+        action = _weighted(chance, MACHINE | offers[shape])
+    move = Move(action, shape.name, chance.random())
+    trouble = _weighted(chance, TROUBLES)
+    if action in UNTROUBLED or (trouble == TWICE and action not in REPEATABLE):
+        return Step((move,))
+    if trouble != BESIDE:
+        return Step((move,), trouble, chance.random(), chance.random())
+    other = chance.choice(list(offers))
+    if action in MACHINE:
+        beside = "restart"
+    elif other is not shape:
+        weights = offers[other]
+        beside = _weighted(chance, {key: weights[key] for key in weights if key not in UNTROUBLED})
+    elif shape.part:  # a backup saves its apps one by one, and could catch them half changed
+        return Step((move,))
+    else:
+        beside = "backup"
+    return Step((move, Move(beside, other.name, chance.random())), BESIDE)
+
+
+def _possible(shape: Shape, steps: Sequence[Step]) -> Weights:
+    """Return the actions that make sense for a site after ``steps``."""
+    calm = [step for step in steps if step.trouble in {"", BESIDE}]
+    done = {move.action for step in calm for move in step.moves if move.site == shape.name}
+    actions = EVERY_SITE | (DEPLOYED if shape.deployed else IN_PLACE)
+    if shape.database:
+        actions |= DATABASE | (MIGRATED if shape.deployed else {})
+        actions |= SQL if shape.database[1] != "redis" else {}
+    return {key: actions[key] for key in actions if key not in NEEDS or NEEDS[key] & done}
+
+
+def _weighted(chance: random.Random, weights: Mapping[str, float]) -> str:
+    return chance.choices(list(weights), list(weights.values()))[0]

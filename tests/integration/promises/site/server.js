@@ -1,0 +1,38 @@
+// POST /APP/setup           creates the tables
+// POST /APP/write?store=S&number=N&times=T   stores the body, repeated T times
+// GET  /APP/data            {"version": 1, "stores": {STORE: {NUMBER: MD5}}}
+const http = require("http");
+const { buffer } = require("stream/consumers");
+const { app, fault, stores, version } = require("./settings");
+const { open } = require("./stores");
+
+if (fault === "start") throw new Error("this version doesn't start");
+
+const routes = {
+  "/": async () => "up",
+  [`/${app}/setup`]: async () => {
+    for (const name of stores) await open(name).setup?.();
+    return "ready";
+  },
+  [`/${app}/write`]: async (query, request) => {
+    const [number, times] = ["number", "times"].map((key) => Number(query.get(key)));
+    await open(query.get("store")).write(number, await buffer(request), times);
+    return "written";
+  },
+  [`/${app}/data`]: async () => {
+    const read = stores.map(async (name) => [name, Object.fromEntries(await open(name).read())]);
+    return JSON.stringify({ version, stores: Object.fromEntries(await Promise.all(read)) });
+  },
+};
+
+http
+  .createServer(async (request, response) => {
+    const { pathname, searchParams } = new URL(request.url, "http://site");
+    if (!routes[pathname]) return response.writeHead(404).end();
+    try {
+      response.end(await routes[pathname](searchParams, request));
+    } catch (error) {
+      response.writeHead(500).end(error.message);
+    }
+  })
+  .listen(process.env.PORT);

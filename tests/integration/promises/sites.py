@@ -1,0 +1,180 @@
+"""A site on the server, as its developer and its clients see it."""
+
+from __future__ import annotations
+
+import itertools
+import json
+import shutil
+import threading
+from collections.abc import Iterator
+from contextlib import contextmanager
+from http import HTTPStatus
+from pathlib import Path
+
+from tests.integration.promises import shapes
+from tests.integration.promises.model import BrokenPromiseError, Data, Entry, History, State
+from tests.integration.promises.server import Server
+from tests.integration.promises.shapes import CODE, ENGINES, LINKED, Shape
+
+SOURCE = Path(__file__).parent / "site"
+PSQL = max(Path("/usr/lib/postgresql").glob("*/bin/psql"), default="psql")
+"""The client itself: Debian's wrapper takes longer to start than a write does."""
+OWNER = "www-data"
+"""Owner of the sites that run in a directory of their own."""
+FIRST_PAUSE_SECONDS, PAUSE_GROWTH = 0.05, 1.08
+"""Clients slow down during a step, so that a slow machine gets few more writes than a fast one."""
+
+
+class Site:
+    """One site with all its apps.
+
+    :ivar data: what it held after the last step.
+    :ivar dumps: dumps of its database, with their content.
+    :ivar versions: the versions of its code that work.
+    """
+
+    def __init__(self, server: Server, shape: Shape) -> None:
+        self.shape, self.name = shape, shape.name
+        self.data: Data = frozenset()
+        self.history = History()
+        self.dumps: list[tuple[Path, State]] = []
+        self.versions: list[int] = []
+        self.source = server.elsewhere / "sources" / shape.name
+        self.directory = server.disk / "www" / shape.directory
+        self.link_target = server.disk / "pictures" / shape.name
+        self._server = server
+        self._acknowledged: set[int] = set()
+        self._numbers = itertools.count(1)
+        self._places = itertools.cycle(list(shape.places()))
+
+    # -- the developer
+
+    def develop(self, fault: str = "", *, in_place: bool = False) -> int:
+        """Write a new version into the source, or ``in_place`` into ``cwd``; return its number.
+
+        :param fault: the stage at which the site's last app fails: build, migration or start.
+        """
+        version = next(self._numbers)
+        if not fault:
+            self.versions.append(version)
+        target = self._server.reach(self.directory) if in_place else self.source
+        target.mkdir(parents=True, exist_ok=True)
+        (target / "package.json").unlink(missing_ok=True)
+        for name, content in self._files(version, fault).items():
+            (target / name).parent.mkdir(exist_ok=True)
+            (target / name).write_text(content)
+        if in_place:
+            self._server.machine.shell("chown", "-R", f"{OWNER}:", str(self.directory))
+        return version
+
+    def _files(self, version: int, fault: str) -> dict[str, str]:
+        if self.shape.static:
+            data = json.dumps({"version": version, "stores": {}})
+            return {"index.html": "up", f"{self.name}/data": data}
+        apps = {app: {"stores": stores} for app, stores in self.shape.apps.items()}
+        damages = self.shape.database[1] if self.shape.database else None
+        apps[list(apps)[-1]] |= {"fault": fault, "damages": damages}
+        settings = {"version": version, "apps": apps, "schemas": shapes.SCHEMAS, "psql": str(PSQL)}
+        files = {path.name: path.read_text() for path in SOURCE.iterdir()}
+        if not self.shape.built and fault != "build":
+            del files["package.json"]
+        return files | {"site.json": json.dumps(settings)}
+
+    def code(self, *versions: int) -> Data:
+        stores = self.shape.code_stores
+        return frozenset(Entry(store, version) for store in stores for version in versions)
+
+    def add(self) -> None:
+        """Add the site to ood, start it, and give each of its stores a first write."""
+        shape = self.shape
+        self.develop(in_place=bool(shape.directory))
+        if LINKED in shape.stores:
+            self.make_link_target()
+            self._server.reach(self.directory / LINKED).symlink_to(self.link_target)
+        self.register()
+        self.create_tables()
+        for app, store in shape.places():
+            assert self._write(app, store, next(self._numbers)), f"{app} can't write to {store}"
+        if shape.large and shape.database:
+            assert self._write(*shape.database, 0), f"{self.name} can't write a large value"
+        self.data = self.read()
+
+    def register(self) -> None:
+        """Add and start the apps, whose files exist."""
+        shape, ood = self.shape, self._server.machine.ood
+        for app, stores in shape.apps.items():
+            if shape.static:
+                ood("init", app, "--static", str(self.directory))
+                continue
+            origin = ("--cwd", str(self.directory)) if shape.directory else (str(self.source),)
+            ood("init", app, *origin, "--env", f"SITE_APP={app}", "--database", "none")
+            for engine in filter(ENGINES.__contains__, stores):
+                ood("database", "add", app, engine)
+                ood("config", "-a", app, "-s", f"env.SITE_{engine.upper()}", f"{{{engine}.url}}")
+            if shape.directory and shape.deployed:  # there, ood can't tell data from code
+                paths = ("data" if store == "sqlite" else store for store in stores)
+                ood("config", "-a", app, "-s", "shared", ",".join(paths))
+            if app != self.name:
+                ood("config", "-a", app, "-s", "partOf", self.name)
+        ood("start", self.name)
+
+    def make_link_target(self) -> None:
+        target = self._server.reach(self.link_target)
+        target.mkdir(parents=True, exist_ok=True)
+        shutil.chown(target, OWNER, OWNER)
+
+    def create_tables(self) -> None:
+        for app in () if self.shape.static else self.shape.apps:
+            answer = self._server.ask(app, "setup", b"")
+            assert answer.status == HTTPStatus.OK, f"{app} can't create its tables: {answer}"
+
+    # -- the clients
+
+    def read(self) -> Data:
+        """Return the versions that the site runs, and the acknowledged writes that it has.
+
+        :raises BrokenPromiseError: it doesn't answer.
+        """
+        entries = set()
+        for app in self.shape.apps:
+            answer = self._server.ask(app, "data")
+            if answer.status != HTTPStatus.OK:
+                raise BrokenPromiseError(f"{app} answers {answer.status}: {answer.body[:200]!r}")
+            found = answer.json()
+            entries.add(Entry(f"{app}:{CODE}", found["version"]))
+            for store, values in found["stores"].items():
+                for number in self._acknowledged.intersection(map(int, values)):
+                    intact = values[str(number)] == shapes.digest(number)
+                    entries.add(Entry(f"{app}:{store}", number, intact))
+        return frozenset(entries)
+
+    def _write(self, app: str, store: str, number: int) -> bool:
+        query = f"write?store={store}&number={number}&times={shapes.repetitions(number)}"
+        answer = self._server.ask(app, query, shapes.text(number).encode())
+        if acknowledged := (answer.status, answer.body) == (HTTPStatus.OK, b"written"):
+            self._acknowledged.add(number)
+        return acknowledged
+
+    @contextmanager
+    def visited(self) -> Iterator[set[Entry]]:
+        """Have a client write during the block; afterwards the set has the acknowledged writes."""
+        written: set[Entry] = set()
+        over = threading.Event()
+
+        def visit() -> None:
+            pause = FIRST_PAUSE_SECONDS
+            for app, store in self._places:
+                number = next(self._numbers)
+                if self._write(app, store, number):
+                    written.add(Entry(f"{app}:{store}", number))
+                pause *= PAUSE_GROWTH
+                if over.wait(pause):
+                    return
+
+        client = threading.Thread(target=visit)
+        client.start()
+        try:
+            yield written
+        finally:
+            over.set()
+            client.join()
