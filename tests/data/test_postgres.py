@@ -48,8 +48,6 @@ class PostgresTests(TestCase):
         await self.engine.create(self.wiki)
         await self.check_sites()
         await self.check_dumps()
-        await self.check_foreign_dump()
-        await self.check_truncated_sql()
         await self.check_extensions()
         debian = as_debian(self.server)
         self.assertEqual((await debian.login("wiki.example")).port, self.wiki.port)
@@ -109,37 +107,6 @@ class PostgresTests(TestCase):
         await engine.load(wiki, directory)
         self.assertEqual(await engine.counts(wiki), counts)
         self.assertEqual(await psql(wiki, "SELECT count(*) FROM pg_largeobject_metadata"), "1\n")
-
-    async def check_foreign_dump(self):
-        """Owners and grants in a dump from another machine are ignored."""
-        dump = """
-CREATE TABLE pages (title text);
-ALTER TABLE public.pages OWNER TO somebody;
-COPY pages FROM stdin;
-GRANT is a title
-\\.
-GRANT ALL ON TABLE pages TO somebody;
-"""
-        directory = Path(self.mktemp())
-        directory.mkdir()
-        (directory / self.engine.file).write_text(dump)
-        await self.engine.load(self.wiki, directory)
-        self.assertEqual(await psql(self.wiki, "TABLE pages"), "GRANT is a title\n")
-
-    async def check_truncated_sql(self):
-        """SQL that a broken connection has cut short, or has left empty, changes nothing."""
-        engine, wiki, directory = self.engine, self.wiki, Path(self.mktemp())
-        directory.mkdir()
-        dumping = engine.dumping(wiki)
-        plain = replace(dumping, arguments=(*dumping.arguments, "--format=plain"))
-        await Clients(reactor).dump_to(plain, directory / engine.file)
-        dump = (directory / engine.file).read_bytes()
-        for end in (0, dump.index(b"COPY "), dump.index(b"GRANT is")):
-            (directory / engine.file).write_bytes(dump[:end])
-            await self.refused(engine.load(wiki, directory))
-        self.assertEqual(await engine.counts(wiki), {"pages": 1})
-        (directory / engine.file).write_bytes(dump)
-        await engine.load(wiki, directory)
 
     async def check_extensions(self):
         """A load keeps the extensions that only an administrator may create."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import hmac
 from base64 import b64encode
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from urllib.parse import parse_qsl
 
 from ood.model.logins import Login
@@ -40,7 +40,7 @@ ADMINISTRATION = {
     "search_path": "pg_catalog",
     "role": "none",
     "client_min_messages": "error",
-    "bytea_output": "hex",
+    "local_preload_libraries": "",
     "lock_timeout": "0",
 }
 """Settings of the superuser's sessions, which must never find a site's functions."""
@@ -245,6 +245,14 @@ def drop_roles(login: Login) -> str:
 def as_hex(query: str) -> str:
     """Print a query's only value on one line, whatever it contains."""
     return f"SELECT encode(convert_to(({query})::text, 'UTF8'), 'hex');\n"
+
+
+def attempts(statements: Iterable[str], ending: str) -> str:
+    """Run each statement in a transaction of its own; print the indexes of those that fail."""
+    return "\\set ON_ERROR_STOP off\n" + "".join(
+        f"BEGIN;\n{statement}\n\\if :ERROR\n\\echo {index}\n\\endif\n{ending};\n"
+        for index, statement in enumerate(statements)
+    )
 
 
 def options(settings: Mapping[str, str]) -> str:

@@ -247,10 +247,8 @@ class Lexer:
         if len(pending) > STATEMENT_BYTES_MAX:
             raise DumpError(f"the statement in line {self._line} is longer than PostgreSQL's 1 GB")
         data = self._read(max(READ_BYTES, len(pending)))
-        if data.endswith(b"\r"):
-            data += self._read(1)
-        if data.endswith(b"\r"):  # a string's own CR LF has become CR CR LF
-            data += self._read(1)
+        for _ in range(2):  # a string's own CR LF has become CR CR LF
+            data += self._read(1) if data.endswith(b"\r") else b""
         if self._converted is None and b"\n" in data:
             self._converted = data.partition(b"\n")[0].endswith(b"\r")
         self._ended = not data

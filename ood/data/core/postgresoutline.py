@@ -37,6 +37,9 @@ _ADMINER_END = re.compile(rb"-- \d{4}-\d\d-\d\d \d\d:\d\d")
 _MYSQL = re.compile(rb"-- (MySQL dump|MariaDB dump|phpMyAdmin SQL|Adminer \S+ (MySQL|MariaDB))")
 _CLEANING = re.compile(r"ALTER (FOREIGN )?TABLE |ALTER PUBLICATION |CREATE OR REPLACE VIEW ")
 """What ``pg_dump --clean`` writes among its DROP statements."""
+_ACTING = re.compile(r"SET SESSION AUTHORIZATION '|ALTER DEFAULT PRIVILEGES FOR ROLE ")
+_BEFORE_ROLE = ("AUTHORIZATION", "ROLE")
+"""Other ways than OWNER TO in which a dump names an owner."""
 _OF_THE_SERVER = frozenset({Kind.IGNORED, Kind.SETTING, Kind.CREATE_DATABASE, Kind.PROPERTY})
 
 
@@ -140,10 +143,12 @@ class Outline:
         database = self._databases[self.database]
         if kind is Kind.ROWS:
             database.has_rows = True
-        elif kind in {Kind.DEFINITION, Kind.OTHER}:
+        elif kind is Kind.DEFINITION:
             database.has_definitions = True
         elif kind is Kind.OWNER:
             database.owners[owner_of(statement)[1]] += 1
+        elif _ACTING.match(statement.head) and (name := name_after(statement, *_BEFORE_ROLE)):
+            database.owners[name.name] += 1
         elif kind is Kind.EXTENSION and (name := name_after(statement, "EXTENSION")):
             database.extensions.append(name.name)
         elif kind is Kind.CREATE_DATABASE and (name := name_after(statement, "DATABASE")):
@@ -160,8 +165,6 @@ class Outline:
 
         :raises DumpError: it isn't the whole dump of one database.
         """
-        if not self._databases and self._cleaning and not self._pg_dumps:
-            raise DumpError("the dump is empty: it has no statement that creates anything")
         if self._unfinished or self._lacks_date:
             raise incomplete("its last line is missing")
         if self._in_transaction:

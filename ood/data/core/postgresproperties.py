@@ -6,7 +6,7 @@ All of it is read from the catalogs and reaches the superuser as quoted names an
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 import msgspec
 
@@ -111,9 +111,11 @@ FROM pg_database AS d WHERE datname = {database}
 """
 
 ADDITIONS = """\
-WITH RECURSIVE needed(id, depth) AS (
-    SELECT oid, 0 FROM pg_extension
-        WHERE extname <> 'plpgsql' AND pg_get_userbyid(extowner) <> {role}
+WITH RECURSIVE site AS (
+    SELECT oid FROM pg_roles WHERE NOT rolsuper
+        AND oid = (SELECT datdba FROM pg_database WHERE datname = current_database())
+), needed(id, depth) AS (
+    SELECT oid, 0 FROM pg_extension WHERE extname <> 'plpgsql' AND extowner NOT IN (TABLE site)
     UNION SELECT refobjid, depth + 1 FROM pg_depend JOIN needed ON objid = id
         WHERE classid = 'pg_extension'::regclass AND refclassid = classid
 ), members AS (
@@ -129,7 +131,7 @@ WITH RECURSIVE needed(id, depth) AS (
 SELECT jsonb_build_object(
     'extensions', ARRAY(
         SELECT jsonb_build_object('name', extname, 'schema', nspname,
-            'of_site', pg_get_userbyid(extowner) = {role})
+            'of_site', extowner IN (TABLE site))
         FROM (SELECT id, max(depth) AS depth FROM needed GROUP BY id) AS deepest
         JOIN pg_extension ON pg_extension.oid = id
         JOIN pg_namespace ON pg_namespace.oid = extnamespace ORDER BY depth DESC, id),
@@ -213,27 +215,13 @@ def grant(grants: Iterable[Grant], database: str, roles: Mapping[str, str]) -> I
             yield f"GRANT {granted.privilege} ON {target} TO {role};"
 
 
-def set_properties(
-    properties: Properties, database: str, roles: Mapping[str, str]
-) -> Iterator[str]:
-    name = identifier(database)
-    if properties.comment is not None:
-        yield f"COMMENT ON DATABASE {name} IS {literal(properties.comment)};"
-    for role, setting in properties.settings:
-        if role == EVERYBODY:
-            yield f"ALTER DATABASE {name} {_set(setting)};"
-        elif role in roles:
-            yield f"ALTER ROLE {identifier(roles[role])} IN DATABASE {name} {_set(setting)};"
-
-
-def set_role_settings(role: str, settings: Collection[str]) -> str:
-    changes = ("RESET ALL", *map(_set, settings))
-    return "".join(f"ALTER ROLE {identifier(role)} {change};\n" for change in changes)
-
-
-def _set(setting: str) -> str:
+def set_setting(setting: str, *, role: str = EVERYBODY, database: str = "") -> str:
+    """Return the statement for ``name=value`` of a role, a database or both."""
     name, _, value = setting.partition("=")
     values = [value]
     if name in LIST_SETTINGS:
         values = [bare or quoted.replace('""', '"') for quoted, bare in _ELEMENT.findall(value)]
-    return f"SET {identifier(name)} TO {', '.join(map(literal, values or ['']))}"
+    scope = [f"ROLE {identifier(role)}"] if role else []
+    scope += [f"DATABASE {identifier(database)}"] if database else []
+    listed = ", ".join(map(literal, values or [""]))
+    return f"ALTER {' IN '.join(scope)} SET {identifier(name)} TO {listed};"

@@ -81,7 +81,8 @@ def kind_of(statement: Statement) -> Kind:
     if kind is Kind.PRIVILEGE:
         words = [token.text.upper() for token in statement.tokens()]
         target = words[words.index("ON") + 1 :] if "ON" in words else []
-        if not target or target[0] in {"DATABASE", "TABLESPACE", "PARAMETER"}:
+        of_server = target[:1] in (["DATABASE"], ["TABLESPACE"], ["PARAMETER"])
+        if not target or (of_server and target[1:2] not in (["TO"], ["FROM"])):
             return Kind.IGNORED
     elif head.startswith("ALTER ") and _changes_owner(statement):
         return Kind.OWNER

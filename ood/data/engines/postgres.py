@@ -186,14 +186,19 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         superuser = await self._prepare(login)
         return superuser.client(self._pg_dump(login), login.database, *options), superuser
 
-    async def dump(self, login: Login, directory: Path) -> None:
+    async def dump(self, login: Login, directory: Path) -> Sequence[str]:
         client, superuser = await self._reader(login, *ARCHIVE)
         if superuser is None:
             await self._clients.dump_to(client, directory / self.file, user=client_user(login))
             write_companion(directory, Companion(role=login.user))
-        else:
-            await self._clients.dump_to(client, directory / self.file, user=superuser.user)
-            write_companion(directory, await Staging(superuser, login).describe())
+            return []
+        await self._clients.dump_to(client, directory / self.file, user=superuser.user)
+        companion = await Staging(superuser, login).describe()
+        write_companion(directory, companion)
+        return [
+            f"the replication slot {slot} of the database {login.database} can't be saved"
+            for slot in (companion.properties.slots if companion.properties else ())
+        ]
 
     async def load(self, login: Login, directory: Path) -> None:
         if self.can_stage(login):

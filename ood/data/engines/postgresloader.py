@@ -112,13 +112,15 @@ class Loader:
         self._old_large_objects = set(server.column("SELECT oid FROM pg_largeobject_metadata"))
 
     def _finish(self) -> None:
+        self._server.run("SET CONSTRAINTS ALL IMMEDIATE")
+        self._server.run("RESET ALL")  # a connection pool hands the session to the site
         if self._load.in_place:
             self._server.run("COMMIT")
         with suppress(ServerError):  # the content is complete
             # Each removal takes a lock, so thousands of them don't fit into one transaction.
             for number in self._old_large_objects:
                 self._server.run(f"SELECT pg_catalog.lo_unlink({number})")
-            self._server.run("ANALYZE")
+            self._server.run("ANALYZE (SKIP_LOCKED)")
 
     def _attempt(self, text: bytes | str, tolerated: Collection[str]) -> ServerError | None:
         """Run a statement; return its error if that is tolerated."""
@@ -178,9 +180,7 @@ class Loader:
             self._has_lent_path = wanted
 
     def _insert(self, statement: Statement) -> None:
-        if self._kept_tables and shown(statement).split(" INTO ")[-1].removeprefix("COPY ") in (
-            self._kept_tables
-        ):
+        if self._kept_tables and shown(statement).rpartition(" ")[2] in self._kept_tables:
             return
         if statement.has_rows:
             self._server.begin_copy(statement.text)

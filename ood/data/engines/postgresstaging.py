@@ -21,6 +21,7 @@ from ood.data.core import postgresproperties as properties
 from ood.data.core.postgres import identifier, literal
 from ood.data.core.postgresoutline import Summary
 from ood.data.core.postgresproperties import Additions, Companion, Locale, Properties
+from ood.data.databases import SCRATCH
 from ood.data.engines.postgresdumps import Dump
 from ood.data.engines.postgresloader import not_installed
 from ood.data.engines.postgresserver import Superuser
@@ -79,8 +80,7 @@ class Staging:
         return await self._superuser.read(Properties, properties.PROPERTIES.format(**names))
 
     async def _additions(self, database: str) -> Additions:
-        query = properties.ADDITIONS.format(role=literal(self._login.user))
-        return await self._superuser.read(Additions, query, database) or Additions()
+        return await self._superuser.read(Additions, properties.ADDITIONS, database) or Additions()
 
     async def stage(self, dump: Dump) -> Sequence[str]:
         await self.discard()
@@ -91,52 +91,86 @@ class Staging:
             return await self._fill(dump, summary)
 
     async def _fill(self, dump: Dump, summary: Summary) -> Sequence[str]:
-        superuser, role = self._superuser, self._login.user
-        loading = replace(self._login, database=self._loading)
-        live = await self._properties()
+        login, live = self._login, await self._properties()
         saved = dump.companion.properties if dump.companion else None
         wanted = saved or live
-        remarks = await self._create(_wanted_locale(saved, live, summary), live)
         additions = await self._wanted_additions(dump, summary)
         roles = await self._roles(dump.former_role(summary), live)
         grants = [grant for known in (saved, live) if known for grant in known.grants]
-        preparation = [
-            "BEGIN;",  # the site can't enter before the extensions' scripts have run
-            sql.hand_over(loading),
-            *properties.create_additions(additions, role),
-            properties.configuration_tables(role, writable=True),
-            *properties.grant(grants, self._loading, roles),
-            *(properties.set_properties(wanted, self._loading, roles) if wanted else ()),
-            "COMMIT;",
-        ]
-        await superuser.run("\n".join(preparation), self._loading)
-        remarks += await dump.load(summary, replace(loading, user=sql.own_role(loading)), superuser)
-        ending = [
-            properties.configuration_tables(role, writable=False),
-            *properties.grant(additions.grants, self._loading, roles),
-        ]
-        await superuser.run("\n".join(ending), self._loading)
-        # The role's settings are in use, so they wait for the switch in a comment.
-        pending = "NULL" if saved is None else literal(json.dumps(saved.role_settings))
-        limit = wanted.connection_limit if wanted else -1
-        await self._rename(
-            [self._loading],
-            f"ALTER DATABASE {identifier(self._loading)} CONNECTION LIMIT {limit};\n"
-            f"COMMENT ON ROLE {identifier(sql.own_role(loading))} IS {pending};\n"
-            + _renaming(self._loading, self._staged),
+        granting = [*properties.grant([*grants, *additions.grants], self._loading, roles)]
+
+        remarks = await self._create(_wanted_locale(saved, live, summary), live)
+        await self._in_loading(  # the site can't enter before the extensions' scripts have run
+            sql.hand_over(replace(login, database=self._loading)),
+            *properties.create_additions(additions, login.user),
+            properties.configuration_tables(login.user, writable=True),
+            *granting,
         )
-        named = {grant.role for grant in grants} - {*roles, properties.EVERYBODY}
-        remarks += [sql.missing_role(name) for name in sorted(named)]
+        if wanted is not None:
+            remarks += await self._configure(wanted, roles)
+        remarks += await self._postpone(saved)
+        loader = replace(login, database=self._loading, user=sql.own_role(login))
+        remarks += await dump.load(summary, loader, self._superuser)
+        await self._in_loading(
+            properties.configuration_tables(login.user, writable=False),
+            *granting,
+            f"ALTER DATABASE {identifier(self._loading)}"
+            f" CONNECTION LIMIT {wanted.connection_limit if wanted else -1};",
+        )
+        await self._rename([self._loading], _renaming(self._loading, self._staged))
+
+        missing = {grant.role for grant in grants} - {*roles, properties.EVERYBODY}
+        remarks += map(sql.missing_role, sorted(missing))
         remarks += [
             f"the replication slot {slot} can't follow the new content: create it again"
             for slot in (live.slots if live else ())
         ]
         return list(dict.fromkeys(remarks))
 
+    async def _in_loading(self, *statements: str) -> None:
+        await self._superuser.run("\n".join(("BEGIN;", *statements, "COMMIT;")), self._loading)
+
+    async def _refused(self, statements: Sequence[str], ending: str) -> set[int]:
+        """Return the indexes of the statements that fail: another server may lack a setting."""
+        if not statements:
+            return set()
+        return set(map(int, await self._superuser.run(sql.attempts(statements, ending))))
+
+    async def _configure(self, wanted: Properties, roles: Mapping[str, str]) -> list[str]:
+        """Give the new database its comment and settings; return remarks."""
+        if wanted.comment is not None:
+            name = identifier(self._loading)
+            await self._superuser.run(f"COMMENT ON DATABASE {name} IS {literal(wanted.comment)};")
+        names = {properties.EVERYBODY: properties.EVERYBODY, **roles}
+        settings = [(names[role], setting) for role, setting in wanted.settings if role in names]
+        statements = [
+            properties.set_setting(setting, role=role, database=self._loading)
+            for role, setting in settings
+        ]
+        return [
+            _left_out(settings[index][1]) for index in await self._refused(statements, "COMMIT")
+        ]
+
+    async def _postpone(self, saved: Properties | None) -> list[str]:
+        """Try the settings of the site's role, and note them for the switch; return remarks.
+
+        The role is in use, so they wait in the comment of ood's own role.
+        """
+        settings = saved.role_settings if saved else ()
+        statements = [
+            properties.set_setting(setting, role=self._login.user) for setting in settings
+        ]
+        refused = await self._refused(statements, "ROLLBACK")
+        valid = [setting for index, setting in enumerate(settings) if index not in refused]
+        note = "NULL" if saved is None else literal(json.dumps(valid))
+        own = identifier(sql.own_role(self._login))
+        await self._superuser.run(f"COMMENT ON ROLE {own} IS {note};")
+        return [_left_out(settings[index]) for index in refused]
+
     async def _create(self, wanted: Locale | None, live: Properties | None) -> list[str]:
         """Create the database in the wanted locale, or else in the usual one; return remarks."""
         superuser = self._superuser
-        for locale in filter(None, (wanted, live and live.locale)):
+        for locale in filter(None, (wanted, live.locale if live else None)):
             with suppress(DatabaseError):  # the last attempt reports other causes
                 await superuser.run(
                     sql.new_database(self._loading, properties.locale_options(locale))
@@ -160,7 +194,7 @@ class Staging:
         """
         found = [dump.companion.additions] if dump.companion else []
         with suppress(DatabaseError):  # it is damaged or gone
-            found.append(await self._additions(self._login.database))
+            found.append(await self._additions(self._origin(dump, summary)))
         if summary.extensions:
             offered = (await self._additions(TEMPLATE)).extensions
             needed = [extension for extension in offered if extension.name in summary.extensions]
@@ -172,6 +206,12 @@ class Staging:
                 if extension.name not in available:
                     raise not_installed(extension.name, await self._superuser.version())
         return additions
+
+    def _origin(self, dump: Dump, summary: Summary) -> str:
+        """Return the live database. A test stands in for a restore over the one in the dump."""
+        is_test = self._login.database.startswith(SCRATCH.replace("-", "_"))
+        unknown = is_test and dump.companion is None and summary.database.isidentifier()
+        return summary.database if unknown else self._login.database
 
     async def _roles(self, former: str, live: Properties | None) -> Mapping[str, str]:
         """Return the present names of the roles that may get access.
@@ -205,8 +245,13 @@ class Staging:
         settings = await self._superuser.read(list[str], query)
         if settings is None:
             return ""
-        forget = f"COMMENT ON ROLE {identifier(own)} IS NULL;\n"
-        return properties.set_role_settings(self._login.user, settings) + forget
+        role = self._login.user
+        statements = (
+            f"COMMENT ON ROLE {identifier(own)} IS NULL;",
+            f"ALTER ROLE {identifier(role)} RESET ALL;",
+            *(properties.set_setting(setting, role=role) for setting in settings),
+        )
+        return "".join(f"{statement}\n" for statement in statements)
 
     async def _rename(self, names: Sequence[str], text: str) -> None:
         """Run a transaction that renames databases, and end their sessions while it waits for that.
@@ -231,6 +276,10 @@ class Staging:
             renaming.cancel()
             raise
         await renaming
+
+
+def _left_out(setting: str) -> str:
+    return f"this server refuses the setting {setting.partition('=')[0]}, so it was left out"
 
 
 def _renaming(old: str, new: str) -> str:
