@@ -340,13 +340,15 @@ class DuringTheSwitchTests(HandoverCase):
         self.assert_has("uploads/a.png")
 
     def test_directory_is_never_missing_while_it_is_moved(self) -> None:
-        names = [f"uploads{number}" for number in range(200)]
+        names = [f"uploads{number:03}" for number in range(200)]
         release, stop, missing = self.update(), Event(), set()
         put(release, *(f"{name}/a.png" for name in names))
 
         def watch() -> None:
-            while not stop.is_set():
-                missing.update(name for name in names if not os.path.lexists(release / name))
+            for name in names:  # in the order in which they are moved
+                while not stop.is_set() and not (release / name).is_symlink():
+                    if not os.path.lexists(release / name):
+                        missing.add(name)
 
         watcher = Thread(target=watch)
         watcher.start()
