@@ -26,6 +26,7 @@ class WrittenTests(TestCase):
         for path, shared in (
             ("uploads/2026/a.png", "uploads"),
             ("data/site.sqlite", "data"),
+            ("dist/uploads/a.png", "dist/uploads"),
             (".node-red/flows.json", ".node-red"),
             ("prisma/dev.db", "prisma/dev.db"),
             ("public/banner.png", "public/banner.png"),

@@ -108,7 +108,9 @@ def written(
     }
     unfinished = {path for path in changed - aside if path.endswith(UNFINISHED)}
     data = changed - aside - unfinished
-    shared = _to_share(data, before, now, held | built, tops)
+    new = {_outermost_new(path, held) for path in data}
+    output = {top for top in new if posixpath.basename(top) in OUTPUT}  # a later build may go there
+    shared = _to_share(data, before, now, held | built | output, tops)
     along = (path for path in data if path not in shared and not is_below(path, shared))
     return Changes(
         shared=tuple(sorted(shared)),
