@@ -69,6 +69,7 @@ class Hosts {
 
   /** Whether another machine asks for a name below `localhost`; ood decides whether it may. */
   isStrangerWithLocalName(headers, socket) {
+    if (this.byDefault) return false; // any name leads here
     const { host } = headers;
     if (host !== this.named) {
       this.named = host;

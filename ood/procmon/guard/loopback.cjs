@@ -1,7 +1,7 @@
 'use strict';
 /**
- * Preloaded instead of the guard with `handoff never`: a server that would open the worker's port on all addresses opens
- * it on loopback, so that visitors can't go round ood.
+ * Preloaded into workers with a port of their own: a server that would open that port on all addresses opens it on
+ * loopback, so that visitors can't go round ood.
  *
  * `listen()` with a host is asynchronous, and apps read `address()` right after one without. So the address is changed
  * where Node binds it. Use only old syntax here: `handoff never` is for any version of Node.

@@ -33,7 +33,7 @@ from ood.procmon.system.process import AdoptedProcess, RootProcess, silent_input
 from ood.procmon.workers.worker import Worker, WorkerOwner
 
 LOOPBACK_PRELOAD = "loopback.cjs"
-"""The module beside the guard for workers without it."""
+"""The module beside the guard for workers with a port of their own."""
 
 
 def mode(app: App, guard_unsupported: bool) -> str:
@@ -208,11 +208,11 @@ class Launcher:
             env["NODE_OPTIONS"] = options = environment.with_arguments(options, settings.node_args)
         if port is not None and "HOST" not in app_env and not _takes_preload(settings):
             env["HOST"] = LOOPBACK  # only here: some apps take it for their public name
-        if port is not None and settings.handoff == "never":
-            if not _uses_permission_model(settings):
-                preload = str(Path(context.guard).with_name(LOOPBACK_PRELOAD))
-                env["NODE_OPTIONS"] = environment.with_arguments(options, ("--require", preload))
-        elif record.mode in ("guard", "port"):
+        if port is not None and not _uses_permission_model(settings):
+            preload = str(Path(context.guard).with_name(LOOPBACK_PRELOAD))
+            options = environment.with_arguments(options, ("--require", preload))
+            env["NODE_OPTIONS"] = options
+        if record.mode == "guard" or (record.mode == "port" and settings.handoff != "never"):
             debugged = bool(settings.inspectors)
             env["NODE_OPTIONS"] = environment.with_guard(options, context.guard, debugged=debugged)
             env.update(OOD_JOIN=str(listener.join_path), OOD_BACK=str(listener.back_path))
