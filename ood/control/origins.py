@@ -7,18 +7,19 @@ release; everything else was set by a user and takes precedence.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
+from functools import partial
 from shlex import quote
 from typing import Any
 
 import msgspec
 
 from ood.errors import Fault, InvalidError
-from ood.model.document import BY_HAND, FOUND, App, to_plain
+from ood.model.document import BY_HAND, FOUND, App, Document, to_plain
 from ood.model.logins import DATABASE
 from ood.model.release import Order, Release
 from ood.model.schema import APP_KEYS, check_app, parse_value
 from ood.model.schema.key import stored_key
-from ood.model.tightening import tightened
+from ood.model.tightening import GUARD_KEYS, tightened
 
 SHARED = "shared"
 """Paths that releases share; the app's own files are added to them."""
@@ -57,12 +58,9 @@ def with_release(name: str, app: App, release: Release) -> tuple[App, tuple[str,
     """
     base = without_release(app)
     plain, origins = to_plain(base), dict(base.origins)
-    # An earlier ood may have accepted more keys from the release's file.
-    refused = {key for key, entry in APP_KEYS.items() if not entry.in_project}
-    config = {key: value for key, value in release.config.items() if key not in refused}
     supplied = {
         stored_key(APP_KEYS, plain, key): (value, origin)
-        for values, origin in ((release.found, FOUND), (config, release.config_file))
+        for values, origin in ((release.found, FOUND), (release.config, release.config_file))
         for key, value in _entries(values, origin)
     }
     overruled: list[str] = []
@@ -82,6 +80,31 @@ def with_release(name: str, app: App, release: Release) -> tuple[App, tuple[str,
             _set(plain, key, kept)
             origins[key] = origin
     return _checked(name, plain, origins), tuple(overruled)
+
+
+def with_tight_guards(document: Document) -> Document:
+    """Return a document in which no release loosens a user's guards.
+
+    An earlier ood allowed that, and a user may add guards by editing the document's file.
+    """
+    for name, app in document.apps.items():
+        supplied = (key for key, origin in app.origins.items() if origin != BY_HAND)
+        keys = [key for key in supplied if _split(key)[0] in GUARD_KEYS]
+        if keys and (tight := _tightened(app, keys)) != app:
+            document = document.with_app(name, tight)
+    return document
+
+
+def _tightened(app: App, keys: Iterable[str]) -> App:
+    plain, origins = to_plain(app), dict(app.origins)
+    base = msgspec.convert(_without(dict(plain), origins), App)
+    for key in filter(partial(_has, plain), keys):
+        kept = tightened(base, key, _get(plain, key))
+        if kept is None:
+            _without(plain, {key: origins.pop(key)})
+        else:
+            _set(plain, key, kept)
+    return msgspec.convert({**plain, "origins": origins}, App)
 
 
 def with_user_changes(app: App, changes: Mapping[str, Any]) -> App:

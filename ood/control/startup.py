@@ -16,6 +16,7 @@ from twisted.internet.threads import deferToThread
 from twisted.logger import Logger
 
 from ood.common.paths import APPS_DIRECTORY, TOKEN_FILE
+from ood.control.origins import with_tight_guards
 from ood.control.users import with_users
 from ood.errors import OodError
 from ood.model.conflicts import check_listeners
@@ -58,7 +59,9 @@ def start_with_document(
 
     def complete(before: Document, document: Document) -> Document:
         return with_users(
-            before, document, lambda name: choose(name, data_directory(apps, name), home_of)[0]
+            before,
+            with_tight_guards(document),
+            lambda name: choose(name, data_directory(apps, name), home_of)[0],
         )
 
     def start(instead: Document | None) -> Started[T]:

@@ -87,9 +87,6 @@ def conflicts(
     faults += _dependency_cycles(document.apps)
     for name, app in document.apps.items():
         faults += _route_faults(name, app, document.apps) + _app_faults(name, app)
-        if app.tls == "passthrough" and document.inherits_guards(name):
-            problem = f"is passthrough, but the guards of {app.part_of} require ood to see requests"
-            faults.append(Fault(f"apps.{name}.tls", problem, "terminate"))
     return faults
 
 

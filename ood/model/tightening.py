@@ -17,6 +17,14 @@ from ood.model.networks import EVERYBODY, Network
 from ood.model.rules import PathRule, rate_of
 from ood.model.urlpath import is_below
 
+GUARD_KEYS = frozenset(
+    (
+        *("allow", "basicAuth", "basicAuthPaths", "maintenanceAllow"),
+        *("rateLimitAllow", "rateLimitBurst", "rules", "tls"),
+    )
+)
+"""The keys with which a release could loosen another key."""
+
 
 def tightened(admin: App, key: str, value: Any) -> Any:
     """Return a release's value without what would loosen a guard; None if nothing is left.
@@ -28,6 +36,10 @@ def tightened(admin: App, key: str, value: Any) -> Any:
     head, _, entry = key.partition(".")
     if head in {"basicAuth", "basicAuthPaths"}:
         return None if admin.basic_auth else value
+    if head == "maintenanceAllow":  # an earlier ood accepted it
+        return None
+    if (head, value) == ("tls", "passthrough"):
+        return None if msgspec.structs.replace(admin, maintenance=None).is_guarded else value
     if head == "rateLimitBurst":
         return None if admin.rate_limit else value
     if head == "rateLimitAllow":

@@ -9,8 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.control.origins import with_release
-from ood.model.document import App, to_plain
+from ood.control.origins import with_release, with_tight_guards
+from ood.model.document import App, Document, to_plain
 from ood.model.passwords import make_hash
 from ood.model.schema import changed_app
 from ood.proxy.core.rules.networks import AccessRules
@@ -61,6 +61,7 @@ class TighteningTests(SynchronousTestCase):
             {"rateLimitBurst": 1000},
             {"rateLimitAllow": ["all"]},
             {"maintenanceAllow": ["all"]},
+            {"tls": "passthrough"},
             {"headers": {"x-frame-options": ""}},
             {"rules": {"/": "basicAuth=off rateLimit=off bodyLimit=off responseTimeout=0"}},
             {"rules": {"/a": "rateLimit=1/s rateLimitBurst=99 bodyLimit=2M"}},
@@ -77,6 +78,14 @@ class TighteningTests(SynchronousTestCase):
         app = deployed(admin, {"rules": {"/b": tight, "/a/b": "basicAuth=ann,bob"}})
         self.assertEqual(changed_app("a", app, {"rules./b": tight}).rules["/b"], app.rules["/b"])
         self.assertEqual(("bob",), app.rules["/a/b"].basic_auth)
+
+    def test_guard_added_to_the_stored_document_is_not_loosened(self) -> None:
+        project = {"basicAuth": {"dev": HASH}, "rules": {"/": "basicAuth=off allow=all"}}
+        admin = {"basicAuth.ann": HASH, "allow": "192.0.2.0/24"}
+        edited = Document(apps={"a": changed_app("a", deployed({}, project), admin)})
+        tight = with_tight_guards(edited)
+        self.assertEqual(deployed(admin, project), tight.apps["a"])
+        self.assertIs(tight, with_tight_guards(tight))
 
     def test_project_keeps_its_own_guards_and_exceptions(self) -> None:
         project = {"basicAuth": {"dev": HASH}, "rules": {"/hook": "basicAuth=off"}}

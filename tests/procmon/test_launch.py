@@ -99,7 +99,8 @@ class EnvironmentTests(ContainerTestCase):
     def test_other_interpreter(self) -> None:
         """Where ood doesn't start Node itself, its arguments go into NODE_OPTIONS."""
         env = self.environment(interpreter="sh", handoff="never", node_args=("-r", "a b.js"))
-        self.assertEqual(env["NODE_OPTIONS"], '-r "a b.js"')
+        self.assertRegex(env["NODE_OPTIONS"], r'^-r "a b.js" --require \S*loopback.cjs$')
+        self.assertEqual(env["HOST"], "127.0.0.1")
         self.assertNotIn("NODE_CHANNEL_FD", env)
 
 

@@ -71,10 +71,11 @@ class TlsAcceptor(TlsServer):
     def converge(self, document: Document) -> None:
         default = self.context.routes.default
         self._default_hosts = () if default is None else document.apps[default].hosts(default)
+        # No guard would apply to a connection that is passed through, so it is refused instead.
         self._passthrough_apps = frozenset(
             name
             for name, app in document.apps.items()
-            if app.tls == "passthrough" and not document.inherits_guards(name)
+            if app.tls == "passthrough" and {*document.proxied_because(name)} <= {"maintenance"}
         )
 
     def accepted(self, incoming: UnreadConnection) -> None:
