@@ -239,6 +239,15 @@ class RestoreTests(MariadbTestCase):
         (gap,) = await self.engine.dump(self.site, self.directory_with())
         self.assertIn("in the database shop, the values of places.x are rounded", gap)
 
+    async def test_rows_that_were_written_without_checks_come_back(self):
+        await self.sql(
+            "CREATE TABLE odd (a int CHECK (a > 0), b int AS (1 / a), c char AS (CONCAT(a, 'xx')));"
+            "SET sql_mode = '', check_constraint_checks = 0; INSERT INTO odd (a) VALUES (0)"
+        )
+        saved = await self.dumped()
+        await self.restore(saved)
+        await self.engine.compare(self.site, saved)
+
     async def test_empty_database_is_restored(self):
         saved = await self.dumped()
         await self.sql(ORDERS)

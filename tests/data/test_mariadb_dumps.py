@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.data.core.mariadb_lexer import DumpError, Lexer, Statement
+from ood.data.core.mariadb_script import Script
 from ood.data.core.mariadb_survey import survey
 from ood.data.core.mariadb_translation import Events, Target, Translator
 from tests.support.mariadb import MariadbTestCase
@@ -119,7 +120,7 @@ class SurveyTests(SynchronousTestCase):
 
 class TranslationTests(SynchronousTestCase):
     def translated(self, text, version=(10, 6)):
-        target = Target(b"new", version, {b"utf8mb4_unicode_520_ci"})
+        target = Target(b"new", version, frozenset({b"utf8mb4_unicode_520_ci"}), 1 << 20)
         translator = Translator([b"wiki"], target, Events.KEEP)
         return [translator.translate(Statement(part, 1)) for part in text.split(b";")][-1]
 
@@ -133,6 +134,14 @@ class TranslationTests(SynchronousTestCase):
         text = b"CREATE TABLE t (x text COLLATE utf8mb4_uca1400_%b)"
         self.assertIn(b"utf8mb4_unicode_520_ci", self.translated(text % b"ai_ci"))
         self.assertRaises(DumpError, self.translated, text % b"as_cs")
+
+    def test_mysql_gets_no_values_for_generated_columns(self):
+        target = Target(b"new", (8, 4), frozenset(), 1 << 20, is_mysql=True)
+        dump = b"CREATE TABLE t (a text, b int AS (1), c int);"
+        dump += b"INSERT t VALUES ('\\',(',1,2),(f(1,2),1,3);"
+        script = Script(Translator([], target, Events.KEEP), b"end", target)
+        chunks = list(script.chunks(Lexer(io.BytesIO(dump).read)))
+        self.assertIn(b"INSERT t VALUES ('\\',(',DEFAULT,2),(f(1,2),DEFAULT,3)", chunks)
 
     def test_current_rows_of_versioned_tables_stay_current_on_a_newer_server(self):
         text = (
@@ -180,6 +189,7 @@ class LoadTests(MariadbTestCase):
             b"CREATE TABLE k (a char(1) UNIQUE); INSERT INTO k VALUES ('a'), ('A');": "same key",
             b"CREATE TABLE f (a int, KEY k ((a + 1)));": "(table f): MariaDB doesn't understand",
             b"CREATE TABLE c (a text COLLATE utf8mb4_new_ci);": "lacks its collation",
+            b"CREATE TABLE g (a char(1), b int AS (1)); INSERT g (a) VALUES ('xy');": "fit",
             b"INSERT INTO other VALUES (1);": "that the dump doesn't have",
         }
         for ending, cause in causes.items():

@@ -5,8 +5,9 @@ from __future__ import annotations
 import hashlib
 import re
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import pairwise, takewhile
 
 from ood.data.core.mariadb_lexer import DumpError, Lexer, Statement, Token, shown
 from ood.data.core.mariadb_statements import (
@@ -52,10 +53,6 @@ def _masked(statement: Statement) -> bytes:
     return statement.text.replace(b"\\\\", b"\\B").replace(b"\\'", b"\\Q")
 
 
-def _rows(statement: Statement, insert: Insert) -> list[bytes]:
-    return _ROW.findall(_masked(statement), insert.start)
-
-
 def _digest(text: bytes) -> int:
     return int.from_bytes(hashlib.blake2b(text, digest_size=16).digest(), "big")
 
@@ -85,7 +82,8 @@ def content_of(read: Callable[[int], bytes]) -> Content:
 
     for statement in Lexer(read, commented):
         if insert := insert_of(statement):
-            title, rows = f"table {shown(insert.table)}", _rows(statement, insert)
+            title = f"table {shown(insert.table)}"
+            rows = _ROW.findall(_masked(statement), insert.start)
             content.rows[title] += sum(map(_digest, rows))
             content.counts[title] += len(rows)
         elif definition := definition_of(statement):
@@ -128,48 +126,67 @@ def differences(saved: Content, found: Content, *, only_counted: list[str]) -> I
             yield f"the {title} is defined differently"
 
 
-class EmptyEnums:
-    """Counts empty values in ENUM columns that have no such member.
+@dataclass(frozen=True)
+class Table:
+    """The columns of a table in a dump.
 
-    MariaDB stores them for invalid values outside its strict mode. Loading them again is exact, but
-    causes the same warning as a value that is lost.
+    :ivar enums: ENUM columns that have no empty member.
     """
 
-    def __init__(self) -> None:
-        self._columns: dict[bytes, list[bytes]] = {}
-        self._enums: dict[bytes, set[bytes]] = {}
+    columns: Sequence[bytes] = ()
+    enums: Collection[bytes] = ()
+    generated: Collection[bytes] = ()
 
-    def define(self, statement: Statement, definition: Definition) -> None:
+    @classmethod
+    def of(cls, statement: Statement, definition: Definition) -> Table:
         columns = columns_of(list(statement.tokens()), definition)
-        self._columns[definition.name] = [column[0].value for column in columns]
-        self._enums[definition.name] = {column[0].value for column in columns if _is_enum(column)}
-
-    def count(self, statement: Statement, insert: Insert) -> int:
-        enums = self._enums.get(insert.table)
-        if not enums or b"''" not in statement.text:
-            return 0
-        listed = [unquoted(name.strip()) for name in insert.columns.split(b",") if name]
-        columns = listed or self._columns[insert.table]
-        return sum(
-            value == b"''" and column in enums
-            for row in _rows(statement, insert)
-            if b"''" in row
-            for column, value in zip(columns, _values(row), strict=False)
+        return cls(
+            [column[0].value for column in columns],
+            {column[0].value for column in columns if _is_enum(column)},
+            {column[0].value for column in columns if _is_generated(column)},
         )
+
+    def empty_enums(self, statement: Statement, insert: Insert) -> int:
+        """Count the empty values for ENUM columns.
+
+        MariaDB stores them for invalid values outside its strict mode. Loading them again is exact,
+        but causes the same warning as a value that is lost.
+        """
+        if not self.enums or b"''" not in statement.text:
+            return 0
+        values = self._values(statement, insert, self.enums)
+        return sum(statement.text[start:end].strip() == b"''" for start, end in values)
+
+    def without_generated(self, statement: Statement, insert: Insert) -> bytes:
+        """Leave out the values of generated columns, which MariaDB dumps and MySQL refuses."""
+        values = self._values(statement, insert, self.generated) if self.generated else ()
+        return edited(statement.text, ((start, end, b"DEFAULT") for start, end in values))
+
+    def _values(
+        self, statement: Statement, insert: Insert, wanted: Collection[bytes]
+    ) -> Iterator[tuple[int, int]]:
+        """Yield start and end of the values of some columns."""
+        listed = [unquoted(name.strip()) for name in insert.columns.split(b",") if name]
+        positions = {index for index, name in enumerate(listed or self.columns) if name in wanted}
+        depth = index = start = 0
+        for found in _ROW_PART.finditer(_masked(statement), insert.start):
+            sign = found[0]
+            if depth == 1 and sign in {b",", b")"}:
+                if index in positions:
+                    yield start, found.start()
+                index, start = index + 1, found.end()
+            elif depth == 0 and sign == b"(":
+                index, start = 0, found.end()
+            depth += (sign == b"(") - (sign == b")")
 
 
 def _is_enum(column: list[Token]) -> bool:
-    members = column[: next((n for n, token in enumerate(column) if token.key == b")"), 0)]
+    members = takewhile(lambda token: token.key != b")", column)
     return column[1].key == b"ENUM" and all(token.text != b"''" for token in members)
 
 
-def _values(row: bytes) -> Iterator[bytes]:
-    depth, start = 0, 1
-    for found in _ROW_PART.finditer(row):
-        depth += (found[0] == b"(") - (found[0] == b")")
-        if depth == 0 or (depth == 1 and found[0] == b","):
-            yield row[start : found.start()].strip()
-            start = found.end()
+def _is_generated(column: list[Token]) -> bool:
+    return (b"AS", b"(") in pairwise(token.key for token in column)
 
 
 def within_packets(statement: Statement, packet_bytes: int) -> Iterator[bytes]:

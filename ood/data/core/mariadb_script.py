@@ -6,10 +6,12 @@ import re
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
+import msgspec
+
 from ood.data.core.mariadb_lexer import DumpError, Statement, shown
-from ood.data.core.mariadb_rows import LARGE_VALUE_BYTES, EmptyEnums, within_packets
+from ood.data.core.mariadb_rows import LARGE_VALUE_BYTES, Table, within_packets
 from ood.data.core.mariadb_statements import definition_of, insert_of, subject_of
-from ood.data.core.mariadb_translation import Translator
+from ood.data.core.mariadb_translation import Target, Translator
 
 TRUNCATED = 1265
 HARMLESS = frozenset(
@@ -59,24 +61,40 @@ CAUSES = {
 """The meaning of the server's error codes, and the remedy."""
 
 _WARNING = re.compile(rb"(Warning|Error|Note) \(Code (\d+)\): (.*)")
+_COLUMN = re.compile(rb"[Cc]olumn (?:`.*`\.)?[`'](.*)[`'] (?:at row|cannot)")
 _ERROR = re.compile(rb"ERROR (\d+)[^:]*: (.*)")
+
+
+class Step(msgspec.Struct, kw_only=True):
+    """Statements whose errors and warnings are judged alike.
+
+    :ivar line: where they begin in the dump; 0 announces its end.
+    :ivar writes: whether they can write rows.
+    :ivar empty_enums: the number of truncations that only seem to be.
+    :ivar generated: generated columns; warnings about their expressions lose nothing.
+    """
+
+    line: int = 0
+    subject: str = ""
+    writes: bool = False
+    empty_enums: int = 0
+    generated: list[bytes] = []
 
 
 class Script:
     """Turns the statements of a dump into input for the client.
 
-    Each group of statements is announced by a query whose result :class:`Transcript` reads.
+    Each :class:`Step` is announced by a query whose result :class:`Transcript` reads.
 
     :param token: a random word, which is also the client's delimiter.
-    :param packet_bytes: the server's ``max_allowed_packet``.
     """
 
-    def __init__(self, translator: Translator, token: bytes, packet_bytes: int) -> None:
+    def __init__(self, translator: Translator, token: bytes, target: Target) -> None:
         self._translator = translator
         self._token = token
-        self._packet_bytes = packet_bytes
-        self._enums = EmptyEnums()
-        self._table: bytes | None = None
+        self._target = target
+        self._tables: dict[bytes, Table] = {}
+        self._filling: bytes | None = None
 
     def chunks(self, statements: Iterable[Statement]) -> Iterator[bytes]:
         ending = b"\n" + self._token + b"\n"
@@ -84,34 +102,41 @@ class Script:
             for text in self._texts(statement):
                 yield text
                 yield ending
-        yield b"COMMIT" + ending + self._announcement(0, "", strict=False) + ending
+        yield b"COMMIT" + ending + self._announcement(Step()) + ending
 
-    def _texts(self, statement: Statement) -> Iterator[bytes]:
-        text = self._translator.translate(statement)
-        if not text:
+    def _texts(self, original: Statement) -> Iterator[bytes]:
+        statement = replace(original, text=self._translator.translate(original))
+        if not statement.text:
             return
-        insert = insert_of(statement)
-        empty = self._enums.count(statement, insert) if insert else 0
-        if insert is None or insert.table != self._table or empty:
-            strict = insert is not None or self._writes(statement)
-            subject = subject_of(statement)
-            yield self._announcement(statement.line, subject, strict=strict, empty=empty)
-        self._table = insert.table if insert and not empty else None
-        if len(text) > self._packet_bytes - LARGE_VALUE_BYTES:
-            yield from within_packets(replace(statement, text=text), self._packet_bytes)
+        step = None
+        if insert := insert_of(statement):
+            table = self._tables.get(insert.table, Table())
+            empty = table.empty_enums(statement, insert)
+            if insert.table != self._filling or empty:
+                step = Step(writes=True, empty_enums=empty, generated=list(table.generated))
+            self._filling = None if empty else insert.table
+            if self._target.is_mysql:
+                statement = replace(statement, text=table.without_generated(statement, insert))
         else:
-            yield text
+            step, self._filling = Step(writes=self._writes(statement)), None
+        if step is not None:
+            step.line, step.subject = original.line, subject_of(original)
+            yield self._announcement(step)
+        if len(statement.text) > self._target.packet_bytes - LARGE_VALUE_BYTES:
+            yield from within_packets(statement, self._target.packet_bytes)
+        else:
+            yield statement.text
 
     def _writes(self, statement: Statement) -> bool:
         definition = definition_of(statement)
         if definition and (definition.verb, definition.kind) == (b"CREATE", b"TABLE"):
-            self._enums.define(statement, definition)
+            self._tables[definition.name] = Table.of(statement, definition)
             return any(token.key == b"SELECT" for token in statement.tokens())
         return statement.head()[0].key in WRITING
 
-    def _announcement(self, line: int, subject: str, *, strict: bool, empty: int = 0) -> bytes:
-        words = (self._token, line, strict, empty, subject.encode().hex().encode())
-        return b"SELECT _binary'%b %d %d %d %b' LIMIT 1" % words
+    def _announcement(self, step: Step) -> bytes:
+        packed = msgspec.msgpack.encode(step).hex().encode()
+        return b"SELECT _binary'%b%b' LIMIT 1" % (self._token, packed)
 
 
 class Transcript:
@@ -119,42 +144,46 @@ class Transcript:
 
     def __init__(self, token: bytes) -> None:
         self._token = token
-        self._place = ""
-        self._strict = False
-        self._empty = 0
+        self._step: Step | None = None
         self._last = b""
-        self._finished = False
 
     def line(self, text: bytes) -> None:
         """:raises DumpError: a statement failed, or changed a value."""
         if text.startswith(self._token):
-            _, line, strict, empty, subject = text.rstrip(b"\n").split(b" ")
-            self._place = f"line {int(line)} ({bytes.fromhex(subject.decode()).decode()})"
-            self._strict, self._empty, self._finished = strict == b"1", int(empty), line == b"0"
+            packed = bytes.fromhex(text.removeprefix(self._token).decode())
+            self._step = msgspec.msgpack.decode(packed, type=Step)
         elif found := _ERROR.match(text):
             raise self._failure(int(found[1]), found[2], ("the server refuses it", ""))
-        elif found := _WARNING.match(text):
-            self._warning(found[1], int(found[2]), found[3])
+        elif (found := _WARNING.match(text)) and self._step is not None:
+            if _changes_value(self._step, found[1], int(found[2]), found[3]):
+                raise self._failure(int(found[2]), found[3], _CHANGED)
         else:
             self._last = text
 
-    def _warning(self, level: bytes, code: int, message: bytes) -> None:
-        if code == TRUNCATED and self._empty:
-            self._empty -= 1
-        elif self._strict and code not in HARMLESS and (level != b"Note" or code == TRUNCATED):
-            raise self._failure(code, message, _CHANGED)
-
     def end(self) -> None:
         """:raises DumpError: the client hasn't executed everything."""
-        if not self._finished:
+        if self._step != Step():
             reason = "the client program ended early", ""
             raise self._failure(0, self._last or b"no message", reason)
 
     def _failure(self, code: int, message: bytes, otherwise: tuple[str, str]) -> DumpError:
-        if not self._place:
+        if self._step is None:
             return DumpError(f"can't connect to the database: {shown(message)}")
         cause, remedy = CAUSES.get(code, otherwise)
-        return DumpError(f"the dump fails from {self._place}: {cause}: {shown(message)}", remedy)
+        place = f"line {self._step.line} ({self._step.subject})"
+        return DumpError(f"the dump fails from {place}: {cause}: {shown(message)}", remedy)
+
+
+def _changes_value(step: Step, level: bytes, code: int, message: bytes) -> bool:
+    if not step.writes or code in HARMLESS or (level == b"Note" and code != TRUNCATED):
+        return False
+    column = _COLUMN.search(message)
+    if step.generated and (column is None or column[1] in step.generated):
+        return False
+    if code == TRUNCATED and step.empty_enums:
+        step.empty_enums -= 1
+        return False
+    return True
 
 
 def programs(statements: Iterable[Statement]) -> Iterator[Statement]:

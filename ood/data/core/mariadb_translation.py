@@ -69,11 +69,16 @@ class Events(Enum):
 
 @dataclass(frozen=True)
 class Target:
-    """The database that a dump is loaded into, and its server."""
+    """The database that a dump is loaded into, and its server.
+
+    :ivar packet_bytes: its ``max_allowed_packet``.
+    """
 
     name: bytes
     version: tuple[int, ...]
-    collations: Collection[bytes]
+    collations: frozenset[bytes]
+    packet_bytes: int
+    is_mysql: bool = False
 
 
 class Translator:
@@ -185,9 +190,13 @@ class Translator:
                 yield token.start, token.end, b"1"
             elif name == b"SYSTEM_VERSIONING_INSERT_HISTORY":
                 self._history = token.text == b"1"
-            elif (name, token.kind) == (b"SQL_MODE", "string") and b"@OLD_" in statement.text:
-                # Otherwise 31 February, which a table can hold, would become zero.
-                yield token.end - 1, token.end - 1, b",ALLOW_INVALID_DATES"
+            elif (name, token.kind) == (b"SQL_MODE", "string"):
+                modes = token.value.split(b",")
+                if b"@OLD_" in statement.text:  # or 31 February, which a table can hold, is lost
+                    modes.append(b"ALLOW_INVALID_DATES")
+                if self._target.is_mysql and self._target.version >= (8,):
+                    modes = [mode for mode in modes if mode != b"NO_AUTO_CREATE_USER"]
+                yield token.start + 1, token.end - 1, b",".join(filter(None, modes))
 
     def _definition(
         self, statement: Statement, definition: Definition, tokens: Sequence[Token]

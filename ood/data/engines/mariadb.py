@@ -225,6 +225,7 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
             changed = all(charset) and charset != catalog.charset
             first = [
                 *([objects.charset_change(login.database, charset)] if changed else []),
+                *([dumps.UNCHECKED] if all(charset) else []),
                 "SET foreign_key_checks = 0",
                 *catalog.removals(login.database, *objects.PROGRAMS, *objects.STORED),
             ]

@@ -26,7 +26,7 @@ from ood.data.clients import (
 from ood.data.core import mariadb as sql
 from ood.data.core import mariadb_catalog as objects
 from ood.data.core.mariadb_catalog import Catalog
-from ood.data.core.mariadb_translation import Events
+from ood.data.core.mariadb_translation import Events, Target
 from ood.data.engines import mariadb_program
 from ood.data.engines.mariadb_program import Compare, Inspect, Job, Load, Outcome
 from ood.data.engines.mariadb_server import LOCKING, QUERY, WITHOUT_COMMANDS, program
@@ -49,9 +49,12 @@ DUMPING = (
 SNAPSHOT, HISTORY = "--single-transaction", "--loose-dump-history"
 LOADING = (
     *("--comments", "--show-warnings", "--quick", "--unbuffered", "--skip-reconnect"),
-    f"--init-command=SET lock_wait_timeout = {LOCK_SECONDS}, max_error_count = 65535, sql_mode = "
+    f"--init-command=SET lock_wait_timeout = {LOCK_SECONDS}, lc_messages = en_US, "
+    "/*M! max_error_count = 65535, */ sql_mode = "
     "REPLACE(REPLACE(@@sql_mode, 'NO_BACKSLASH_ESCAPES', ''), 'ANSI_QUOTES', '')",
 )
+UNCHECKED = "/*M! SET check_constraint_checks = 0 */"
+"""Precedes ood's own dumps, whose rows come back even if the site had switched checks off."""
 
 
 class Details(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -167,10 +170,13 @@ class Session:
             client=self._client(*LOADING, LARGEST_PACKETS),
             user=self._ids,
             names=list(names),
-            database=self._login.database,
-            version=tuple(map(int, re.findall(r"\d+", version)[:2])),
-            collations=" ".join(collations).split(),
-            packet_bytes=int(packet_bytes),
+            target=Target(
+                name=self._login.database.encode(),
+                version=tuple(map(int, re.findall(r"\d+", version)[:2])),
+                collations=frozenset(" ".join(collations).encode().split()),
+                packet_bytes=int(packet_bytes),
+                is_mysql="MariaDB" not in version,
+            ),
             events=events,
         )
 

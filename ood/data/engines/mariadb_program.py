@@ -27,8 +27,9 @@ from ood.data.core.mariadb_translation import Events, Target, Translator
 from ood.model.logins import SECRET_FILE, ClientProgram
 
 SECRET_DESCRIPTOR = 3
-LINE_BYTES = 4096
+LINE_BYTES = 1 << 20
 """Longest piece of the client's output to hold: a dump can have queries."""
+ERROR_BYTES = 4096
 DIFFERENCES_SHOWN = 5
 
 
@@ -49,10 +50,7 @@ class Load(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     client: ClientProgram
     user: tuple[int, int] | None
     names: list[bytes]
-    database: str
-    version: tuple[int, ...]
-    collations: list[str]
-    packet_bytes: int
+    target: Target
     events: Events
     first: list[str] = []
     only_programs: bool = False
@@ -96,14 +94,12 @@ def main(*_: str) -> int:
 
 
 def _load(job: Load) -> Outcome:
-    collations = {name.encode() for name in job.collations}
-    target = Target(job.database.encode(), job.version, collations)
-    translator = Translator(job.names, target, job.events)
+    translator = Translator(job.names, job.target, job.events)
     token = b"ood" + secrets.token_hex(6).encode()  # a delimiter has at most 15 bytes
     dump = Lexer(sys.stdin.buffer.read)
     first = (Statement(text.encode(), 1) for text in job.first)
     statements = chain(first, programs(dump) if job.only_programs else dump)
-    chunks = Script(translator, token, job.packet_bytes).chunks(statements)
+    chunks = Script(translator, token, job.target).chunks(statements)
     if job.rehearsal:
         for _ in chunks:
             pass
@@ -145,7 +141,7 @@ def _compare(job: Compare) -> Outcome:
         found = content_of(client.stdout.read)
         if client.wait() != 0:
             errors.seek(0)
-            reason = errors.read(LINE_BYTES).decode("utf-8", "replace").strip()
+            reason = errors.read(ERROR_BYTES).decode("utf-8", "replace").strip()
             return Outcome(error=f"the database can't be read: {reason}")
     listed = list(differences(saved, found, only_counted=job.only_counted))[:DIFFERENCES_SHOWN]
     return Outcome(

@@ -24,7 +24,7 @@ from ood.data.core import mariadb as sql
 from ood.data.core import mariadb_catalog as objects
 from ood.data.core.mariadb_catalog import PENDING, PROGRAMS, STORED, Catalog
 from ood.data.core.mariadb_translation import Events
-from ood.data.engines.mariadb_dumps import FILE, Details, Session, inspect, work_on
+from ood.data.engines.mariadb_dumps import FILE, UNCHECKED, Details, Session, inspect, work_on
 from ood.data.engines.mariadb_server import Administrator
 from ood.data.logins import new_login
 from ood.model.logins import Login
@@ -92,6 +92,7 @@ class Staging:
         live = await self._catalog(self._login.database)
         charset = details.charset if all(details.charset) else live.charset
         first = [objects.charset_change(self._name, charset)] if all(charset) else []
+        first += [UNCHECKED] if all(details.charset) else []
         async with self._packets_of(found.longest_bytes):
             job = await session.loading(
                 found.names or [self._login.database.encode()], Events.SUSPEND
