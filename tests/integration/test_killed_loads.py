@@ -22,8 +22,8 @@ from tests.support.ood import OOD, RunningOod, wait_until
 KILLS = int(os.environ.get("OOD_LOAD_KILLS", "0"))
 SEED = int(os.environ.get("OOD_TEST_SEED", "27"))
 VICTIMS = ("ood", "server", "command")
-LOAD_SECONDS = 0.3
-"""Approximate duration of a load once it has started."""
+LOAD_SECONDS = 2.0
+"""Approximate duration of a load once its dump is staged."""
 TABLES, ROWS = 40, 500
 MISSING = NO_MARIADB or NO_REDIS or ("" if KILLS else "OOD_LOAD_KILLS is not set")
 
@@ -80,7 +80,7 @@ class KilledLoadTests(SynchronousTestCase):
         return "".join(self.ask(engine, tables).split())
 
     def loading(self) -> bool:
-        return any(self.service.home.glob("databases/mariadb/before/*.sql"))
+        return any(self.service.home.glob("databases/mariadb/staged/*/plan.json"))
 
     def check(self, engine: str) -> None:
         service = self.service
@@ -112,8 +112,8 @@ class KilledLoadTests(SynchronousTestCase):
         print(engine, found)
 
     def begun(self, load: subprocess.Popen[bytes]) -> None:
-        """Wait until the command has started loading its dump."""
-        places = ("mariadb/before/*.sql", "redis/*/dump.rdb.new")
+        """Wait until the command has staged its dump."""
+        places = ("mariadb/staged/*/plan.json", "redis/*/staged.rdb")
         while load.poll() is None:
             if any(any(self.service.home.glob(f"databases/{place}")) for place in places):
                 return

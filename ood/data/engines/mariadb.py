@@ -150,6 +150,7 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
     async def drop(self, login: Login) -> None:
         """Remove the database, its user and all that ood keeps beside it, unless it is external."""
         async with self._lock(login):
+            self._give_up(login)
             if not login.external:
                 await (await self._staging(login)).discard()
                 beside = await self._admin.run(sql.databases_beside(login))
@@ -158,7 +159,6 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
                 await self._admin.run(sql.removal([*beside, login.database], users))
                 self._local.pop(login.database, None)
                 self._given_up(login).unlink(missing_ok=True)
-                self._left_behind(login).unlink(missing_ok=True)
 
     def shell(self, login: Login) -> ClientProgram:
         options = (*WITHOUT_COMMANDS, dumps.CONNECTING, dumps.LARGEST_PACKETS)

@@ -53,7 +53,7 @@ class SystemMariadb(Server):
     """The server of Debian's package, whose administrator is the system's root."""
 
     socket = SOCKET
-    user = None
+    user: struct_passwd | None = None
     role = "root"
 
     async def reach(self) -> None:
