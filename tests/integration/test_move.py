@@ -8,9 +8,11 @@ from __future__ import annotations
 import json
 import os
 import random
+import shutil
 import subprocess
 import threading
 import time
+from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -45,6 +47,10 @@ require('http').createServer((request, response) => {
 }).listen(process.env.PORT);
 """
 """A site that stores notes in files, and in its database if it has one."""
+NEEDY_SERVER = """
+require('fs').statSync(`${__dirname}/../needed`);
+require('http').createServer((request, response) => response.end('ok')).listen(process.env.PORT);
+"""
 AS = ("--user", "nobody") if os.geteuid() == 0 else ()
 HAS_DATABASE = not NO_POSTGRES and not (os.geteuid() == 0 and SYSTEMD.is_dir())
 """As root, both services would share the machine's own database server."""
@@ -127,6 +133,48 @@ class MoveTests(MoveCase):
         self.old.ood(*typed, "--yes")
         self.assertEqual(self.types(), ["node", "node"])
         self.assertLess(int(self.ask(self.old).split()[0]), len(written))
+
+
+class Apart(RunningOod):
+    """A service that sees its directory ``own`` at the path ``shared``."""
+
+    shared = Path()
+
+    def command(self) -> list[str]:
+        script = 'mount --bind "$1" "$2" && shift 2 && exec "$@"'
+        mount = ["sh", "-c", script, "sh", str(self.directory / "own"), str(self.shared)]
+        return ["unshare", "--mount", *mount, *super().command()]
+
+
+class DirectoryTests(MoveCase):
+    """A site runs in its own directory, below one that each machine has for itself."""
+
+    if os.geteuid() != 0:
+        skip = "only root can give a service its own mounts"
+
+    def test_other_machines_files_survive_refused_and_failed_moves(self) -> None:
+        old, new = self.old, Apart(next(iter(nodes().values())))
+        self.addCleanup(new.close)
+        new.shared, there = old.directory / "srv", new.directory / "own"
+        for top in (new.shared, there):
+            (top / "app").mkdir(parents=True)
+        (new.shared / "needed").touch()
+        (new.shared / "app/server.js").write_text(NEEDY_SERVER)
+        (there / "app/precious").write_text("precious")
+        new.start()
+        old.add("shop", new.shared / "app", "--database", "none")
+        old.ood("config", "-a", "shop", "-s", "maxRestarts", "1")
+        move = ("move", "shop", f"other:{new.home}")
+
+        self.assertIn(f"{new.shared}/app", old.run(*move).stderr)
+        self.assertEqual(os.listdir(there / "app"), ["precious"])
+        shutil.rmtree(there / "app")
+        self.assertIn("shop stays on this machine", old.run(*move).stderr)
+        self.assertEqual((os.listdir(there), new.json("status")["apps"]), ([], []))
+        self.assertEqual(get(old.http_port, "shop").body, b"ok")
+        (there / "needed").touch()
+        self.assertRegex(old.ood(*move), r"ood rollback shop --copy \d")
+        self.assertEqual(os.listdir(there / "app"), ["server.js"])
 
 
 class KilledTests(MoveCase):
