@@ -48,9 +48,7 @@ async def make(context: BackupContext, progress: Progress) -> None:
         with disk_errors():
             progress("opening the place")
             restic = await _open(context)
-            if interrupted:
-                await restic.tidy()
-            await _Backup(context, restic, now).run(progress)
+            await _Backup(context, restic, now).run(progress, interrupted=interrupted)
     except OodError as error:
         failures = record.record.failures + 1
         record.change(begun=False, failures=failures, error=error.message, hint=error.hint)
@@ -82,11 +80,16 @@ class _Backup:
         self._failures = Failures()
         self._gaps: dict[str, tuple[Gap, ...]] = {}
 
-    async def run(self, progress: Progress) -> None:
-        """:raises OodError: something isn't saved; all the rest is."""
+    async def run(self, progress: Progress, *, interrupted: bool) -> None:
+        """:param interrupted: whether the previous backup may have left data behind.
+        :raises OodError: something isn't saved; all the rest is.
+        """
         context = self._context
         names = [name for name, app in context.apps.items() if context.runs_here(app)]
         earlier = await self._own_snapshots()
+        if interrupted:
+            with suppress(OodError):  # that only takes space
+                await self._restic.tidy()
         progress("saving the settings")
         with self._failures.of(SETTINGS):
             await self._save_settings(names)

@@ -21,6 +21,8 @@ from ood.backups.errors import (
 from ood.procmon.system.runner import TOO_SLOW, CommandResult
 
 INSTALL = "install it: sudo apt install restic"
+_STATUS = '{"message_type":"status"'
+"""Beginning of progress reports, which contain arbitrary file names."""
 _MISSING = re.compile(r"does not exist|no such file|not exist", re.IGNORECASE)
 _FULL = re.compile(r"no space left|quota exceeded", re.IGNORECASE)
 _SILENT = re.compile(r"timed out|i/o timeout|Timeout, server .* not responding")
@@ -51,7 +53,7 @@ SILENT_HINT = "check that it is running, and the network"
 
 def error_of(result: CommandResult, place: str) -> BackupError:
     """Return the error of a restic that has failed."""
-    text = "\n".join(result.lines)
+    text = "\n".join(line for line in result.lines if not line.startswith(_STATUS))
     if "wrong password or no key found" in text:
         hint = "check the recovery key: ood backup key shows it on the machine that made them"
         return WrongKeyError(f"this recovery key doesn't open the backups in {place}", hint)
@@ -59,13 +61,13 @@ def error_of(result: CommandResult, place: str) -> BackupError:
         return NoRepositoryError(f"there are no backups in {place}", "is this the right place?")
     if "repository is already locked" in text:
         return LockedError(f"{place} is in use")
+    unreadable = [item for item in map(_unreadable, result.lines) if item]
+    if unreadable:
+        return BackupError(f"can't read {', '.join(unreadable)}", "look at the disk")
     if _FULL.search(text):
         return NoRoomError(f"there is no space left in {place}", "free some space there")
     if _SILENT.search(text):
         return SilentError(f"{place} doesn't respond: {_reason(result)}", SILENT_HINT)
-    unreadable = [item for item in map(_unreadable, result.lines) if item]
-    if unreadable:
-        return BackupError(f"can't read {', '.join(unreadable)}", "look at the disk")
     for pattern, hint in HINTS.items():
         if pattern in text:
             return BackupError(f"can't use {place}: {_reason(result)}", hint)

@@ -86,7 +86,7 @@ async def now(session: CommandContext, to: str | None, key_file: str | None) -> 
     if session.output.json:
         session.output.value(status)
         return
-    if status["gaps"]:
+    if status.get("gaps"):
         session.output.sentence(f"The backup is in {place}, but it is not complete:")
         show_gaps(session.output, status["gaps"])
         session.output.sentence("Backups will run every night.")
@@ -141,7 +141,7 @@ async def check(session: CommandContext) -> None:
     status = await _follow_with_gaps(session, "/backups/check")
     session.output.result(status, "A test restore of each site's newest backup succeeded.")
     if not session.output.json:
-        show_gaps(session.output, status["gaps"])
+        show_gaps(session.output, status.get("gaps", ()))
 
 
 @subcommand("key", "sudo ood backup key")
@@ -255,7 +255,8 @@ async def _follow_with_gaps(session: CommandContext, path: str) -> Mapping[str, 
     except ApiError:
         if not session.output.json:
             with suppress(OodError):
-                show_gaps(session.output, (await session.client.ask("GET", "/backups"))["gaps"])
+                status = await session.client.ask("GET", "/backups")
+                show_gaps(session.output, status.get("gaps", ()))
         raise
 
 

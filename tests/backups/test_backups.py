@@ -350,8 +350,10 @@ class BackupTests(BackupCase):
         wrapper.chmod(0o755)
         self.patch(os, "environ", {**os.environ, "PATH": f"{wrapper.parent}:{os.environ['PATH']}"})
         self.assertEqual(shutil.which("restic"), str(wrapper))
-        with self.assertRaises(SilentError):
-            await here.backups.use(f"s3:http://{address}/bucket", KEY)
+        sftp = [f"sftp://{address}/ood"] if shutil.which("ssh") else []
+        for place in (f"s3:http://{address}/bucket", *sftp):
+            with self.assertRaises(SilentError):
+                await here.backups.use(place, KEY)
 
     async def test_hanging_mount_times_out_and_recovers(self) -> None:
         self.patch(activity, "STALLED_SECONDS", 0.1)

@@ -171,7 +171,7 @@ class DirectoryTests(MoveCase):
         shutil.rmtree(there / "app")
         self.assertIn("shop stays on this machine", old.run(*move).stderr)
         self.assertEqual((os.listdir(there), new.json("status")["apps"]), ([], []))
-        self.assertEqual(get(old.http_port, "shop").body, b"ok")
+        self.assertEqual(get(old.http_port, "shop.localhost").body, b"ok")
         (there / "needed").touch()
         self.assertRegex(old.ood(*move), r"ood rollback shop --copy \d")
         self.assertEqual(os.listdir(there / "app"), ["server.js"])

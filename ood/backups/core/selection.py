@@ -59,7 +59,7 @@ def select_snapshots(
         if snapshot.time in period:
             newest.setdefault(snapshot.site, snapshot)
     if not newest:
-        raise _not_found(machine, "", order, period)
+        raise _not_found(machine, next(iter(order.sites), ""), order, period)
     settings = newest.pop("", None)
     if not order.sites:
         wanted = settings.sites if settings else tuple(sorted(newest))
