@@ -7,6 +7,8 @@ import os
 import re
 import shutil
 import stat
+import subprocess
+import tempfile
 import unittest
 from pathlib import Path
 
@@ -18,7 +20,8 @@ from tests.backups.quick import KEY, make_repository
 from tests.support.apps import nodes
 from tests.support.databases import NO_POSTGRES
 from tests.support.http import get
-from tests.support.ood import RunningOod
+from tests.support.nodewheel import only_wheels, real_wheel
+from tests.support.ood import OOD, RunningOod
 
 SERVER = """
 const fs = require('fs');
@@ -32,11 +35,14 @@ OWN_POSTGRES = not NO_POSTGRES and not (os.geteuid() == 0 and SYSTEMD.is_dir())
 
 
 class RestoreCase(SynchronousTestCase):
-    """A machine that keeps its backups in ``place``."""
+    """A machine that keeps its backups in ``place``, and downloads Node from ``index``."""
 
     def setUp(self) -> None:
         if not is_installed() or not nodes():
             raise SkipTest("restic or Node is not installed")
+        self.index = Path(tempfile.mkdtemp(prefix="ood-index-"))
+        self.addCleanup(shutil.rmtree, self.index)
+        self.index.chmod(0o755)
         self.old = self.machine()
         self.place = self.old.directory / "backups"
         make_repository(self.place)
@@ -44,7 +50,7 @@ class RestoreCase(SynchronousTestCase):
         self.key.write_text(f"\ufeffRecovery key: {KEY}\r\nKeep it elsewhere.\r\n")
 
     def machine(self) -> RunningOod:
-        service = RunningOod(next(iter(nodes().values())))
+        service = RunningOod(next(iter(nodes().values())), only_wheels(self.index))
         self.addCleanup(service.close)
         service.start()
         return service
@@ -144,7 +150,9 @@ class SameMachineTests(RestoreCase):
         for name in ("shop", "host"):
             old.ood("delete", name, "--purge", "--yes")
         old.ood("restore", "shop", "--yes", "--overwrite")
-        old.ood("database", "dump", "shop", str(old.directory / "restored.sql"))
+        shell = [*OOD, "database", "shell", "shop"]
+        query = b"SELECT name FROM orders;"
+        self.assertIn(b"tea", subprocess.check_output(shell, input=query, env=old.environment))
         (database,) = old.json("database", "list")["databases"]
         self.assertFalse(database["external"])
 
@@ -174,3 +182,19 @@ class NewMachineTests(RestoreCase):
         self.assertIn(f"{named}/page can be run", new.run("doctor").stdout)
         (named / "page").unlink()
         self.assertIn(f"{named}/page doesn't exist", new.run("doctor").stdout)
+
+    @unittest.skipIf(len(nodes()) < 2, "there is one Node only")
+    def test_site_answers_at_once_on_its_downloaded_node(self) -> None:
+        *_, node = nodes().values()
+        version = subprocess.check_output([node, "-p", "process.versions.node"], text=True).strip()
+        real_wheel(self.index, version, Path(node))
+        directory = self.site("shop")
+        self.old.ood("config", "-a", "shop", "-s", "node", version)
+        self.old.ood("restart", "shop")
+        self.back_up()
+        self.old.stop()
+        shutil.rmtree(directory)
+        new = self.machine()
+        self.assertNotIn("not installed", new.ood(*self.from_backup()))
+        self.assertEqual(get(new.http_port, "shop.localhost").body, b"old")
+        self.assertIn(version, new.ood("node"))
