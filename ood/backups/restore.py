@@ -170,7 +170,10 @@ class _Restore:
     async def _restore_sites(self, progress: Progress) -> None:
         names = tuple(saved.site for saved in self._found.sites)
         occasion = self._context.data.occasion("the restore", apps=names)
-        waiting, errors = self._sites, self._failures.errors
+        apps, errors = self._context.apps, self._failures.errors
+        # Outer directories first: their copies must have the inner sites as they are now.
+        depths = {name: len(app.cwd) for name, app in apps.items()}
+        waiting = sorted(self._sites, key=lambda saved: depths.get(saved.site, 0))
         while waiting:
             for saved in waiting:
                 progress(f"restoring {saved.site}, {len(self._results) + 1} of {len(self._sites)}")

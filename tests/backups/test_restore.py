@@ -59,6 +59,12 @@ class RestoreTests(BackupCase):
         await new.restore(**order, at="20260304-003000")
         self.assertEqual(new.sites.read("shop"), OLD)
 
+    async def test_outer_directories_are_restored_first(self) -> None:
+        here = await self.saved()
+        await here.sites.add("blog", NEW, cwd="/srv/shop/blog")
+        await here.sites.add("shop", NEW, cwd="/srv/shop")
+        self.assertEqual((await here.restore("blog", "shop")).sites, ("shop", "blog"))
+
     async def test_overwriting_is_confirmed_for_each_site(self) -> None:
         here = await self.saved()
         here.sites.unsafe = {"blog", "shop"}
