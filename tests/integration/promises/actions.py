@@ -336,10 +336,13 @@ class Actions:
         deleted = self._run("delete", self._name, *options, "--yes")
         self._terminal.require(deleted)
         self._assert_gone(deleted)
-        restored = self._run("restore", *self._site.shape.apps, *at, "--yes")
+        restore = ("restore", *self._site.shape.apps, *at, "--yes")
+        restored = self._run(*restore)
         if not restored.ok and self._site.shape.nested:
             self._site.register()
             return restored, [UNCHANGED]
+        if not restored.ok and self._site.shape.directory and "--overwrite" in restored.text:
+            restored = self._run(*restore, "--overwrite")  # the files there are the site's own
         return restored, states
 
     def delete_and_restore(self) -> Action:
