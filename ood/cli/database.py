@@ -200,7 +200,10 @@ def dump(invocation: Invocation, app: str, file: str | None, engine: str | None)
     invocation.require_local("database dump")
     if file is None and is_terminal(sys.stdout):
         raise click.UsageError("specify a FILE: a dump can't be written to a terminal")
-    write_dump(_program(invocation, app, engine, dumps=True), file)
+    program = _program(invocation, app, engine, dumps=True)
+    write_dump(program, file)
+    for gap in program.get("gaps", ()):
+        invocation.output.remark(f"Not in the dump: {gap}")
     if file is not None and not is_stream(file):
         invocation.output.say(f"Wrote {file}.")
 

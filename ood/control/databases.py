@@ -13,7 +13,7 @@ from twisted.internet.defer import Deferred
 from zope.interface import implementer
 
 from ood.control.machines import Machines, RemoteRequest
-from ood.data.clients import client_user
+from ood.data.clients import IInspectingEngine, client_user
 from ood.data.databases import Databases, RemoteDatabase
 from ood.data.logins import parse_url
 from ood.data.unpacking import DumpUnpacker
@@ -182,13 +182,16 @@ class DatabaseAdmin:
                 raise UnsafeError(reason) from None
             return Replaced(notes=(f"No copy was kept: {error.message}",))
 
-    def program(self, app: str, engine: str, *, dumps: bool) -> ClientProgram:
+    async def program(self, app: str, engine: str, *, dumps: bool) -> ClientProgram:
         """Return the command of a database's client, or of the program that ``dumps`` it."""
         other = self._remote(app, engine)
         login = self._find(app, engine) if other is None else other.here
         server = self._databases.engine(engine)
+        login = self._databases.for_site(app, login)
+        if dumps and other is None and IInspectingEngine.providedBy(server):
+            return await server.dump_command(login)
         program = server.dumping(login) if dumps else server.shell(login)
-        user = client_user(self._databases.for_site(app, login))
+        user = client_user(login)
         return msgspec.structs.replace(program, user="" if user is None else user.pw_name)
 
     async def load(self, app: str, engine: str, path: str, *, overwrite: bool = False) -> Replaced:

@@ -11,6 +11,7 @@ from pwd import getpwnam, struct_passwd
 from typing import Any, BinaryIO
 
 from twisted.internet.interfaces import IReactorTime
+from zope.interface import Interface
 
 from ood.common.clock import watched
 from ood.common.descriptors import file_with
@@ -204,6 +205,13 @@ def _private_file(content: str, user: struct_passwd | None) -> Iterator[int]:
         yield descriptor
     finally:
         os.close(descriptor)
+
+
+class IInspectingEngine(Interface):
+    """An engine whose dump's command depends on what a database has."""
+
+    def dump_command(login: Login) -> Awaitable[ClientProgram]:
+        """Return the command that writes a dump to its standard output, with user and gaps."""
 
 
 class DatabaseError(OodError):

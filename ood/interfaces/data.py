@@ -184,7 +184,7 @@ class IDatabaseAdmin(Interface):
         :raises UnsafeError: no copy can be kept, or other sites use it; unless ``overwrite``.
         """
 
-    def program(app: str, engine: str, *, dumps: bool) -> ClientProgram:
+    def program(app: str, engine: str, *, dumps: bool) -> Awaitable[ClientProgram]:
         """Return the command of a database's client, or of the program that ``dumps`` it."""
 
     def load(app: str, engine: str, path: str, *, overwrite: bool = False) -> Awaitable[Replaced]:

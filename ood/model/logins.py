@@ -50,12 +50,14 @@ class ClientProgram(msgspec.Struct, frozen=True, kw_only=True):
 
     :ivar secret: content of :data:`SECRET_FILE`.
     :ivar user: the system user as whom root has to run it; only set in the API's answers.
+    :ivar gaps: sentences on what the dump that it writes lacks.
     """
 
     arguments: tuple[str, ...]
     env: Mapping[str, str] = {}
     secret: str = ""
     user: str = ""
+    gaps: tuple[str, ...] = ()
 
 
 class Database(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

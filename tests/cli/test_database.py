@@ -53,7 +53,7 @@ class MemoryDatabaseAdmin:
         self.kept = [one for one in self.kept if (one.app, one.engine) != (app, engine)]
         return Replaced()
 
-    def program(self, app: str, engine: str, *, dumps: bool) -> ClientProgram:
+    async def program(self, app: str, engine: str, *, dumps: bool) -> ClientProgram:
         return ClientProgram(arguments=("sh", "-c", self.script), secret=f"{engine} {dumps}")
 
     async def load(self, app: str, engine: str, path: str, *, overwrite: bool = False) -> Replaced:

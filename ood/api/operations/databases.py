@@ -102,7 +102,7 @@ class DatabaseHandlers(Handlers):
     )
     async def get_database_program(self, request: WebRequest, app: str, engine: str) -> object:
         """The command of a database's interactive client, and its secret."""
-        return self._of(app).program(app, engine, **read_query(request, DUMPS_QUERY))
+        return await self._of(app).program(app, engine, **read_query(request, DUMPS_QUERY))
 
     @operation("POST /apps/{app}/databases/{engine}/load", status=204, body=DUMP, errors=(409, 502))
     async def load_database(self, request: WebRequest, app: str, engine: str) -> None:

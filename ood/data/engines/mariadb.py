@@ -18,7 +18,14 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from ood.common.background import Background, to_the_end
-from ood.data.clients import COUNT_SECONDS, Clients, TakenError, open_dump, undoing
+from ood.data.clients import (
+    COUNT_SECONDS,
+    Clients,
+    IInspectingEngine,
+    TakenError,
+    open_dump,
+    undoing,
+)
 from ood.data.core import mariadb as sql
 from ood.data.core import mariadb_catalog as objects
 from ood.data.core.mariadb_translation import Events
@@ -53,7 +60,7 @@ TRIAL = re.compile(r"ood_check(_[0-9a-f]+)?")
 """Names of the databases in which backups are tested; their events must never run."""
 
 
-@implementer(IStagingEngine)
+@implementer(IStagingEngine, IInspectingEngine)
 class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
     name = "mariadb"
     title = TITLE
@@ -81,7 +88,9 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
         self._packets = DeferredLock()
         self._background = Background()
         self._settings = Background()
-        self._reader_password = secrets.token_urlsafe(PASSWORD_BYTES)
+        self._reader_passwords: defaultdict[str, str] = defaultdict(
+            lambda: secrets.token_urlsafe(PASSWORD_BYTES)
+        )
 
     # -- the server
 
@@ -184,7 +193,8 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
         if login.external:
             return Session(self._clients, login)
         await self._server.reach()
-        reader = replace(login, user=sql.own_name(login, "dump"), password=self._reader_password)
+        password = self._reader_passwords[login.database]
+        reader = replace(login, user=sql.own_name(login, "dump"), password=password)
         await self._admin.run(sql.reader(reader))
         return Session(self._clients, reader, self._admin.server_user)
 
@@ -194,6 +204,10 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
         async with self._lock(login):
             details = await (await self._reader(login)).dump(directory)
         return [f"in the database {login.database}, {gap}" for gap in details.remarks()]
+
+    async def dump_command(self, login: Login) -> ClientProgram:
+        command, details = await (await self._reader(login)).dump_command()
+        return replace(command, gaps=tuple(details.remarks()))
 
     async def compare(self, login: Login, directory: Path) -> None:
         await (await self._reader(login)).compare(directory)

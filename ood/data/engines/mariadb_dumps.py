@@ -90,7 +90,7 @@ class Details(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         return [
             *(
                 f"the view {name} is left out, because it uses a table, column or function that "
-                f"doesn't exist; {DETAILS} beside the dump has its query"
+                "doesn't exist; correct or drop it"
                 for name in self.broken_views
             ),
             *(
@@ -147,17 +147,20 @@ class Session:
     async def catalog(self) -> Catalog:
         return Catalog(await self.query(objects.query(self._login.database)))
 
-    async def dump(self, directory: Path, *options: str) -> Details:
+    async def dump_command(self, *options: str) -> tuple[ClientProgram, Details]:
         catalog = await self.catalog()
         details = Details.of(catalog)
-        dumper = _dumper(self._login, catalog, details, *options)
-        await self._clients.dump_to(dumper, directory / FILE, user=self._user)
         if catalog.of("float") and not self._login.external:  # MySQL 5.7 can't tell
             rounded = Catalog(await self.query(catalog.rounding(), COUNT_SECONDS)).of("float")
-            details = replace(details, rounded=[f"{c.name}.{c.detail}" for c in rounded])
-        write_file(
-            directory / DETAILS, msgspec.json.encode(details), mode=PRIVATE_FILE, durable=False
-        )
+            details = replace(details, rounded=[f"{at.name}.{at.detail}" for at in rounded])
+        dumper = _dumper(self._login, catalog, details, *options)
+        return replace(dumper, user=self._user.pw_name if self._user else ""), details
+
+    async def dump(self, directory: Path, *options: str) -> Details:
+        dumper, details = await self.dump_command(*options)
+        await self._clients.dump_to(dumper, directory / FILE, user=self._user)
+        content = msgspec.json.encode(details)
+        write_file(directory / DETAILS, content, mode=PRIVATE_FILE, durable=False)
         return details
 
     async def loading(self, names: Sequence[bytes], events: Events) -> Load:
