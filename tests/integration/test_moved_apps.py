@@ -129,10 +129,12 @@ class MovedAppsOnNode20(SynchronousTestCase):
             raise SkipTest("curl is not installed")
         shop, express = self.service.directory / "shop", installed("trust-proxy")
         shutil.copytree(SOURCES / "force-https", shop)
-        self.service.add("shop", shop)
-        self.service.add(HANDOFFS[0], express)
+        # With a proxy's headers, a client isn't local: the apps need public names.
+        self.service.add("shop", shop, "--domain", "shop.localhost")
+        self.service.add(HANDOFFS[0], express, "--domain", f"{HANDOFFS[0]}.localhost")
         for handoff in HANDOFFS[1:]:
-            self.service.ood("init", handoff, "--cwd", str(express))
+            domain = ("--domain", f"{handoff}.localhost")
+            self.service.ood("init", handoff, "--cwd", str(express), *domain)
             self.service.ood("config", "-a", handoff, "-s", "handoff", handoff)
             self.service.ood("start", handoff)
         self.assertIn("\nLocation: https://shop.localhost:", self.ask("shop", "/", tls=False))

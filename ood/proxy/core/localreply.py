@@ -212,7 +212,9 @@ def unknown_host(host: bytes | None) -> LocalReply:
 
 def local_host() -> LocalReply:
     return LocalReply(
-        404, "Names that end in .localhost only work on the server itself, without a proxy."
+        404,
+        "Names that end in .localhost only work on the server itself, and without a proxy's "
+        "headers, unless they are among the app's domains.",
     )
 
 

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli.doctor import apps, cluster, machine, service
+from ood.cli.doctor import apps, cluster, exposure, machine, service
 from ood.cli.doctor.command import CHECKS, examine
 from ood.cli.doctor.facts import (
     FAIL,
@@ -23,8 +23,9 @@ from ood.cli.doctor.facts import (
 )
 from ood.model.document import App, Document, Settings
 from ood.model.nodeversions import NodeChoice
+from ood.model.remarks import EXPOSED
 from ood.model.services import Service
-from ood.model.status import AppCertificate, AppStatus, WorkerStatus
+from ood.model.status import Advice, AppCertificate, AppStatus, WorkerStatus
 from ood.model.upstreams import UPSTREAMS
 
 GB = 1 << 30
@@ -394,6 +395,13 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
         FAIL,
         "shop is errored",
         "ood why shop",
+    ),
+    (
+        exposure.check_exposure,
+        {"statuses": (a_status(advice=(Advice(text=EXPOSED),)),)},
+        WARN,
+        f"shop: {EXPOSED}",
+        "ood restart shop",
     ),
     (
         service.check_states,
