@@ -6,6 +6,8 @@ import random
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
+from tests.integration.generatedrequests.targets import Targets
+
 Field = tuple[bytes, bytes]
 
 SITES = ("handed", "piped", "ruled", "remote")
@@ -43,19 +45,8 @@ PLAIN_TARGETS = (
     b"/%61", b"/~x/(y)!$&'*+,=:@", b"/a?/../admin", b"/x%20y", b"/a#b", b"/administration",
 )  # fmt: skip
 """Targets that must be accepted and reach the app byte for byte."""
-NAMES = (
-    b"admin", b"admin", b"admin", b"ADMIN", b"%61dmin", b"%2561dmin", b"a", b"x", b"", b"", b".",
-    b"old", b"in", b"api", b"a:1", b"localhost", b"%2e", b"%20", b"~", b"u@h",
-)  # fmt: skip
-GUARDED_TARGETS = (
-    b"/admin", b"/ADMIN/x", b"//x/admin", b"/\\x/admin", b"/in/x", b"/in", b"/x/../admin",
-    b"/%61dmin", b"/admin;x", b"/admin%2Fx", b"/x/..%2fadmin", b"/a#/../admin", b"//in//x",
-)  # fmt: skip
-"""Targets that some app would resolve to the password-protected path."""
-SEPARATORS = (
-    b"/", b"/", b"/", b"//", b"\\", b"%5c", b"%2f", b"#", b"?", b";", b"/./", b"/../", b"/..",
-    b"..", b"%2e%2e/", b"#/../", b"\\..\\", b"/;/", b"@", b"%23", b"%3f", b"%00", b".", b"%252f",
-)  # fmt: skip
+GUARDED_PATHS = (b"/admin", b"/admin/x", b"/in", b"/in/x", b"/old/x")
+"""Paths that have rules; odd targets are derived from them."""
 ODD_FIELDS = (
     (b"Connection", b"X-Stage, X-Forwarded-For, Content-Length, Host, Transfer-Encoding"),
     (b"Connection", b"keep-alive, x-request-id"), (b"Connection", b"Upgrade, HTTP2-Settings"),
@@ -95,6 +86,7 @@ class Generated:
     """A generated request and its expected meaning.
 
     :ivar site: the app that it is for.
+    :ivar number: tells ``app.cjs`` which request it is; with 0, it has no fields for that app.
     :ivar target: the request target, after any scheme and authority in ``prefix``.
     :ivar host: the Host header as sent; None for a request without one.
     :ivar fields: headers other than Host and the framing headers.
@@ -124,9 +116,14 @@ class Generated:
         """Whether the target must be accepted unchanged."""
         return self.target in PLAIN_TARGETS
 
+    def all_fields(self) -> list[Field]:
+        """Return ``fields``, after those for ``app.cjs``."""
+        own = [(b"x-id", b"%d" % self.number), (b"x-form", self.form or b"length")]
+        return [*(own if self.number else ()), *self.fields]
+
     def http1(self) -> bytes:
         """Serialize the request as HTTP/1."""
-        fields = [(b"X-Id", b"%d" % self.number), (b"X-Form", self.form), *self.fields]
+        fields = self.all_fields()
         if self.host is not None:
             fields.insert(0, (b"Host", self.host))
         head = b"%b %b%b HTTP/1.%d\r\n" % (self.method, self.prefix, self.target, self.minor)
@@ -187,15 +184,14 @@ class Generator:
         if chance.random() < 0.15:
             host = None if not found.minor and chance.random() < 0.5 else host
             found = replace(found, host=host, prefix=chance.choice((b"http://", b"HTTP://")) + name)
-        return self._oddly_framed(found) if self._odd() else self._framed(found)
+        return self.framed(found)
 
     def _odd_target(self) -> bytes:
-        chance, parts = self._chance, []
-        if chance.random() < 0.3:
-            return chance.choice(GUARDED_TARGETS)
-        for _ in range(chance.randrange(1, 4)):
-            parts += [chance.choice(NAMES), chance.choice(SEPARATORS)]
-        return b"/" + b"".join(parts[: chance.randrange(1, len(parts) + 1)])
+        return Targets(self._chance, (b"admin", b"in")).near(self._chance.choice(GUARDED_PATHS))
+
+    def framed(self, request: Generated) -> Generated:
+        """Frame a request's body, validly or not."""
+        return self._oddly_framed(request) if self._odd() else self._framed(request)
 
     def _framed(self, request: Generated) -> Generated:
         """Frame the body in a randomly chosen valid way."""

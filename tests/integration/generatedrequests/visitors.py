@@ -13,7 +13,7 @@ from typing import Any, NamedTuple, cast
 
 from h2.config import H2Configuration
 from h2.connection import H2Connection
-from h2.events import ConnectionTerminated, ResponseReceived, StreamEnded, StreamReset
+from h2.events import ConnectionTerminated, DataReceived, ResponseReceived, StreamEnded, StreamReset
 from h2.exceptions import ProtocolError
 
 from tests.integration.generatedrequests.generator import Generated
@@ -31,14 +31,16 @@ class Answer(NamedTuple):
     """A response.
 
     :ivar told: the app's account of the request; empty if the response isn't from the app.
+    :ivar text: the fields and the body.
     """
 
     status: int
     told: dict[str, Any]
+    text: bytes = b""
 
 
-def _answer(status: int, told: str | None) -> Answer:
-    return Answer(status, json.loads(base64.b64decode(told)) if told else {})
+def _answer(status: int, told: str | None, text: bytes) -> Answer:
+    return Answer(status, json.loads(base64.b64decode(told)) if told else {}, text)
 
 
 class _Shared(io.BufferedReader):
@@ -52,26 +54,36 @@ class _Shared(io.BufferedReader):
         """Stay open for the next response."""
 
 
-def connected(port: int, source: str, *, secure: str = "", name: str = "") -> socket.socket:
-    """Connect from the loopback address ``source``.
+def connected(
+    port: int,
+    source: str,
+    *,
+    address: str = "127.0.0.1",
+    secure: str = "",
+    name: str = "",
+    seconds: float | None = None,
+) -> socket.socket:
+    """Connect from the address ``source``.
 
     :param secure: the protocol to speak over TLS, if any.
+    :param seconds: the timeout for connecting, if the port may be closed.
     """
-    sock = socket.create_connection(("127.0.0.1", port), PATIENCE_SECONDS, (source, 0))
+    sock = socket.create_connection((address, port), seconds or PATIENCE_SECONDS, (source, 0))
+    sock.settimeout(PATIENCE_SECONDS)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     if secure:
         return _TLS[secure].wrap_socket(sock, server_hostname=name)
     return sock
 
 
-def _response(reader: socket.socket, request: Generated) -> http.client.HTTPResponse:
+def _response(reader: socket.socket, request: Generated) -> Answer:
     """Read the final response to a request."""
     while True:
         response = http.client.HTTPResponse(reader, method=request.method.decode())
         response.begin()
-        response.read()
+        text = repr(response.getheaders()).encode() + response.read()
         if response.status >= 200:
-            return response
+            return _answer(response.status, response.getheader("X-Told"), text)
 
 
 def ask_http1(
@@ -93,8 +105,7 @@ def ask_http1(
                 sock.settimeout(ODD_SECONDS)
             if cut is None:
                 sock.sendall(request.http1())
-            response = _response(reader, request)
-            answers.append(_answer(response.status, response.getheader("X-Told")))
+            answers.append(_response(reader, request))
     return answers
 
 
@@ -129,7 +140,12 @@ def ask_http2(sock: socket.socket, requests: Sequence[Generated]) -> list[Answer
                 if isinstance(event, ResponseReceived):
                     found = dict(event.headers)
                     told = found.get(b"x-told", b"").decode()
-                    answers[event.stream_id] = _answer(int(found[b":status"]), told)
+                    text = repr(event.headers).encode()
+                    answers[event.stream_id] = _answer(int(found[b":status"]), told, text)
+                elif isinstance(event, DataReceived):
+                    answer = answers[event.stream_id]
+                    answers[event.stream_id] = answer._replace(text=answer.text + event.data)
+                    connection.acknowledge_received_data(len(event.data), event.stream_id)
                 elif isinstance(event, StreamEnded | StreamReset):
                     waiting.discard(event.stream_id)
                 elif isinstance(event, ConnectionTerminated):
@@ -143,7 +159,5 @@ def _fields(request: Generated) -> list[tuple[bytes, bytes]]:
         (b":scheme", b"http"),
         (b":authority", request.host),
         (b":path", request.target),
-        (b"x-id", b"%d" % request.number),
-        (b"x-form", request.form or b"length"),
-        *request.fields,
+        *request.all_fields(),
     ]

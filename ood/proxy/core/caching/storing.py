@@ -81,10 +81,11 @@ def freshness(
     if status not in STORABLE:
         return f"status-{status}"
     own = response_fields if own_fields is None else own_fields
-    found = _stated(status, response_fields, arrival, default_lifetime)
-    by_app = found if own is response_fields else _stated(status, own, arrival, default_lifetime)
+    found = by_app = _stated(status, own, arrival, default_lifetime)
     if isinstance(by_app, str):
         return by_app
+    if own is not response_fields:
+        found = _stated(status, response_fields, arrival, default_lifetime)
     if isinstance(found, str):
         return found
     if not found.lifetime and status not in BY_DEFAULT:
