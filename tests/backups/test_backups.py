@@ -308,6 +308,9 @@ class BackupTests(BackupCase):
         first, second = self.machine(), self.machine()
         first.now = second.now = first.now.replace(year=2024)
         await second.join(first)
+        scratch = first.home / "backups" / "work"
+        scratch.mkdir()
+        (second.home / "backups" / "work").symlink_to(scratch)  # real machines have equal paths
         await second.change({"backupDaily": 1, "backupWeekly": 0, "backupMonthly": 0})
         await first.sites.add("shop", {"index.html": "first"})
         await second.sites.add("shop", {"index.html": "second"})

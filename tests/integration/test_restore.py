@@ -22,6 +22,7 @@ from tests.support.databases import NO_POSTGRES
 from tests.support.http import get
 from tests.support.nodewheel import only_wheels, real_wheel
 from tests.support.ood import OOD, RunningOod
+from tests.support.rotation import on_day
 
 SERVER = """
 const fs = require('fs');
@@ -183,6 +184,7 @@ class NewMachineTests(RestoreCase):
         (named / "page").unlink()
         self.assertIn(f"{named}/page doesn't exist", new.run("doctor").stdout)
 
+    @on_day(1)
     @unittest.skipIf(len(nodes()) < 2, "there is one Node only")
     def test_site_answers_at_once_on_its_downloaded_node(self) -> None:
         *_, node = nodes().values()
