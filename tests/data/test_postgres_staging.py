@@ -246,13 +246,19 @@ INSERT INTO pages VALUES ('Home');
         await self.engine.compare(self.shop, saved)
 
     async def test_more_large_objects_than_locks_are_restored(self) -> None:
-        await self.sql("SELECT count(lo_from_bytea(0, 'x')) FROM generate_series(1, 500);\n" * 30)
+        """With the default settings, it takes 15,000 of them."""
+        await self.superuser.run(
+            "ALTER SYSTEM SET max_locks_per_transaction = 10;ALTER SYSTEM SET max_connections = 20;"
+        )
+        await self.server.end()
+        await self.server.reach()
+        await self.sql("SELECT count(lo_from_bytea(0, 'x')) FROM generate_series(1, 250);\n" * 12)
+        removal = self.sql("SELECT count(lo_unlink(oid)) FROM pg_largeobject_metadata")
+        self.assertIn("out of shared memory", await self.refusal(removal))
         saved = await self.dumped()
         for login in (self.shop, replace(self.shop, external=True)):
             await self.engine.load(login, saved)
-            self.assertEqual(
-                await self.sql("SELECT count(*) FROM pg_largeobject_metadata"), "15000"
-            )
+            self.assertEqual(await self.sql("SELECT count(*) FROM pg_largeobject_metadata"), "3000")
 
     async def test_comparison_names_what_differs_though_counts_are_equal(self) -> None:
         await self.sql(f"{ORDERS} INSERT INTO orders VALUES (2, 'b'); SELECT lo_from_bytea(7, 'a')")
