@@ -99,9 +99,10 @@ class Actions:
         seen.expect(*self._running(version))
         self._terminal.require(outcome)
 
-    def _deploy(self) -> Outcome:
-        if self._site.shape.directory:
-            return self._run("deploy", self._name, str(self._site.source))
+    def _deploy(self, fault: str = "") -> Outcome:
+        if self._site.shape.directory:  # such a site is built only on request
+            build = ["--build"] if fault == "build" else []
+            return self._run("deploy", self._name, str(self._site.source), *build)
         return self._run("update", self._name)
 
     def update(self) -> Action:
@@ -135,7 +136,7 @@ class Actions:
 
     def _fail_update(self, fault: str) -> Action:
         self._site.develop(fault)
-        outcome = self._deploy()
+        outcome = self._deploy(fault)
         seen = (yield)[self._name]
         before = seen.saved(f"the data from before the failed update of {self._when}")
         damaging = fault == "migration"
@@ -377,6 +378,7 @@ class Actions:
             state = seen[site.name].saved("everything that the backup saved")
             if LINKED in site.shape.stores:
                 site.make_link_target()
-                if LINKED in saved.text and "Everything is saved" not in saved.text:
+                named = LINKED in saved.text or str(site.link_target) in saved.text
+                if named and "Everything is saved" not in saved.text:
                     state = state.without(f"{site.name}:{LINKED}")
             seen[site.name].expect(state)
