@@ -26,7 +26,6 @@ SITES = (
 OWN_FILES: Mapping[str, str] = {
     "ood/backups/*.py": "ood's home, places of root's choice, and what only root can change",
     "ood/control/builds.py": "ood's home",
-    "ood/control/databases.py": "a directory of its own, with a link to an open file",
     "ood/control/startup.py": "ood's home",
     "ood/control/users.py": "looks at modes only",
     "ood/data/contents/*.py": "copies are root's; in sites' directories by open ones",
@@ -55,8 +54,9 @@ OWN_FILES: Mapping[str, str] = {
 }
 
 STARTERS: Mapping[str, str] = {
-    "ood/cli/database.py": "a database's own program, for who types the command",
-    "ood/data/contents/copying.py": "says directory and environment",
+    "ood/cli/databaseclient.py": "a database's own program, as the site's user",
+    "ood/data/contents/pausing.py": "says directory and environment",
+    "ood/data/engines/*program.py": "programs that ood has started without privileges",
     "ood/cli/install.py": "systemd's programs, for who types the command",
     "ood/cli/move/transfer.py": "tar and ssh, for who types the command",
     "ood/cli/remote.py": "ssh, for who types the command",

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import AbstractAsyncContextManager, nullcontext
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from pathlib import Path
 from shlex import quote
 from typing import Any
@@ -22,10 +22,10 @@ from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.directory import Directory
 from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, OodError, UnsafeError
 from ood.interfaces import IReleases, IStore
-from ood.interfaces.data import IDatabaseAdmin, ISiteCopies
+from ood.interfaces.data import IDatabaseAdmin, ILimitingEngine, ISiteCopies
 from ood.model.copies import Replaced
 from ood.model.document import App
-from ood.model.logins import ClientProgram, Database, Login
+from ood.model.logins import ClientProgram, Connections, Database, Login
 from ood.model.placeholders import DATABASE
 
 DELETED = "No copy was kept, because the app is deleted."
@@ -73,6 +73,19 @@ class DatabaseAdmin:
                 for one in databases.remote(app)
             ),
         ]
+
+    async def connections(self) -> list[Connections]:
+        found = []
+        for app in self._store.document.apps:
+            for login in self._databases.of(app):
+                engine = self._databases.engine(login.engine)
+                if ILimitingEngine.providedBy(engine):
+                    with suppress(OodError):
+                        used, limit = await ILimitingEngine(engine).connections(login)
+                        found.append(
+                            Connections(app=app, title=engine.title, used=used, limit=limit)
+                        )
+        return [connections for connections in found if connections.limit > 0]
 
     def _describe(self, name: str, login: Login, machine: str = "") -> Database:
         app = self._store.document.apps.get(name)

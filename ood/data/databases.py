@@ -241,7 +241,7 @@ class Databases(Service):
         text = f"{title} already has a database or user {taken}, which ood doesn't manage"
         if login.engine not in DUMPING:
             return (text,)
-        loading = f"ood database load {quote(app)} - --engine {login.engine} --yes"
+        loading = f"ood database load {quote(app)} - --engine {quote(login.engine)} --yes"
         return (f"{text}; to copy its content: {DUMPING[login.engine]} {taken} | {loading}",)
 
     async def _announce(self, app: str, engine: str) -> None:

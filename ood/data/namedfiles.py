@@ -65,7 +65,7 @@ def restore(
             kept.parent.mkdir(parents=True, exist_ok=True)
             write_file(kept, content, mode=status.st_mode & 0o777)
             mode = f"{status.st_mode & 0o777:o}"
-            command = f"sudo install -D -m {mode} {quote(str(kept))} {quote(path)}"
+            command = f"sudo install -D -m {quote(mode)} {quote(str(kept))} {quote(path)}"
             if isinstance(error, FileExistsError):
                 yield f"{path} differs from the saved file, and stays; to replace it: {command}"
             else:

@@ -11,7 +11,7 @@ from zope.interface import Attribute, Interface
 
 from ood.model.copies import Gap, KeptCopy, Occasion, Replaced
 from ood.model.document import App
-from ood.model.logins import ClientProgram, Database, Login
+from ood.model.logins import ClientProgram, Connections, Database, Login
 
 
 class IDatabaseEngine(Interface):
@@ -116,6 +116,13 @@ class IStagingEngine(IDatabaseEngine):
         """
 
 
+class ILimitingEngine(Interface):
+    """An engine that limits the connections of each site."""
+
+    def connections(login: Login) -> Awaitable[tuple[int, int]]:
+        """Return the number of connections that a site uses, and its limit; 0 if there is none."""
+
+
 class IDatabaseEngineMaker(Interface):
     """Creates an engine; each plugin provides one."""
 
@@ -170,6 +177,9 @@ class IDatabaseAdmin(Interface):
 
     def databases() -> list[Database]:
         """Return the databases of all sites, including deleted ones."""
+
+    def connections() -> Awaitable[list[Connections]]:
+        """Return the connections of the sites that have a limit, where the server answers."""
 
     def add(app: str, engine: str | None, url: str | None) -> Awaitable[Database]:
         """Give a site a database, and variables with its login.

@@ -60,6 +60,18 @@ class ClientProgram(msgspec.Struct, frozen=True, kw_only=True):
     gaps: tuple[str, ...] = ()
 
 
+class Connections(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """A site's connections to a server that it shares with others.
+
+    :ivar title: the kind of server, such as ``PostgreSQL``.
+    """
+
+    app: str
+    title: str
+    used: int
+    limit: int
+
+
 class Database(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """A site's database. Never contains a password.
 

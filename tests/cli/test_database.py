@@ -38,6 +38,9 @@ class MemoryDatabaseAdmin:
     def databases(self) -> list[Database]:
         return self.kept
 
+    async def connections(self) -> list[object]:
+        return []
+
     async def add(self, app: str, engine: str | None, url: str | None) -> Database:
         if self.failures:
             raise self.failures.pop()

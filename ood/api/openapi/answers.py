@@ -30,6 +30,7 @@ LISTS = {
     "BackupList": ("backups", "BackupSet"),
     "BuildList": ("builds", "Build"),
     "CertificateList": ("certificates", "CertificateStatus"),
+    "ConnectionsList": ("connections", "Connections"),
     "DatabaseList": ("databases", "Database"),
     "GapList": ("gaps", "Gap"),
     "UserList": ("users", "User"),

@@ -23,7 +23,7 @@ from ood.model.backups import (
 from ood.model.cluster import Backup, ClusterStatus, Invitation, NewCluster, Newcomer, NewMember
 from ood.model.copies import Gap, KeptCopy, Replaced
 from ood.model.death import DeathList
-from ood.model.logins import ClientProgram, Database
+from ood.model.logins import ClientProgram, Connections, Database
 from ood.model.moves import MoveOrder, MoveState, MoveStep
 from ood.model.nodeversions import NodeUpdate, NodeUse
 from ood.model.release import BUILD_STATES, Build, Order, Release, Step
@@ -51,6 +51,7 @@ def values() -> Schema:
             CertificateStatus,
             ClientProgram,
             ClusterStatus,
+            Connections,
             Database,
             DeathList,
             Event,

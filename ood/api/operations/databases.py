@@ -62,6 +62,11 @@ class DatabaseHandlers(Handlers):
         """The databases of all sites, without passwords."""
         return {"databases": self._admin.databases()}
 
+    @operation("GET /databases/connections", "ConnectionsList")
+    async def list_connections(self, _request: WebRequest) -> object:
+        """How many connections each site has to a shared server, and how many it may have."""
+        return {"connections": await self._admin.connections()}
+
     @operation(
         "POST /apps/{app}/databases", "Database", status=201, body=NEW_DATABASE, errors=(409, 502)
     )

@@ -33,6 +33,7 @@ CHECKS: tuple[Callable[[MachineFacts], Iterator[Finding]], ...] = (
     service.check_error_pages,
     service.check_notify,
     service.check_backups,
+    service.check_connections,
     exposure.check_exposure,
     apps.check_stickiness,
     apps.check_upstreams,
@@ -79,6 +80,9 @@ def ask(invocation: Invocation) -> tuple[dict[str, Any], OodError | None]:
         with suppress(OodError):
             answers["backups"] = await client.ask("GET", "/backups", timeout=ANSWER_SECONDS)
             answers.update(await client.ask("GET", "/backups/gaps", timeout=ANSWER_SECONDS))
+        with suppress(OodError):
+            path = "/databases/connections"
+            answers.update(await client.ask("GET", path, timeout=ANSWER_SECONDS))
         if "machines" in answers:
             answers["cluster"] = await client.ask("GET", "/machines", timeout=ANSWER_SECONDS)
             answers.update(await client.ask("GET", "/cluster/addresses", timeout=ANSWER_SECONDS))

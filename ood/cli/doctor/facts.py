@@ -115,6 +115,7 @@ class MachineFacts:
     :ivar certificates: the certificates, from the service.
     :ivar backups: the state of the backups, from the service; may be empty.
     :ivar gaps: what they lack.
+    :ivar connections: the sites' connections to shared database servers.
     :ivar notify_programs: why each notification program can't be run; empty if it can.
     :ivar node: the path of node, and its version.
     :ivar npm: the path of npm; empty if there is none.
@@ -148,6 +149,7 @@ class MachineFacts:
     certificates: tuple[Mapping[str, Any], ...] = ()
     backups: Mapping[str, Any] = field(default_factory=dict)
     gaps: tuple[Mapping[str, str], ...] = ()
+    connections: tuple[Mapping[str, Any], ...] = ()
     notify_programs: Mapping[str, str] = field(default_factory=dict)
     node: tuple[str, str] | None = None
     npm: str = ""

@@ -63,7 +63,7 @@ TIMEX_BYTES = 512
 
 def gather(home: Path, answers: Mapping[str, Any], fault: OodError | None) -> MachineFacts:
     """:param answers: the service's answers: ``version``, ``settings``, ``apps``, ``certificates``,
-        ``cluster``, ``addresses``, ``backups``, ``gaps``.
+        ``cluster``, ``addresses``, ``backups``, ``gaps``, ``connections``.
     :param fault: why there are none.
     """
     document, document_fault = document_of(home / DOCUMENT_FILE)
@@ -94,6 +94,7 @@ def gather(home: Path, answers: Mapping[str, Any], fault: OodError | None) -> Ma
         floating=tuple(answers.get("addresses", ())),
         certificates=tuple(answers.get("certificates", ())),
         backups=answers.get("backups", {}),
+        connections=tuple(answers.get("connections", ())),
         gaps=tuple(answers.get("gaps", ())),
         notify_programs=notify_programs(document or Document()),
         node=_node(runtime),

@@ -19,6 +19,8 @@ EXPIRY_WARNING_DAYS = 14
 """CA certificates are renewed earlier than this, so fewer days left mean that renewal failed."""
 SYSTEMD_PID = 1
 """The process that keeps the sockets of a stopped service."""
+CONNECTIONS_SHARE = 0.9
+"""Share of its database connections from which a site is named: a few more would be refused."""
 
 
 def check_service(facts: MachineFacts) -> Iterator[Finding]:
@@ -224,6 +226,19 @@ def check_notify(facts: MachineFacts) -> Iterator[Finding]:
             yield Finding(FAIL if facts.root else WARN, "notify", text, fix)
         else:
             yield Finding(OK, "notify", f"{program} can be run")
+
+
+def check_connections(facts: MachineFacts) -> Iterator[Finding]:
+    """Check that no site uses nearly all the database connections that it may."""
+    for site in facts.connections:
+        if site["used"] >= site["limit"] * CONNECTIONS_SHARE:
+            text = f"{site['app']} uses {site['used']} of its {site['limit']} connections to {site['title']}"
+            yield Finding(
+                WARN,
+                "database",
+                text,
+                "give it fewer workers or a smaller pool; see: ood help postgres",
+            )
 
 
 def check_backups(facts: MachineFacts) -> Iterator[Finding]:

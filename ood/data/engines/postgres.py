@@ -43,7 +43,7 @@ from ood.data.engines.postgresstaging import Staging
 from ood.data.engines.shared import SharedServerEngine
 from ood.data.logins import database_name, new_login
 from ood.errors import OodError
-from ood.interfaces.data import IStagingEngine
+from ood.interfaces.data import ILimitingEngine, IStagingEngine
 from ood.model.logins import SECRET_FILE, ClientProgram, Login
 from ood.text.jsontext import parse_json
 
@@ -64,7 +64,7 @@ DIFFERENCES_MAX = 5
 """More objects than these don't make a message more useful."""
 
 
-@implementer(IStagingEngine)
+@implementer(ILimitingEngine, IStagingEngine)
 class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
     name = "postgres"
     title = "PostgreSQL"
@@ -166,7 +166,6 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         self._versions[login.host, login.port] = int(version)
 
     async def connections(self, login: Login) -> tuple[int, int]:
-        """Return the number of connections that a site uses, and its limit; 0 if there is none."""
         if login.external:
             return 0, 0
         superuser = await self._prepare(login)

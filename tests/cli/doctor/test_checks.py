@@ -432,6 +432,13 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
         "Not in the backup: shop: its database",
         "ood database add",
     ),
+    (
+        service.check_connections,
+        {"connections": ({"app": "shop", "title": "PostgreSQL", "used": 80, "limit": 82},)},
+        WARN,
+        "shop uses 80 of its 82 connections",
+        "smaller pool",
+    ),
     (apps.check_apps, {"apps": {"shop": AppFacts()}}, OK, "can be started", ""),
     (apps.check_names, {"names": {"a.example": "unknown"}}, WARN, "does not resolve", "dig +short"),
     (cluster.check_majority, a_cluster({}, {}, {}), OK, "3 of 3 machines answer; one may", ""),
