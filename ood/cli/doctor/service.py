@@ -232,7 +232,7 @@ def check_connections(facts: MachineFacts) -> Iterator[Finding]:
     """Check that no site uses nearly all the database connections that it may."""
     for site in facts.connections:
         if site["used"] >= site["limit"] * CONNECTIONS_SHARE:
-            text = f"{site['app']} uses {site['used']} of its {site['limit']} connections to {site['title']}"
+            text = "{app} uses {used} of its {limit} connections to {title}".format_map(site)
             yield Finding(
                 WARN,
                 "database",

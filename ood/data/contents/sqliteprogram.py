@@ -1,10 +1,7 @@
 """A program that reads SQLite databases, switching to the site's user before it reads any data.
 
-It starts as ood's user, to open files that only that user can access. It prints an error, or after a
-check a JSON object with the number of rows by table.
-
-A site's SQLite is often newer than Python's. Copying therefore works on pages, and never depends on
-understanding the schema.
+It starts as ood's user, to open files that only that user can access. It prints an error, or after
+a check a JSON object with the number of rows by table.
 """
 
 from __future__ import annotations
