@@ -15,7 +15,7 @@ from ood.proxy.core import localreply
 from ood.proxy.core.heads import Request
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.routed import RoutedRequest
-from ood.proxy.core.rules.basicauth import without_credentials
+from ood.proxy.core.rules.basicauth import credentials, without_credentials
 from ood.proxy.core.rules.headers import HeaderChange
 from ood.proxy.core.rules.preflight import PreflightAnswer, is_preflight
 from ood.proxy.core.static.paths import FileName
@@ -167,6 +167,8 @@ def _passed(
             if refusal is not None:
                 return refusal
             if user:
-                request = routed.request.changed(fields=without_credentials(routed.request.fields))
+                request = routed.request
+                if credentials(request.fields) == credentials(original.fields):  # else a rule's
+                    request = request.changed(fields=without_credentials(request.fields))
                 routed = msgspec.structs.replace(routed, request=request, user=user)
     return routed

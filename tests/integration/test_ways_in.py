@@ -106,6 +106,9 @@ class PartTests(WaysTestCase):
         self.assertEqual({200}, statuses("/orders", Authorization=ANN))
         answer = get(self.service.http_port, "api.example", Authorization=ANN)
         self.assertNotIn("login", answer.json())
+        self.set("api", {"requestHeaders.Authorization": "Bearer own"})
+        answer = get(self.service.http_port, "api.example", Authorization=ANN)
+        self.assertEqual("Bearer own", answer.json()["login"])
         self.assertEqual(200, get(own_port, "127.0.0.1", address="127.0.0.1").status)
 
         self.set("api", {"cache": "true"})
