@@ -14,6 +14,7 @@ from shlex import quote
 import msgspec
 from twisted.internet.interfaces import IReactorTime
 
+from ood.common import userfiles
 from ood.common.background import to_the_end
 from ood.control.checks import check_files, check_has_files, check_index
 from ood.control.datacopies import DataCopies, UpdateCopy
@@ -223,7 +224,15 @@ class Deployments:
         async with self._handing_over(name, remarks.append):
             if record is not None:
                 await self._share_data(name, record, None, remarks.append)
-            await self._switch(name, record)
+                await self._switch_with_data(name, record, None)
+            else:
+                shared = ", ".join(self._app(name).shared)
+                await self._switch(name, None)
+                if shared:
+                    remarks.append(
+                        f"{name} now uses the files in its own directory; what releases wrote to "
+                        f"{shared} stays in its data directory"
+                    )
         return remarks
 
     def listed(self, name: str) -> list[Release]:
@@ -300,7 +309,7 @@ class Deployments:
                 step = starting if app.running and app.has_workers else SWITCHING
                 progress.step(step)
                 with self._restart_progress(name, lambda doing: progress.step(step, doing)):
-                    await self._switch(name, record, order)
+                    await self._switch_with_data(name, record, order)
         except BaseException:
             with suppress(OodError):  # the rest is removed with the next deployment
                 await self._releases.remove(name, release)
@@ -357,6 +366,34 @@ class Deployments:
         app, _ = on_release(name, self._app(name), release, order)
         if app.is_program and here:
             await self._data.share(name, app, before, wrote.along)
+
+    async def _switch_with_data(self, name: str, release: Release, order: Order | None) -> None:
+        """Activate ``release``; end the old workers first if it gets a copy of their data.
+
+        That is so when an app leaves its own directory. Writes to two copies can't be merged.
+        """
+        before, copies = self._app(name), self._copies.copies
+        app, _ = on_release(name, before, release, order)
+        writes = before.release is None and before.is_program and before.running
+        has_data = writes and any(userfiles.exists(f"{before.cwd}/{path}") for path in app.shared)
+        if copies is None or not has_data or not self._machines.runs_here(before):
+            await self._switch(name, release, order)
+            return
+        await copies.pause(name)
+        paused = self._app(name)
+        try:
+            await self._data.share(name, app, before, ())
+            await self._switch(name, release, order)
+            if before.has_workers:
+                await self._store.update(lambda document: changed(document, name, running=True))
+                await self._machines.settled(name)
+                await self._machines.restart(name)  # only a restart watches its workers for a while
+        except BaseException:
+            await self._store.update(lambda document: document.with_app(name, paused))
+            await self._machines.settled(name)
+            raise
+        finally:
+            await copies.release(name, None)
 
     async def _switch(self, name: str, release: Release | None, order: Order | None = None) -> None:
         """Activate ``release``, and record it in the document on success."""

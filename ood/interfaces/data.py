@@ -320,8 +320,11 @@ class ISiteCopies(IOccasions):
         If ood ends before :meth:`release`, the next one resumes the site.
         """
 
+    def pause(app: str) -> Awaitable[None]:
+        """Like :meth:`hold`, without a copy."""
+
     def release(app: str, after: App | None) -> Awaitable[None]:
-        """Resume a site after :meth:`hold`.
+        """Resume a site after :meth:`hold` or :meth:`pause`.
 
         :param after: its new settings; None keeps the previous ones.
         :raises OodError: that failed, and the site keeps running as before.

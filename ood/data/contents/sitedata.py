@@ -419,24 +419,35 @@ class SiteData(TaskService):
     @_operation
     async def hold(self, name: str, occasion: Occasion | None = None) -> KeptCopy:
         occasion = occasion or self.occasion("the move")
+        app = await self._pause(name)
+        try:
+            return await self._keep(name, app, await self._saver.inventory(name, app), occasion)
+        except BaseException:
+            await to_the_end(self._release(name, None))
+            raise
+
+    @_operation
+    async def pause(self, name: str) -> None:
+        await self._pause(name)
+
+    async def _pause(self, name: str) -> App:
+        """Lock and stop a site until :meth:`release`; return its previous settings."""
         self._interrupt_backup(name)
         await self._locks[name].acquire()
         try:
             await self._recovery.settle(name)
             app = self._store.document.app(name)
-            plain = to_plain(app)
-            self._replacer.journals.write(
-                name, Replacement(state=PREPARING, before=plain, after=plain)
-            )
+            work = Replacement(state=PREPARING, before=to_plain(app), after=to_plain(app))
+            self._replacer.journals.write(name, work)
         except BaseException:
             self._locks[name].release()
             raise
         try:
             await self._replacer.pause(name)
-            return await self._keep(name, app, await self._saver.inventory(name, app), occasion)
         except BaseException:
             await to_the_end(self._release(name, None))
             raise
+        return app
 
     @_operation
     async def release(self, name: str, after: App | None) -> None:

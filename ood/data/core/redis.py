@@ -77,7 +77,7 @@ _REFUSALS = (
 def configuration(login: Login) -> str:
     """Return the configuration of a site's server, for a file that only it can read."""
     forbidden = (f'rename-command {command} ""' for command in FORBIDDEN)
-    return _lines(login, "dir data", "save 300 1 60 1000", *forbidden)
+    return _lines(login, "dir data", "save 300 1 60 1000", "repl-diskless-sync-delay 0", *forbidden)
 
 
 def trial_configuration(login: Login, directory: str, file: str) -> str:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import filecmp
 import os
 import shutil
+import stat
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -28,21 +29,46 @@ from ood.procmon.core.written import (
 
 
 def copy_shared(site: SiteFiles, cwd: str, shared: Iterable[str]) -> None:
-    """Copy the shared paths that the data directory doesn't have yet."""
+    """Copy the shared paths that no release has used yet, or what has changed in them since."""
     for key in (path.rstrip("/") for path in shared):
-        if site.data.status(key) is not None:
+        if key not in site.pending.copied and site.data.status(key) is not None:
             continue
         with acting_as(site.account.identity):
+            exists = os.path.exists(Path(cwd, key))
+        if not exists:
+            continue
+        if key not in site.pending.copied:
+            site.pending.copied.append(key)
+            site.save()
+        with acting_as(site.account.identity):
             source, target = Path(cwd, key), site.data.path / key
-            if os.path.isdir(source):
-                partial = target.with_name(f".{target.name}.partial")
-                shutil.rmtree(partial, ignore_errors=True)
-                shutil.copytree(source, partial, symlinks=True, ignore=_special_files)
-                partial.rename(target)
-            elif os.path.isfile(source):
-                for end in (*SQLITE_SIDECARS, ""):
-                    with suppress(FileNotFoundError):
-                        _copy(Path(f"{source}{end}"), Path(f"{target}{end}"))
+            for end in ("",) if source.is_dir() else (*SQLITE_SIDECARS, ""):
+                _mirror(Path(os.path.realpath(source) + end), Path(f"{target}{end}"))
+
+
+def _mirror(source: Path, target: Path) -> None:
+    """Make ``target`` the same as ``source``, which may be changing."""
+    with suppress(FileNotFoundError):  # it was removed meanwhile
+        if target.is_dir() and not target.is_symlink():
+            if source.is_symlink() or not source.is_dir():
+                shutil.rmtree(target)
+        elif source.is_symlink() or not source.is_file() or target.is_symlink():
+            target.unlink(missing_ok=True)
+        if source.is_symlink():
+            target.symlink_to(os.readlink(source))
+        elif source.is_dir():
+            target.mkdir(parents=True, exist_ok=True)
+            for name in {*os.listdir(source), *os.listdir(target)}:
+                _mirror(source / name, target / name)
+            target.chmod(source.stat().st_mode | stat.S_IRWXU)
+        elif source.is_file() and not (target.exists() and _is_older(source, target)):
+            _copy(source, target)
+
+
+def _is_older(source: Path, copy: Path) -> bool:
+    """Whether a file hasn't changed since a second before it was copied."""
+    original, copied = source.stat(), copy.stat()
+    return _version(original) == _version(copied) and original.st_ctime < copied.st_ctime - 1
 
 
 def catch_up(release: ReleaseTree, cwd: str, since_ns: int | None) -> None:
@@ -98,11 +124,6 @@ def _is_copy(source: Path, status: os.stat_result, target: Path) -> bool:
     if log.exists() and log.stat().st_size:
         return False
     return _version(status) == _version(target.stat()) or filecmp.cmp(source, target)
-
-
-def _special_files(directory: str, names: list[str]) -> list[str]:
-    paths = (Path(directory, name) for name in names)
-    return [path.name for path in paths if path.is_socket() or path.is_fifo()]
 
 
 def _copy(source: Path, target: Path) -> None:

@@ -49,11 +49,13 @@ class Handover(msgspec.Struct):
 class Pending(msgspec.Struct):
     """:ivar releases: the app's directory in each release whose workers may have written more.
     :ivar replaced: the one of them that was current.
+    :ivar copied: shared paths that were copied from ``cwd``, and that no release has used yet.
     :ivar notes: what the admin hasn't been told yet.
     """
 
     releases: dict[str, str] = {}
     replaced: str | None = None
+    copied: list[str] = []
     notes: list[str] = []
 
 
