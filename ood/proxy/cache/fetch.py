@@ -317,7 +317,7 @@ class Fetch(Handler):
         body = b"".join(self._parts)
         self._discard_body()
         fields = request.context.heads.response_fields(response)
-        if b"date" not in named(fields):
+        if b"\ndate:" not in b"\n" + fields.lower():
             fields += b"Date: %b\r\n" % current_date()
         request.context.cache.add(
             Stored(

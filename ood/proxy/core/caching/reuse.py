@@ -20,6 +20,7 @@ _CONDITIONS = re.compile(
 )
 _OF_BODIES = re.compile(rb"\n(?i:content-(?:length|type|encoding|range|md5)):[^\n]*(?=\n)")
 _LENGTH = re.compile(rb"\n(?i:content-length):[^\n]*(?=\n)")
+_NOT_STORED = re.compile(rb"\n(?i:age|trailer):[^\n]*(?=\n)")
 _TAG = re.compile(rb'(?:W/)?("[^"]*")')
 
 
@@ -179,7 +180,7 @@ def updated(fields: bytes, response_fields: bytes) -> bytes:
 
 def complete(fields: bytes, status: int, size: int) -> bytes:
     """Return the fields of a response whose body was received in full."""
-    fields = re.sub(rb"\n(?i:age|trailer):[^\n]*(?=\n)", b"", b"\n" + fields)[1:]
+    fields = _without(_NOT_STORED, fields)
     if status == 204:
         return fields
     return _without(_LENGTH, fields) + b"Content-Length: %d\r\n" % size

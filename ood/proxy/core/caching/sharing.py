@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Mapping
+from functools import lru_cache
 
 from ood.proxy.core.caching import fields as read
 
@@ -25,6 +26,8 @@ UNKEYED = frozenset(
     b"* forwarded x-forwarded-for x-real-ip x-request-id traceparent tracestate cdn-loop".split()
 )
 """Names in Vary that no cache key covers: ood writes these fields for each client or request."""
+VARY_VALUES_MAX = 64
+"""Number of parsed Vary values to remember; an app repeats a few."""
 
 _NAME = re.compile(rb"\n([^:]+):")
 _CDN_FRAMEWORK_FIELDS = frozenset(
@@ -52,8 +55,12 @@ def credential(request_fields: Mapping[bytes, bytes], keyed: Collection[bytes]) 
 
 def vary_names(*responses: Mapping[bytes, bytes]) -> tuple[bytes, ...]:
     """Return the names in the responses' Vary, in lower case."""
-    listed = b",".join([fields.get(b"vary", b"") for fields in responses])
-    return tuple(sorted(set(read.members(listed.lower()))))
+    return _names(b",".join([fields.get(b"vary", b"") for fields in responses]))
+
+
+@lru_cache(maxsize=VARY_VALUES_MAX)
+def _names(vary: bytes) -> tuple[bytes, ...]:
+    return tuple(sorted(set(read.members(vary.lower()))))
 
 
 def expects_own_cdn(response_fields: Mapping[bytes, bytes]) -> bool:

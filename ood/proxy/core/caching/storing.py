@@ -7,7 +7,13 @@ from collections.abc import Mapping
 import msgspec
 
 from ood.proxy.core.caching import fields as read
-from ood.proxy.core.caching.sharing import UNKEYED, credential, expects_own_cdn, vary_names
+from ood.proxy.core.caching.sharing import (
+    BROWSER_FIELDS,
+    UNKEYED,
+    credential,
+    expects_own_cdn,
+    vary_names,
+)
 
 HEURISTIC_SHARE = 0.1
 """Heuristic lifetime, as a fraction of the time since the last change (RFC 9111 4.2.2)."""
@@ -90,8 +96,10 @@ def freshness(
         return found
     if not found.lifetime and status not in BY_DEFAULT:
         return f"status-{status}"
-    if b"no-store" in read.directives(request_fields.get(b"cache-control", b"")):
+    if b"no-store" in request_fields.get(b"cache-control", b"").lower():
         return "request"
+    if BROWSER_FIELDS.issuperset(request_fields):
+        return found
     name = credential(request_fields, vary_names(own, response_fields))
     if not name:
         return found
@@ -110,6 +118,9 @@ def _stated(
     status: int, response_fields: Mapping[bytes, bytes], arrival: Arrival, default_lifetime: float
 ) -> Freshness | str:
     """Return what a response's fields allow, whoever asked for it."""
+    get = response_fields.get
+    if b"private" in (get(b"cache-control", b"") + get(b"cdn-cache-control", b"")).lower():
+        return "private"  # in either field, however malformed
     directives, expires = _directives(response_fields)
     why = _refusal(directives, response_fields)
     if why:
@@ -162,11 +173,8 @@ def _directives(
 
 def _refusal(directives: Mapping[bytes, bytes], response_fields: Mapping[bytes, bytes]) -> str:
     """Return why a response must not be stored for anybody; empty if it may."""
-    get = response_fields.get
     if b"no-store" in directives and b"must-understand" not in directives:
         return "no-store"
-    if b"private" in (get(b"cache-control", b"") + get(b"cdn-cache-control", b"")).lower():
-        return "private"  # in either field, however malformed
     if b"set-cookie" in response_fields:
         return "set-cookie"
     if not UNKEYED.isdisjoint(vary_names(response_fields)):
