@@ -288,13 +288,16 @@ class App(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
         """Whether the app may scale to zero workers while idle."""
         return self.worker_range()[0] == 0
 
-    def with_rule(self, rule: PathRule) -> App:
-        """Return the settings for a path that has a rule."""
+    def with_rule(self, rule: PathRule, passwords: Mapping[str, str]) -> App:
+        """Return the settings for a path that has a rule.
+
+        :param passwords: of all the site's users; the enclosing path may admit fewer.
+        """
         changes: dict[str, Any] = {"rules": {}, "headers": headers_with(self.headers, rule.headers)}
         if rule.allow is not None or rule.deny is not None:
             changes |= {"allow": rule.allow or (), "deny": rule.deny or ()}
         if rule.basic_auth is not None:
-            users = {user: self.basic_auth[user] for user in rule.basic_auth}
+            users = {user: passwords[user] for user in rule.basic_auth}
             changes |= {"basic_auth": users, "basic_auth_paths": ()}
         if rule.rate_limit is not None:
             burst = rule.rate_limit_burst

@@ -15,7 +15,8 @@ from twisted.logger import Logger
 
 from ood.common.background import Background, InThread
 from ood.common.clock import Throttle
-from ood.model.document import Document
+from ood.model.document import App, Document
+from ood.model.rules import Maintenance
 from ood.proxy import limits
 from ood.proxy.contentguards import guard_file, guard_part
 from ood.proxy.core.forward import Peer, client_key
@@ -82,7 +83,12 @@ class RuleEngine:
         part_of = (app.part_of or "") if document.inherits_guards(name) else ""
         if before is not None and before.app == app and before.part_of == part_of:
             return before
-        return SiteRules(name, app, before, part_of)
+        try:
+            return SiteRules(name, app, before, part_of)
+        except Exception:
+            # Otherwise this site would be open, and no other would get its rules.
+            self.log.failure("{app} is closed, because its rules can't be used", app=name)
+            return SiteRules(name, App(maintenance=Maintenance()))
 
     def use_files(self, files: Mapping[str, SiteFiles]) -> None:
         """Use the contents of the sites' files, by app."""

@@ -23,7 +23,7 @@ from ood.edge.sitefiles import SiteFilesWatch, read_pages
 from ood.model import passwords
 from ood.model.document import App, Document, Settings
 from ood.model.passwords import make_hash
-from ood.model.rules import Maintenance, Route
+from ood.model.rules import Maintenance, PathRule, Route
 from ood.proxy import limits
 from ood.proxy.core.forward import Peer
 from ood.proxy.core.heads import parse_request
@@ -370,6 +370,20 @@ class CommonPageTests(SitesTestCase):
         self.proxy.converge(Document(apps={"site": app, "other": other}, settings=settings))
         client.send(GET)
         self.assertIn(b" 403 ", await client.until(b"<h1>own</h1>"))
+
+
+class UnusableRulesTests(SynchronousTestCase):
+    def test_only_that_site_is_closed(self) -> None:
+        broken = App(port=1, rules={"/a": PathRule(basic_auth=("nobody",))})
+        rules = RuleEngine(Clock(), Background(), maybeDeferred)
+        rules.converge(Document(apps={"broken": broken, "other": App(port=2, deny=("0.0.0.0/0",))}))
+        self.assertEqual(1, len(self.flushLoggedErrors(KeyError)))
+        request = parse_request(GET)
+        assert request is not None
+        for name, status in (("broken", 503), ("other", 403)):
+            page = rules.decide(name, request, Peer("192.0.2.1", 1, b"http", 80))
+            assert isinstance(page, LocalReply)
+            self.assertEqual(status, page.status)
 
 
 class RedirectsFileTests(SitesTestCase):

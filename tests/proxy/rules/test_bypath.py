@@ -72,6 +72,14 @@ class PathRuleTests(SiteTestCase):
         self.assertEqual("", self.login("/a", "ann"))
         self.assertEqual("bob", self.login("/a", "bob"))
 
+    def test_rule_can_name_a_user_whom_the_enclosing_rule_does_not(self) -> None:
+        self.set("site", {**self.users, "rules./a": "basicAuth=off", "rules./a/b": "basicAuth=ann",
+                          "rules./a/b/c": "basicAuth=bob"})  # fmt: skip
+        self.routed("/a")
+        self.assertEqual(401, self.page("/a/b").status)
+        self.assertEqual(["ann", ""], [self.login("/a/b", user) for user in ("ann", "bob")])
+        self.assertEqual(["", "bob"], [self.login("/a/b/c", user) for user in ("ann", "bob")])
+
     def login(self, target: str, user: str) -> str:
         """Return the user name passed to the app; empty if the password is refused."""
         text = base64.b64encode(f"{user}:secret".encode()).decode()
