@@ -11,8 +11,8 @@ import re
 from dataclasses import dataclass
 from shlex import quote
 
-_LOGIN = re.compile(r"""([a-zA-Z][\w+.-]*://)([^\s/:"'<>?#]*)(:?)[^\s/"'<>?#]*@""")
-_WEB_URL = re.compile(r"""https?://[^\s"'<>]*""", re.IGNORECASE)
+_LOGIN = re.compile(r"""([a-zA-Z][\w+.-]*://)([^\s/:"<>?#]*)(:?)[^\s/"<>?#]*@""")
+_WEB_URL = re.compile(r"""https?://[^\s"<>]*""", re.IGNORECASE)
 
 
 def without_logins(text: str) -> str:
@@ -24,7 +24,7 @@ def without_logins(text: str) -> str:
 
 def _without_query(url: re.Match[str]) -> str:
     address, mark, query = url[0].partition("?")
-    end = query[len(query.rstrip(":,.;)")) :]  # of the sentence
+    end = query[len(query.rstrip(":,.;)'")) :]  # of the sentence
     return f"{address}{mark}{'***' if query != end else ''}{end}"
 
 

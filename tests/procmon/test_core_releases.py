@@ -127,6 +127,8 @@ class SourceTests(SynchronousTestCase):
             ),
             ("https://:se@cret@example.com/x", "https://***@example.com/x"),
             ("https://token@example.com/x and a@b.c", "https://***@example.com/x and a@b.c"),
+            ("https://me:it's@example.com/x", "https://***@example.com/x"),
+            ("no 'https://example.com/x?key=it's'.", "no 'https://example.com/x?***'."),
             ("ssh://git@example.com/x", "ssh://git@example.com/x"),
             ("postgres://me:secret@db/x", "postgres://me:***@db/x"),
             ("https://example.com:8443/x@y", "https://example.com:8443/x@y"),
