@@ -18,7 +18,7 @@ from ood.model.readings import Readings, readings_of
 
 _PLAIN = re.compile(rb"(?:/[A-Za-z0-9._~@:+,=-]+(?<!\.))*/?")
 """A path that all servers read alike, but for its case."""
-_TWO_SLASHES = re.compile(rb"/[/\\]+(?:[A-Za-z0-9._~-]|%[89A-Fa-f][0-9A-Fa-f])*")
+_TWO_SLASHES = re.compile(rb"/[/\\]+(?:[A-Za-z0-9._~+,()-]|%20|%[89A-Fa-f][0-9A-Fa-f])*")
 """The beginning of a path that URL parsers take for a host, as far as it is a plain name."""
 _ESCAPE = re.compile(rb"%([0-9A-Fa-f]{2})")
 _BROKEN_ESCAPE = re.compile(rb"%(?![0-9A-Fa-f]{2})")

@@ -76,6 +76,11 @@ class ReadTargetTests(SynchronousTestCase):
         for target in (b"//a%2f@x/admin/users#", b"//a%5c@x/a", b"/\\/x:1/a", b"//x%61dmin#"):
             self.assertRaises(ValueError, read_target, target)
 
+    def test_file_name_after_two_slashes_is_accepted(self) -> None:
+        for target in (b"//price%20list%20(2).pdf", b"//a+b,c/x"):
+            self.assertFalse(self.covers("/admin", target), target)
+        self.assertTrue(self.covers("/admin", b"//a%20b/admin"))
+
     def test_decoding_is_bounded(self) -> None:
         self.assertRaises(ValueError, read_target, b"/%" + b"25" * 5000)
 
