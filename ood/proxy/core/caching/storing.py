@@ -98,9 +98,8 @@ def freshness(
         return f"status-{status}"
     if b"no-store" in request_fields.get(b"cache-control", b"").lower():
         return "request"
-    if BROWSER_FIELDS.issuperset(request_fields):
-        return found
-    name = credential(request_fields, vary_names(own, response_fields))
+    anonymous = BROWSER_FIELDS.issuperset(request_fields)
+    name = b"" if anonymous else credential(request_fields, vary_names(own, response_fields))
     if not name:
         return found
     # File servers send "public, max-age=0" by default, also from behind a login.
