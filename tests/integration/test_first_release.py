@@ -37,11 +37,11 @@ class FirstReleaseTests(SynchronousTestCase):
         service.ood("config", "-a", HOST, "-s", "shared", "data")
         self.assertEqual(service.run("deploy", HOST, os.fspath(broken)).returncode, 1)
         self.assertEqual(service.json("status", HOST)["release"], "")
-        self.count()
+        before = self.count()
         with Load(service.http_port) as load:
             service.ood("deploy", HOST)
         self.assertEqual(load.failures, [])
-        self.assertEqual(self.count(), 1 + load.answers + 1)
+        self.assertEqual(self.count(), before + load.answers + 1)
         in_release = service.home / "apps" / HOST / "data/data/count"
         self.assertEqual(self.count(), int(in_release.read_text()))
         self.assertLess(int((site / "data/count").read_text()), int(in_release.read_text()))
