@@ -6,7 +6,7 @@ the service 5 MB of memory.
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -20,7 +20,16 @@ from twisted.web.server import NOT_DONE_YET
 
 from ood.api.browser import check_role, requester
 from ood.api.operation import Operation, Role
-from ood.api.problems import InternalError, MethodError, NoRouteError, WebRequest, answer, refuse
+from ood.api.problems import (
+    InternalError,
+    MethodError,
+    NoRouteError,
+    TooManyError,
+    WebRequest,
+    answer,
+    refuse,
+)
+from ood.api.sessions import REQUESTS_MAX
 from ood.api.turns import Turns
 from ood.common.atomic import FULL_ERRORS
 from ood.common.leafresource import LeafResource
@@ -65,6 +74,7 @@ class Router(LeafResource):
         ]
         self._turns = Turns("requests of this kind", QUEUED_MAX)
         self._shared: defaultdict[str, DeferredLock] = defaultdict(DeferredLock)
+        self._running: Counter[str] = Counter()
 
     def knows(self, request: WebRequest) -> bool:
         with suppress(OodError):
@@ -78,9 +88,24 @@ class Router(LeafResource):
         except OodError as error:
             return refuse(request, error)
         work = partial(_call, handler, request, parameters, operation.status)
-        if operation.costly and requester(request).read_only:
-            return respond(request, self._in_turn(operation.path, request, work))
-        return respond(request, work())
+        who = requester(request)
+        if not who.read_only:
+            return respond(request, work())
+        if operation.costly:
+            work = partial(self._in_turn, operation.path, request, work)
+        return respond(request, self._counted(who.name, work))
+
+    async def _counted(
+        self, name: str, work: Callable[[], Awaitable[bytes | None]]
+    ) -> bytes | None:
+        """Limit a read-only user's operations, which go on after a disconnection or a logout."""
+        if self._running[name] >= REQUESTS_MAX:
+            raise TooManyError(f"{name} has too many requests in progress", "try again in a minute")
+        self._running[name] += 1
+        try:
+            return await work()
+        finally:
+            self._running -= Counter([name])
 
     async def _in_turn(
         self, path: str, request: WebRequest, work: Callable[[], Awaitable[bytes | None]]

@@ -66,6 +66,8 @@ class UserTests(BrowserCase):
         self.addCleanup(rmtree, self.directory)
         self.file = self.directory / "users.json"
         self.clock = Clock()
+        # Logins that still wait would fail in a later test, when they are garbage collected.
+        self.addCleanup(self.clock.pump, [WRONG_SECONDS] * (WAITING_MAX + 1))
         self.restart()
 
     def restart(self) -> None:
@@ -314,6 +316,27 @@ class UserTests(BrowserCase):
                 self.open(f"{SHOP}/log/search")
         searches[0][1].callback(b"{}")
         self.assertEqual([name for name, _ in searches], ["bob", "boss", "eve"])
+        for _, pending in searches:  # it grows, until nobody waits for a turn
+            if not pending.called:
+                pending.callback(b"{}")
+
+    def test_work_counts_until_it_ends_even_without_its_connection(self) -> None:
+        reads: list[Deferred] = []
+
+        def tail(*_: object) -> Deferred:
+            reads.append(Deferred())
+            return reads[-1]
+
+        self.patch(self.controller, "tail", tail)
+        self.put("bob", password=SECRET, readOnly=True)
+        self.log_in("bob")
+        for _ in range(REQUESTS_MAX):
+            self.open(f"{SHOP}/log").addErrback(lambda _: None)
+        self.api.sessions.end_all_of("bob")
+        self.log_in("bob")
+        self.assertEqual(self.page("GET", APPS).status, 429)
+        reads[0].callback([])
+        self.assertEqual(self.page("GET", APPS).status, 200)
 
     def test_token_in_the_query_of_a_source_is_masked(self) -> None:
         source = "https://git.example/site.tgz?private_token=hidden"
