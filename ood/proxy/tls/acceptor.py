@@ -19,6 +19,7 @@ from ood.proxy.client import ClientConnection
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import localreply
 from ood.proxy.core.clienthello import NO_APPLICATION_PROTOCOL, UNRECOGNIZED_NAME, ClientHello
+from ood.proxy.core.rules.networks import Networks, among
 from ood.proxy.dispatch import Dispatcher
 from ood.proxy.http2.connection import serve_http2
 from ood.proxy.listener import UnreadConnection
@@ -54,7 +55,7 @@ class TlsAcceptor(TlsServer):
         self._certificates = context.certificates
         self._warning = Throttle(context.clock, WARNING_SECONDS)
         self._default_hosts: tuple[str, ...] = ()
-        self._passthrough_apps: frozenset[str] = frozenset()
+        self._passthrough_apps: dict[str, Networks | None] = {}  # in maintenance: for whom
 
     @cached_property
     def _kernel(self) -> Support | None:
@@ -72,11 +73,11 @@ class TlsAcceptor(TlsServer):
         default = self.context.routes.default
         self._default_hosts = () if default is None else document.apps[default].hosts(default)
         # No guard would apply to a connection that is passed through, so it is refused instead.
-        self._passthrough_apps = frozenset(
-            name
+        self._passthrough_apps = {
+            name: None if app.maintenance is None else among(app.maintenance_allow)
             for name, app in document.apps.items()
             if app.tls == "passthrough" and {*document.proxied_because(name)} <= {"maintenance"}
-        )
+        }
 
     def accepted(self, incoming: UnreadConnection) -> None:
         sites = self.context.sites
@@ -97,7 +98,11 @@ class TlsAcceptor(TlsServer):
         host = hello.server_name.encode("ascii") or None
         app = self.context.routes.for_client(host, handshake.incoming.address[0], b"")
         if app is not None and app in self._passthrough_apps and not validation:
-            self._pass_through(handshake, app)
+            admitted = self._passthrough_apps[app]
+            if admitted is None or admitted.find(handshake.incoming.address[0]):
+                self._pass_through(handshake, app)
+            else:
+                handshake.refuse(UNRECOGNIZED_NAME, counters.UNKNOWN_NAME)
             return
         if ACME in hello.protocols:
             self._validate(handshake, hello)

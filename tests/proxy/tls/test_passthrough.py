@@ -8,12 +8,14 @@ import tempfile
 from contextlib import closing
 from pathlib import Path
 
+import msgspec
 from twisted.internet import reactor
 from twisted.internet.protocol import Factory
 from twisted.internet.ssl import DefaultOpenSSLContextFactory
 
 from ood.interfaces import Certificate
 from ood.model.document import App, Document
+from ood.model.rules import Maintenance
 from ood.testing.certificates import make_certificate
 from tests.proxy.support import LOOPBACK, Server
 from tests.proxy.test_dispatch import Workers
@@ -58,6 +60,16 @@ class PassageTests(HttpsTestCase):
         self.assertEqual(3_000_000, answer.count(b"x"))
         self.assertEqual(2, self.proxy.context.tls_counters.passed_through)
         self.assertEqual({}, dict(self.proxy.context.tls_counters.handshakes))
+
+    async def test_maintenance_admits_only_its_exceptions(self) -> None:
+        for allowed in ((), ("127.0.0.0/8",)):
+            closed = msgspec.structs.replace(
+                self.document.apps["own.org"], maintenance=Maintenance(), maintenance_allow=allowed
+            )
+            self.proxy.converge(self.document.with_app("own.org", closed))
+            with contextlib.suppress(ssl.SSLError):
+                await self.own_answer()
+            self.assertEqual(len(allowed), self.proxy.context.tls_counters.passed_through)
 
     async def test_handed_off(self) -> None:
         """A worker that accepts hand-offs gets the connection with the ClientHello unread."""
