@@ -25,7 +25,8 @@ from ood.model.backups import PlannedSite, Restored, RestoreOrder, RestorePlan
 from ood.model.copies import Gap, Occasion, Replaced
 from ood.model.document import to_plain
 from ood.model.schema import MACHINE_SETTINGS
-from ood.model.schema.checks import read_document
+from ood.model.schema.checks import parse_document, read_document
+from ood.text.jsontext import parse_json
 
 
 async def plan(order: RestoreOrder, context: BackupContext) -> RestorePlan:
@@ -170,10 +171,7 @@ class _Restore:
     async def _restore_sites(self, progress: Progress) -> None:
         names = tuple(saved.site for saved in self._found.sites)
         occasion = self._context.data.occasion("the restore", apps=names)
-        apps, errors = self._context.apps, self._failures.errors
-        # Outer directories first: their copies must have the inner sites as they are now.
-        depths = {name: len(app.cwd) for name, app in apps.items()}
-        waiting = sorted(self._sites, key=lambda saved: depths.get(saved.site, 0))
+        errors, waiting = self._failures.errors, await self._ordered()
         while waiting:
             for saved in waiting:
                 progress(f"restoring {saved.site}, {len(self._results) + 1} of {len(self._sites)}")
@@ -182,6 +180,27 @@ class _Restore:
             # These may route to a site that came later.
             early = [saved for saved in waiting if isinstance(errors.get(saved.site), InvalidError)]
             waiting = early if len(early) < len(waiting) else []
+
+    async def _ordered(self) -> list[Snapshot]:
+        """Order the sites for the case that their directories overlap.
+
+        New ones come first, from the inside, so that outer ones leave their directories alone. The
+        others follow from the outside, so that copies have the inner sites as they are now. Sites
+        with the same directory get its newest files.
+        """
+        ranks = {name: len(app.cwd) for name, app in self._context.apps.items()}
+        for saved in self._sites if len(self._sites) > 1 else ():
+            if saved.site not in ranks:
+                with Failures().of(saved.site):  # its restore reports that
+                    ranks[saved.site] = -len(await self._directory_of(saved))
+        newest_first = sorted(self._sites, key=lambda saved: saved.time, reverse=True)
+        return sorted(newest_first, key=lambda saved: ranks.get(saved.site, 0))
+
+    async def _directory_of(self, saved: Snapshot) -> str:
+        async with self._context.temporary("plan") as directory:
+            await self._restic.restore_file(saved.id, directory / SETTINGS_FILE)
+            plain = parse_json((directory / SETTINGS_FILE).read_bytes())
+        return parse_document(plain).app(saved.site).cwd
 
     async def _restore_site(self, saved: Snapshot, occasion: Occasion) -> None:
         context, name = self._context, saved.site

@@ -146,7 +146,8 @@ class Restoration:
         if not (result["sites"] or result["done"] or result["failed"]):
             output.sentence(f"Restored the settings {_as_of(result['time'])}; there are no sites.")
         show_gaps(output, result["gaps"])
-        for replaced in result["results"].values():
+        # Where directories overlap, the last replacement has to be undone first.
+        for replaced in reversed(result["results"].values()):
             show_replaced(self._session, replaced)
         apps = (await self._session.client.ask("GET", "/apps"))["apps"]
         for text in shared_remarks(app for app in apps if app["name"] in result["sites"]):

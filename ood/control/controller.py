@@ -297,7 +297,7 @@ class Controller:
         parts = self._parts
         await parts.releases.purge(name)
         await self._copies.purge(name)
-        if user is not None:
+        if user is not None and all(app.user != user for app in self._store.document.apps.values()):
             await parts.data.remove_user(name, user)
         await self.machines.purge(name)
         for logs in (parts.access, parts.logs):

@@ -32,7 +32,7 @@ class RestoreTests(BackupCase):
             days, {"blog": "2026-03-04", "shop": "2026-03-05", "shop-api": "2026-03-05"}
         )
         undone = [name for name, result in restored.results.items() if result.undo]
-        self.assertEqual(undone, ["blog", "shop"])
+        self.assertCountEqual(undone, ["blog", "shop"])
 
     async def test_parts_stay_unless_they_are_gone(self) -> None:
         here = await self.saved()

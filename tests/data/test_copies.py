@@ -179,7 +179,7 @@ class UndoTests(SiteDataCase):
         )
 
     def test_half_replaced_site_is_neither_saved_nor_started(self) -> None:
-        def broken(_directory: ReplaceableDirectory) -> None:
+        def broken(*_: object) -> None:
             raise OSError(errno.EIO, "Input/output error")
 
         patch = self.patch(ReplaceableDirectory, "replace", broken)

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import os
 import shutil
+import subprocess
 from pathlib import Path
 
-from ood.errors import ConflictError, UnavailableError, UnsafeError
+from twisted.trial.unittest import SkipTest
+
+from ood.errors import ConflictError, NotFoundError, UnavailableError, UnsafeError
 from ood.model.apptypes import STATIC
 from tests.data.support import NEW, Machine
 from tests.data.test_sitedata import SiteDataCase
@@ -109,6 +112,33 @@ class DirectoryTests(SiteDataCase):
             self.done(other.sites.load("blog", self.saved, occasion=occasion))
             self.done(other.sites.load("job", self.top / "job", occasion=occasion))
             self.assertEqual(self.file.read_text(), "saved", "it is replaced once")
+
+    def test_inner_site_gets_its_own_saved_files_and_undo(self) -> None:
+        inner = self.cwd / "apps/api/rows.txt"
+        self.machine.write(inner, "saved later")
+        self.add("api", inner.parent)
+        self.done(self.sites.save("api", self.top / "api"))
+        self.machine.write(inner, "today")
+        occasion = self.sites.occasion("the restore", apps=("blog", "api"))
+        self.done(self.sites.load("blog", self.saved, occasion=occasion))
+        self.assertEqual((self.file.read_text(), inner.read_text()), ("saved", "today"))
+        restored = self.done(self.sites.load("api", self.top / "api", occasion=occasion))
+        self.assertEqual(inner.read_text(), "saved later")
+        self.done(self.sites.take_back("api", [("api", restored.copy)], overwrite=True))
+        self.assertEqual(inner.read_text(), "today")
+
+    def test_site_without_its_directory_is_not_saved(self) -> None:
+        shutil.rmtree(self.cwd)
+        text = self.refused(self.sites.save("blog", self.top / "later"), NotFoundError)
+        self.assertIn(f"{self.cwd} is missing", text)
+
+    def test_read_only_directory_is_refused_with_the_remedy(self) -> None:
+        mounting = ["mount", "-t", "tmpfs", "-o", "ro", "none", self.cwd.parent]
+        if os.geteuid() != 0 or subprocess.run(mounting, check=False).returncode:
+            raise SkipTest("this user can't mount")
+        self.addCleanup(subprocess.check_call, ["umount", self.cwd.parent])
+        text = self.refused(self.sites.load("blog", self.saved), ConflictError)
+        self.assertIn(f"ReadWritePaths={self.cwd}", text)
 
     def test_directory_around_oods_home_is_never_replaced(self) -> None:
         self.add("blog", self.top)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
 
@@ -51,9 +51,9 @@ class OverlapTests(SiteDataCase):
         """Workers that were started meanwhile don't go on writing to the replaced files."""
         running, exchange = set(), ReplaceableDirectory.replace
 
-        def exchanged(directory: ReplaceableDirectory) -> None:
+        def exchanged(directory: ReplaceableDirectory, spared: Iterable[str]) -> None:
             running.add(self.machine.store.document.app("shop").running)
-            exchange(directory)
+            exchange(directory, spared)
 
         self.patch(ReplaceableDirectory, "replace", exchanged)
         self.restore(lambda: self.change(running=True), during="dump")

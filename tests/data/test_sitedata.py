@@ -6,7 +6,7 @@ import errno
 import os
 import shutil
 import tempfile
-from collections.abc import Callable, Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Iterable, Mapping
 from pathlib import Path
 from threading import Event
 from typing import Any
@@ -185,11 +185,11 @@ class LoadTests(SiteDataCase):
         self.ruin()
         tries, replace = [], ReplaceableDirectory.replace
 
-        def broken_twice(place: ReplaceableDirectory) -> None:
+        def broken_twice(place: ReplaceableDirectory, spared: Iterable[str]) -> None:
             tries.append(place)
             if len(tries) <= 2:
                 raise OSError(errno.EIO, "Input/output error")
-            replace(place)
+            replace(place, spared)
 
         self.patch(ReplaceableDirectory, "replace", broken_twice)
         failed = Deferred.fromCoroutine(self.machine.sites.load("shop", self.saved))

@@ -184,6 +184,40 @@ class NewMachineTests(RestoreCase):
         (named / "page").unlink()
         self.assertIn(f"{named}/page doesn't exist", new.run("doctor").stdout)
 
+    @unittest.skipUnless(os.geteuid() == 0, "only root gives sites users")
+    def test_sites_in_one_directory_tree_own_their_newest_files(self) -> None:
+        old, outer = self.old, self.site("blog")
+        inner = self.site("sub", below="blog/api")
+        self.site("twin", below="blog/api")
+        for name in ("blog", "sub"):
+            old.ood("config", "-a", name, "-s", "user", "new")
+        blog, sub = (old.json("config", "-a", name)["user"] for name in ("blog", "sub"))
+        old.ood("config", "-a", "twin", "-s", "user", sub)
+        for user, directory in ((blog, outer), (sub, inner)):
+            subprocess.check_call(["chown", "-R", user, directory])
+        self.back_up()
+        (inner / "state").write_text("new")
+        os.mknod(outer / "device", stat.S_IFCHR, os.makedev(1, 3))
+        self.assertIn("blog: ", old.run("backup").stderr)
+        for name in ("twin", "sub", "blog"):
+            old.ood("delete", name, "--purge", "--yes")
+        shutil.rmtree(outer)
+
+        new = self.machine()
+        for name in ("sub", "twin", "blog"):
+            self.addCleanup(new.run, "delete", name, "--purge", "--yes")
+        self.assertNotIn("To undo", new.ood(*self.from_backup()))
+        users = {name: new.json("config", "-a", name)["user"] for name in ("blog", "sub", "twin")}
+        self.assertEqual(get(new.http_port, "sub.localhost").body, b"new")
+        self.assertEqual(
+            users, {"blog": outer.owner(), "sub": inner.owner(), "twin": inner.owner()}
+        )
+        self.assertNotEqual(outer.owner(), inner.owner())
+        new.ood("delete", "sub", "--purge", "--yes")
+        self.addCleanup(subprocess.run, ["userdel", "--force", users["sub"]], capture_output=True)
+        new.ood("restart", "twin")
+        self.assertEqual(get(new.http_port, "twin.localhost").body, b"new")
+
     @on_day(1)
     @unittest.skipIf(len(nodes()) < 2, "there is one Node only")
     def test_site_answers_at_once_on_its_downloaded_node(self) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Collection, Iterable
+from contextlib import suppress
 from pathlib import Path
 from shlex import quote
 
@@ -18,10 +19,18 @@ from ood.interfaces import IStore
 from ood.model.copies import Occasion
 
 
-def has_content(path: str) -> bool:
-    """Whether something is at a path other than an empty directory."""
+def has_content(path: str, spared: Collection[str] = ()) -> bool:
+    """Whether something is at a path other than an empty directory.
+
+    :param spared: real paths that don't count.
+    """
+    real = os.path.realpath(path)
     try:
-        return bool({*userfiles.names_in(path)} - {STAGING})
+        entries = {f"{real}/{name}" for name in userfiles.names_in(path) if name != STAGING}
+        return any(
+            not any(is_within(inner, entry) for inner in spared) or has_content(entry, spared)
+            for entry in entries - {*spared}
+        )
     except FileNotFoundError:
         return False
     except OSError:
@@ -59,6 +68,13 @@ class Claims:
                 f"{path}, the directory of {name}, contains ood's own files, and can't be replaced",
                 f"to take files from a backup: ood restore {quote(name)} --files DIRECTORY",
             )
+        if _is_read_only(real):
+            raise ConflictError(
+                f"{path}, the directory of {name}, is read-only for ood",
+                f"as a service, it can't write in /usr or /etc. Create the directory, add the line "
+                f"ReadWritePaths={quote(real)} under [Service] with sudo systemctl edit ood, and "
+                "run sudo systemctl restart ood",
+            )
         neighbours = self.neighbours(name, path)
         others = [other for other in neighbours if other not in replaced]
         if others:
@@ -75,6 +91,8 @@ class Claims:
     def is_replaced(self, path: str, occasion: Occasion, others: Iterable[str]) -> bool:
         """Whether a command replaces a directory with another app's, or has done so.
 
+        One inside a directory that it has replaced earlier was :meth:`spared` then.
+
         :param others: directories that it is about to replace.
         """
         earlier = filter(None, map(self._loaded.read, occasion.apps))
@@ -85,7 +103,19 @@ class Claims:
             for found in work.directories
         ]
         real = os.path.realpath(path)
-        return any(is_within(real, os.path.realpath(other)) for other in (*done, *others))
+        return real in map(os.path.realpath, done) or any(
+            is_within(real, os.path.realpath(other)) for other in others
+        )
+
+    def spared(self, path: str, apps: Iterable[str]) -> tuple[str, ...]:
+        """Return the directories inside ``path`` of apps that get their own saved files.
+
+        The outer directory's copy of them may be older, and its owners are mapped for another site.
+        """
+        real, present = os.path.realpath(path), self._store.document.apps
+        running_there = (present[app] for app in apps if app in present)
+        paths = (os.path.realpath(app.cwd) for app in running_there if app.cwd and not app.release)
+        return tuple(inner for inner in paths if inner != real and is_within(inner, real))
 
     @staticmethod
     def create(path: str) -> None:
@@ -97,6 +127,14 @@ class Claims:
                 f"can't create the directory {path}: {error.strerror}",
                 "create it yourself, so that ood can write to it, and repeat the command",
             ) from None
+
+
+def _is_read_only(path: str) -> bool:
+    """Whether a directory is, or would be created, on a read-only mount."""
+    for directory in (Path(path), *Path(path).parents):
+        with suppress(OSError):
+            return bool(os.statvfs(directory).f_flag & os.ST_RDONLY)
+    return False
 
 
 def _overlap(first: str, second: str) -> bool:

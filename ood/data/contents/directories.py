@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import ctypes
 import os
+import secrets
 import stat
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from threading import Event
@@ -87,24 +88,22 @@ class ReplaceableDirectory:
                 reason = f"{disk.mountpoint} is a mount point, which can't be replaced"
                 raise ConflictError(reason, "unmount it first")
         self.discard(interrupt)
-        is_empty = not os.listdir(self._fd)
         os.mkdir(STAGING, 0o700, dir_fd=self._fd)
         with self._staging() as staging, opened(str(copy)) as source:
             os.mkdir(OLD, 0o700, dir_fd=staging)
             os.mkdir(COPYING, 0o700, dir_fd=staging)
             work = TreeCopy(None, owner=owner, interrupt=interrupt, spent=spent)
             work.copy(source, f"/proc/self/fd/{staging}/{COPYING}", str(copy))
-            if is_empty:
-                self._take_over(os.stat(COPYING, dir_fd=staging))
             sync_disk(staging)
             os.rename(COPYING, NEW, src_dir_fd=staging, dst_dir_fd=staging)
 
     def _take_over(self, saved: os.stat_result) -> None:
-        """Give a directory that had no content the owner and mode of the saved one."""
-        if os.geteuid() == 0 and saved.st_uid != 0:
-            os.fchown(self._fd, saved.st_uid, saved.st_gid)
-        if os.fstat(self._fd).st_uid == saved.st_uid:
-            os.fchmod(self._fd, stat.S_IMODE(saved.st_mode))
+        """Give the directory the owner and mode of the saved one, if its disk has such things."""
+        with suppress(PermissionError):
+            if os.geteuid() == 0 and saved.st_uid != 0:
+                os.fchown(self._fd, saved.st_uid, saved.st_gid)
+            if os.fstat(self._fd).st_uid == saved.st_uid:
+                os.fchmod(self._fd, stat.S_IMODE(saved.st_mode))
 
     @contextmanager
     def _staging(self) -> Iterator[int]:
@@ -119,8 +118,26 @@ class ReplaceableDirectory:
         finally:
             os.close(staging)
 
-    def replace(self) -> None:
-        """Swap in the new content, unless that is already done."""
+    def replace(self, spared: Iterable[str] = ()) -> None:
+        """Swap in the new content, unless that is already done.
+
+        :param spared: real paths of directories that keep their content, if they are inside.
+        """
+        top = os.readlink(f"/proc/self/fd/{self._fd}")
+        with (
+            suppress(FileNotFoundError),
+            self._staging() as staging,
+            _inner(staging, NEW) as new,
+            _inner(staging, OLD) as old,
+        ):
+            for path in sorted(spared):
+                if path.startswith(f"{top}/"):
+                    with suppress(FileNotFoundError):  # it has been moved already
+                        _carry(path.removeprefix(f"{top}/").split("/"), self._fd, new, old)
+            self._take_over(os.fstat(new))
+        self._exchange()
+
+    def _exchange(self) -> None:
         with suppress(FileNotFoundError), self._staging() as staging:
             with _inner(staging, OLD) as old:
                 if NEW in os.listdir(staging):
@@ -148,7 +165,7 @@ class ReplaceableDirectory:
         with self._staging() as staging:
             for name in (OLD, NEW):
                 os.mkdir(name, 0o700, dir_fd=staging)
-        self.replace()
+        self._exchange()
         self.discard(interrupt)
 
     def discard(self, interrupt: Event) -> None:
@@ -170,6 +187,26 @@ def _inner(directory: int, name: str) -> Iterator[int]:
         yield inner
     finally:
         os.close(inner)
+
+
+def _carry(names: Sequence[str], live: int, new: int, old: int) -> None:
+    """Move a live subdirectory into the new content, in place of what that has there."""
+    name, *below = names
+    status = os.stat(name, dir_fd=live, follow_symlinks=False)
+    if not stat.S_ISDIR(status.st_mode):
+        return
+    with suppress(FileNotFoundError):
+        if not (below and stat.S_ISDIR(os.stat(name, dir_fd=new, follow_symlinks=False).st_mode)):
+            os.rename(name, secrets.token_hex(), src_dir_fd=new, dst_dir_fd=old)
+    if not below:
+        os.rename(name, name, src_dir_fd=live, dst_dir_fd=new)
+        return
+    if name not in os.listdir(new):
+        os.mkdir(name, 0o700, dir_fd=new)
+        os.chown(name, status.st_uid, status.st_gid, dir_fd=new)
+        os.chmod(name, stat.S_IMODE(status.st_mode), dir_fd=new)
+    with _inner(live, name) as inner_live, _inner(new, name) as inner_new:
+        _carry(below, inner_live, inner_new, old)
 
 
 def sync_disk(directory: int) -> None:

@@ -30,6 +30,7 @@ class Replacement(msgspec.Struct, frozen=True, kw_only=True):
     :ivar directories: directories that are replaced.
     :ivar filled: those of them that had no content; ``made`` are those that didn't exist, with
         their new parents, outermost first.
+    :ivar spared: other sites' directories inside them, which stay as they are.
     :ivar copy: path of a copy of the previous content, once it is complete.
     :ivar records: ood's own files to write, by path.
     :ivar staged: engines whose databases are loaded beside the live ones.
@@ -45,6 +46,7 @@ class Replacement(msgspec.Struct, frozen=True, kw_only=True):
     directories: tuple[str, ...] = msgspec.field(default=(), name="places")
     filled: tuple[str, ...] = ()
     made: tuple[str, ...] = ()
+    spared: tuple[str, ...] = ()
     copy: str = ""
     records: Mapping[str, str] = {}
     staged: tuple[str, ...] = ()

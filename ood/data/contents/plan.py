@@ -19,7 +19,7 @@ from ood.data.contents.copying import TreeCopy
 from ood.data.contents.directories import opened
 from ood.data.contents.loads import Loads
 from ood.data.contents.saved import RECORDS, Owners, SavedDirectory, SavedSite, records
-from ood.data.core.gaps import references
+from ood.data.core.gaps import is_within, references
 from ood.data.inventory import CWD, DATA, RELEASE, site_trees
 from ood.errors import OodError
 from ood.interfaces import IAppData, INodeVersions, IReleases, IStore
@@ -103,7 +103,7 @@ class Planner:
         document, site = self.store.document, saved.site()
         present, app = document.apps.get(name), saved.app(site.name)
         if present is None or (present.type == PROXY and app.type != PROXY):
-            app = await self._moved(name, app, document)
+            app = await self._moved(name, app, document, saved)
             notes += _remarks(name, app, saved)
         else:
             app = self._over(name, present, app, saved)
@@ -177,11 +177,12 @@ class Planner:
         return msgspec.structs.replace(app, user=planned.user, group=planned.group)
 
     async def remove_user(self, name: str) -> None:
-        """Remove the user that was created for a site."""
+        """Remove the user that was created for a site, unless another app runs as it."""
         for user in candidates(name, data_directory(str(self.apps), name)):
-            await self.data.remove_user(name, user)  # this checks whether it is the site's
+            if all(app.user != user for app in self.store.document.apps.values()):
+                await self.data.remove_user(name, user)  # this checks whether it is the site's
 
-    async def _moved(self, name: str, app: App, document: Document) -> App:
+    async def _moved(self, name: str, app: App, document: Document, saved: SavedDirectory) -> App:
         """Adapt a site's settings to a machine without its user and port."""
         user, group = app.user, app.group
         if os.geteuid() != 0:
@@ -189,7 +190,8 @@ class Planner:
         elif (app.release is not None or app.is_program) and (
             user is None or user.startswith(PREFIX) or not userfiles.user_exists(user)
         ):
-            user, group = await self.data.make_user(name), None
+            user = _neighbours_user(app, document, saved) or await self.data.make_user(name)
+            group = None
         port = _port(name, app, document)
         changes = {"user": user, "group": group, "port": port, "machines": ()}
         return msgspec.structs.replace(app, **changes)
@@ -265,6 +267,18 @@ class Planner:
         current = None if present is None else present.release
         newest = next(iter(self.releases.listed(name, current)), None)
         return newest if newest and newest.digest == digest and not newest.current else None
+
+
+def _neighbours_user(app: App, document: Document, saved: SavedDirectory) -> str | None:
+    """Return the user of an app in a site's directory, if the site owned that app's files."""
+    for other in document.apps.values() if app.cwd and not app.release else ():
+        if other.cwd and other.user and is_within(other.cwd, app.cwd):
+            with suppress(OSError):
+                files = (saved.tree(CWD) / os.path.relpath(other.cwd, app.cwd)).lstat()
+                is_owner = userfiles.directory_owner(other.cwd) == other.user
+                if is_owner and files.st_uid == saved.site().owner[0]:
+                    return other.user
+    return None
 
 
 def _port(name: str, app: App, document: Document) -> int:

@@ -131,7 +131,7 @@ class Replacer:
     def _exchange(self, work: Replacement) -> None:
         for path in work.directories:
             with ReplaceableDirectory(path) as directory:
-                directory.replace()
+                directory.replace(work.spared)
         for path, content in work.records.items():
             Path(path).parent.mkdir(exist_ok=True, mode=0o700)
             replace_file(Path(path), content.encode())

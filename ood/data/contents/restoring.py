@@ -169,13 +169,15 @@ class Restoration:
             plan = replace(plan, app=with_databases_of(plan.app, saved, target.loads))
         target.plan, loads = plan, target.loads.loads
         own = [target.directory] if target.directory else []
+        spared = tools.claims.spared(target.directory, self._occasion.apps) if own else ()
         target.work = Replacement(
             state=PREPARING,
             before=None if before is None else to_plain(before),
             after=to_plain(plan.app),
             directories=tuple(plan.trees.values()),
-            filled=tuple(path for path in own if not has_content(path)),
+            filled=tuple(path for path in own if not has_content(path, spared)),
             made=tuple(made for path in own for made in namedfiles.missing_directories(path)),
+            spared=spared,
             records=plan.records,
             staged=tuple(load.engine for load in loads),
             overwritten=(),

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequen
 from contextlib import ExitStack, asynccontextmanager, suppress
 from functools import wraps
 from pathlib import Path
+from shlex import quote
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from msgspec.structs import replace
@@ -31,9 +32,9 @@ from ood.data.contents.replacing import Replacer, remove_empty, settings_of
 from ood.data.contents.restoring import ASIDE, Restoration, Target, Tools
 from ood.data.contents.saved import SavedDirectory
 from ood.data.contents.saving import Saver
-from ood.data.inventory import Inventory, service_files
+from ood.data.inventory import CWD, Inventory, service_files
 from ood.data.secrets import SiteSecrets
-from ood.errors import ConflictError, OodError, UnavailableError, UnsafeError
+from ood.errors import ConflictError, NotFoundError, OodError, UnavailableError, UnsafeError
 from ood.interfaces import IAppData, IApps, ICertificateCopies, INodeVersions, IReleases, IStore
 from ood.interfaces.data import IDatabases, ISiteCopies, ISiteData
 from ood.model.apptypes import PROXY
@@ -188,6 +189,12 @@ class SiteData(TaskService):
                 site = await self._saver.write(
                     name, app, inventory, target, earlier=earlier, interrupt=interrupt
                 )
+                if CWD in inventory.trees and not site.directory:
+                    # It would be restored instead of the last whole one, and push that out.
+                    raise NotFoundError(
+                        f"its directory {app.cwd} is missing or can't be read",
+                        f"put it back, or run: ood restore {quote(name)}",
+                    )
                 target.write(site, app)
             finally:
                 del self._saving[name]
