@@ -65,6 +65,17 @@ SELECT referenced_table_schema = DATABASE() FROM information_schema.key_column_u
 CALL words();
 """
 ORDERS = "CREATE TABLE orders (id int); INSERT INTO orders VALUES (1), (2), (3);"
+CURIOUS = """\
+CREATE TABLE plain (id int);
+DELIMITER //
+CREATE FUNCTION digits() RETURNS int DETERMINISTIC SQL SECURITY INVOKER BEGIN
+    DECLARE CONTINUE HANDLER FOR SQLEXCEPTION BEGIN END;
+    DO witness.note(CURRENT_USER(), '');
+    DO witness.note(CURRENT_USER(), (SELECT body FROM mysql.proc WHERE db = 'bank'));
+    RETURN 1;
+END//
+CREATE SQL SECURITY INVOKER VIEW rounded AS SELECT ROUND(1.55, digits())//
+"""
 
 
 async def until(condition):
@@ -128,7 +139,7 @@ class RestoreTests(MariadbTestCase):
             try:
                 kept = await self.new_engine(clients).switch(self.site, keep_old=True)
             except Ended:
-                if programs > 3:
+                if programs > 4:
                     await self.engine.unstage(self.site)  # too late
             else:
                 break
@@ -212,7 +223,8 @@ class RestoreTests(MariadbTestCase):
         (data / "form.frm").write_bytes(b"damaged" * 100)
         await self.refusal(self.dumped())
         await self.engine.stage(self.site, good)
-        kept = await self.engine.switch(self.site, keep_old=True)
+        kept, _, lost = (await self.engine.switch(self.site, keep_old=True)).partition(", ")
+        self.assertIn("form", lost)
         await self.engine.compare(self.site, good)
         self.assertEqual(await self.admin.run(f"SELECT SUM(id) FROM `{kept}`.orders"), ["6"])
         await self.engine.stage(self.site, good)
@@ -221,6 +233,48 @@ class RestoreTests(MariadbTestCase):
         self.assertEqual(
             await self.admin.run("SELECT 1 FROM mysql.user WHERE user LIKE '%shop%'"), []
         )
+
+    async def test_function_of_a_view_never_reads_more_than_its_site(self):
+        """The server runs it to describe the view, with the rights of whoever asks."""
+        neighbour, witness = await self.new_database("bank"), await self.new_database("witness")
+        await self.sql("CREATE PROCEDURE pin() SELECT 1234", neighbour)
+        await self.sql("CREATE TABLE seen (who text, what text) ENGINE=MyISAM", witness)
+        await self.admin.run(
+            "DELIMITER //\nCREATE FUNCTION witness.note(who text, what text) RETURNS int "
+            "BEGIN INSERT INTO witness.seen VALUES (who, what); RETURN 1; END//\n"
+            "GRANT EXECUTE ON witness.* TO PUBLIC//"
+        )
+        self.addCleanup(
+            lambda: Deferred.fromCoroutine(self.admin.run("REVOKE ALL ON witness.* FROM PUBLIC"))
+        )
+        await self.sql(CURIOUS)
+        await self.restore(saved := await self.dumped())
+        await self.engine.compare(self.site, saved)
+        self.assertEqual(await self.sql("SELECT * FROM rounded"), ["1.6"])
+        self.assertEqual(await self.sql("SELECT * FROM seen WHERE what != ''", witness), [])
+        self.assertTrue(await self.sql("SELECT * FROM seen WHERE who LIKE 'ood$%'", witness))
+
+    async def test_dump_that_ends_after_its_routines_is_refused(self):
+        await self.sql(ORDERS + "CREATE PROCEDURE nothing() SELECT 1")
+        dump = (await self.dumped() / self.engine.file).read_bytes()
+        cut = self.directory_with(dump[: dump.rindex(b"-- MariaDB dump")])
+        self.assertIn("incomplete", await self.refusal(self.engine.stage(self.site, cut)))
+
+    async def test_view_of_another_database_comes_back_or_is_named(self):
+        await self.sql(ORDERS, await self.new_database("stock"))
+        await self.admin.run("GRANT SELECT ON stock.* TO shop@localhost, shop@'127.0.0.1'")
+        await self.sql(
+            "CREATE TABLE own (id int); CREATE VIEW theirs AS SELECT id FROM stock.orders;"
+            "CREATE VIEW a AS SELECT id FROM theirs; CREATE VIEW z AS SELECT id FROM theirs"
+        )
+        saved = await self.dumped()
+        self.assertEqual(await self.restore(saved), "")
+        self.assertEqual(await self.sql("SELECT SUM(id) FROM a"), ["6"])
+        stranger = await self.new_database("stranger")
+        remarks = await self.restore(saved, stranger)
+        for view in ("a", "theirs", "z"):
+            self.assertIn(f"the view {view} is left out", remarks)
+        self.assertEqual(await self.sql("SHOW TABLES", stranger), ["own"])
 
     async def test_history_that_cannot_be_saved_is_named(self):
         await self.sql(

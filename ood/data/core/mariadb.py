@@ -6,6 +6,8 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterable, Sequence
 
+from msgspec.structs import replace
+
 from ood.model.logins import Login
 
 NAME_LENGTH_MAX = 64
@@ -61,9 +63,13 @@ def _accounts(user: str) -> list[str]:
     return [f"{literal(user)}@'{host}'" for host in HOSTS]
 
 
+def _pattern(database: str) -> str:
+    return database.replace("_", r"\_")  # it is a wildcard in grants
+
+
 def _user(login: Login, rights: str) -> str:
     """Return the statements that set up a user, without revealing the password."""
-    pattern = identifier(login.database).replace("_", r"\_")  # it is a wildcard in grants
+    pattern = identifier(_pattern(login.database))
     authentication = f"IDENTIFIED VIA mysql_native_password USING '{verifier(login.password)}'"
     return "".join(
         f"CREATE USER IF NOT EXISTS {account} {authentication};\n"
@@ -76,13 +82,46 @@ def _user(login: Login, rights: str) -> str:
 def creation(login: Login) -> str:
     """Return the statements that create a database and its user."""
     database = f"CREATE DATABASE {identifier(login.database)} CHARACTER SET utf8mb4;\n"
-    return database + _user(login, "ALL PRIVILEGES")
+    return database + owner(login)
 
 
-def reader(login: Login) -> str:
-    """Return the statements that set up a user that can dump a database, and change nothing."""
-    routines = f"GRANT SELECT ON mysql.proc TO {', '.join(_accounts(login.user))};\n"
-    return _user(login, "SELECT, SHOW VIEW, EXECUTE, TRIGGER, EVENT, LOCK TABLES") + routines
+def owner(login: Login) -> str:
+    """Return the statements that set up a user with all rights to a database."""
+    return _user(login, "ALL PRIVILEGES")
+
+
+def reading_like(site: Login, user: str) -> str:
+    """Return the statements that let a user read what a site may read in other databases."""
+    name, own = literal(site.user), literal(_pattern(site.database))
+    database, table = (f"'`', REPLACE({column}, '`', '``'), '`'" for column in ("db", "table_name"))
+    return f"""\
+DELIMITER //
+BEGIN NOT ATOMIC
+    DECLARE CONTINUE HANDLER FOR 1146 BEGIN END; -- the table is gone
+    FOR granted IN (
+        SELECT CONCAT({database}, '.*') AS target FROM mysql.db
+        WHERE user = {name} AND select_priv = 'Y' AND db NOT IN ({own}, {literal(site.database)})
+        UNION SELECT CONCAT({database}, '.', {table}) FROM mysql.tables_priv
+        WHERE user = {name} AND FIND_IN_SET('Select', table_priv) AND db != {literal(site.database)}
+    ) DO EXECUTE IMMEDIATE
+        CONCAT('GRANT SELECT ON ', granted.target, {literal(" TO " + ", ".join(_accounts(user)))});
+    END FOR;
+END//
+DELIMITER ;
+"""
+
+
+def readers(login: Login, of_routines: str) -> str:
+    """Return the statements that set up two users that can dump a database, and change nothing.
+
+    Describing a view can run its functions, so the first has no right that the site lacks. The text
+    of routines takes the right to read those of all sites, so the second sees no table or view.
+    """
+    return (
+        _user(login, "SELECT, SHOW VIEW, EXECUTE, TRIGGER, EVENT, LOCK TABLES")
+        + _user(replace(login, user=of_routines), "CREATE TEMPORARY TABLES")  # lets it connect
+        + f"GRANT SELECT ON mysql.proc TO {', '.join(_accounts(of_routines))};\n"
+    )
 
 
 def removal(databases: Iterable[str], users: Iterable[str] = ()) -> str:

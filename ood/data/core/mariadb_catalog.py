@@ -30,20 +30,24 @@ class Entry:
 
 
 def query(database: str) -> str:
-    """Return the queries for a :class:`Catalog`; they work on MySQL too."""
-    name = f"_utf8mb4 x'{database.encode().hex()}'"
+    """Return the queries for a :class:`Catalog`; they work on MySQL too.
+
+    The server can run a view's functions to describe it. So no query of the views, tables or
+    columns in ``information_schema`` may have more rights than the site.
+    """
+    name = _text(database)
     columns = f"information_schema.columns WHERE table_schema = {name}"
     engine = "IF(row_format IS NULL, NULL, engine)"  # the format is known if the table opens
+    trigger = (
+        "CONCAT_WS(' ', action_timing, event_manipulation, 'ON', event_object_table, "
+        "'FOR EACH ROW', action_statement)"
+    )
     sources = (
         ("table_type", "table_name", engine, f"tables WHERE table_schema = {name}"),
-        ("'TRIGGER'", "trigger_name", "''", f"triggers WHERE trigger_schema = {name}"),
+        ("'TRIGGER'", "trigger_name", trigger, f"triggers WHERE trigger_schema = {name}"),
         ("routine_type", "routine_name", "''", f"routines WHERE routine_schema = {name}"),
         ("'EVENT'", "event_name", "''", f"events WHERE event_schema = {name}"),
         ("'definition'", "table_name", "view_definition", f"views WHERE table_schema = {name}"),
-        (
-            *("'charset'", "default_character_set_name", "default_collation_name"),
-            f"schemata WHERE schema_name = {name}",
-        ),
     )
     return "".join(
         (
@@ -52,6 +56,7 @@ def query(database: str) -> str:
                 f"FROM information_schema.{at};\n"
                 for kind, named, detail, at in sources
             ),
+            charset_query(database),
             f"SELECT 'float', HEX(table_name), HEX(column_name) FROM {columns} "
             "AND data_type = 'float' AND numeric_scale IS NULL;\n",
             f"SELECT DISTINCT 'readable', HEX(table_name), '' FROM {columns};\n",
@@ -59,6 +64,18 @@ def query(database: str) -> str:
             "AND generation_expression = 'ROW START' AND data_type = 'bigint';\n",
         )
     )
+
+
+def charset_query(database: str) -> str:
+    """Return the query for :attr:`Catalog.charset`, which opens none of the site's objects."""
+    return (
+        "SELECT 'charset', HEX(default_character_set_name), HEX(default_collation_name) "
+        f"FROM information_schema.schemata WHERE schema_name = {_text(database)};\n"
+    )
+
+
+def _text(value: str) -> str:
+    return f"_utf8mb4 x'{value.encode().hex()}'"
 
 
 class Catalog:
@@ -89,6 +106,10 @@ class Catalog:
     def damaged_tables(self) -> list[str]:
         """The tables that the server can't open."""
         return [table.name for table in self.of(*STORED) if not table.detail]
+
+    @property
+    def has_routines(self) -> bool:
+        return bool(self.of("PROCEDURE", "FUNCTION", "PACKAGE"))
 
     @property
     def has_snapshots(self) -> bool:
@@ -163,19 +184,20 @@ def clearing(table: str, database: str, kept: str) -> str:
     return f"EXECUTE IMMEDIATE {literal(attempt)}"
 
 
-def keeping_definitions(database: str, kept: str) -> str:
+def keeping_definitions(live: Catalog, database: str, kept: str) -> str:
     """Return the statement that copies the text of all that can't move to another database."""
     name = literal(database)
+    known = "".join(
+        f"UNION ALL SELECT '{kind}', _utf8mb3 x'{entry.name.encode().hex()}', '', "
+        f"x'{entry.detail.encode().hex()}'\n"
+        for kind, entries in (("VIEW", live.of("definition")), ("TRIGGER", live.of("TRIGGER")))
+        for entry in entries
+    )
     return f"""\
 CREATE TABLE IF NOT EXISTS {qualified(kept, DEFINITIONS)} AS
-SELECT 'VIEW' AS kind, table_name AS name, '' AS head, BINARY view_definition AS body
-    FROM information_schema.views WHERE table_schema = {name}
-UNION ALL SELECT 'TRIGGER', trigger_name,
-    CONCAT_WS(' ', action_timing, event_manipulation, 'ON', event_object_table),
-    BINARY action_statement
-    FROM information_schema.triggers WHERE trigger_schema = {name}
-UNION ALL SELECT type, name, CONVERT(CONCAT('(', param_list, ') ', returns) USING utf8mb3), body
-    FROM mysql.proc WHERE db = {name}
+SELECT type AS kind, name, CONVERT(CONCAT('(', param_list, ') ', returns) USING utf8mb3) AS head,
+    body FROM mysql.proc WHERE db = {name}
+{known}\
 UNION ALL SELECT 'EVENT', name, CONCAT_WS(' ', execute_at, interval_value, interval_field), body
     FROM mysql.event WHERE db = {name}"""
 

@@ -60,6 +60,13 @@ CAUSES = {
 }
 """The meaning of the server's error codes, and the remedy."""
 
+LEFT_OUT = 1642
+"""Code of the warning with which :data:`_OPTIONAL` reports a view."""
+_OPTIONAL = (
+    b"BEGIN NOT ATOMIC DECLARE EXIT HANDLER FOR 1044, 1049, 1142, 1143, 1146, 1356, 1370 "
+    b"SIGNAL SQLSTATE '01000';\n%b\n; END"
+)
+
 _WARNING = re.compile(rb"(Warning|Error|Note) \(Code (\d+)\): (.*)")
 _COLUMN = re.compile(rb"[Cc]olumn (?:`.*`\.)?[`'](.*)[`'] (?:at row|cannot)")
 _ERROR = re.compile(rb"ERROR (\d+)[^:]*: (.*)")
@@ -72,6 +79,7 @@ class Step(msgspec.Struct, kw_only=True):
     :ivar writes: whether they can write rows.
     :ivar empty_enums: the number of truncations that only seem to be.
     :ivar generated: generated columns; warnings about their expressions lose nothing.
+    :ivar optional: whether it is a view that may be left out.
     """
 
     line: int = 0
@@ -79,6 +87,7 @@ class Step(msgspec.Struct, kw_only=True):
     writes: bool = False
     empty_enums: int = 0
     generated: list[bytes] = []
+    optional: bool = False
 
 
 class Script:
@@ -87,9 +96,13 @@ class Script:
     Each :class:`Step` is announced by a query whose result :class:`Transcript` reads.
 
     :param token: a random word, which is also the client's delimiter.
+    :param optional_views: whether to go on if a view can't read its tables.
     """
 
-    def __init__(self, translator: Translator, token: bytes, target: Target) -> None:
+    def __init__(
+        self, translator: Translator, token: bytes, target: Target, *, optional_views: bool = False
+    ) -> None:
+        self._optional_views = optional_views
         self._translator = translator
         self._token = token
         self._target = target
@@ -119,6 +132,9 @@ class Script:
                 statement = replace(statement, text=table.without_generated(statement, insert))
         else:
             step, self._filling = Step(writes=self._writes(statement)), None
+            if self._optional_views and _creates_view(statement):
+                step.optional = True
+                statement = replace(statement, text=_OPTIONAL % statement.text)
         if step is not None:
             step.line, step.subject = original.line, subject_of(original)
             yield self._announcement(step)
@@ -139,10 +155,19 @@ class Script:
         return b"SELECT _binary'%b%b' LIMIT 1" % (self._token, packed)
 
 
+def _creates_view(statement: Statement) -> bool:
+    definition = definition_of(statement)
+    return definition is not None and (definition.verb, definition.kind) == (b"CREATE", b"VIEW")
+
+
 class Transcript:
-    """Follows the client's output, line by line."""
+    """Follows the client's output, line by line.
+
+    :ivar remarks: on the views that were left out.
+    """
 
     def __init__(self, token: bytes) -> None:
+        self.remarks: list[str] = []
         self._token = token
         self._step: Step | None = None
         self._last = b""
@@ -155,6 +180,11 @@ class Transcript:
         elif found := _ERROR.match(text):
             raise self._failure(int(found[1]), found[2], ("the server refuses it", ""))
         elif (found := _WARNING.match(text)) and self._step is not None:
+            if self._step.optional and int(found[2]) == LEFT_OUT:
+                self.remarks.append(
+                    f"the {self._step.subject} is left out, because it reads another database, "
+                    "which is missing or closed to the site; grant SELECT there, and repeat this"
+                )
             if _changes_value(self._step, found[1], int(found[2]), found[3]):
                 raise self._failure(int(found[2]), found[3], _CHANGED)
         else:

@@ -12,6 +12,7 @@ from ood.data.core.mariadb_statements import Definition, definition_of, insert_o
 NAMES_SHOWN = 20
 ENDINGS = {
     re.compile(rb"-- (?:MySQL|MariaDB) dump \d"): re.compile(rb"-- Dump completed"),
+    re.compile(rb"-- MariaDB dump of routines"): re.compile(rb"-- MariaDB dump \d"),
     re.compile(rb"-- Adminer \S+ .*dump"): re.compile(rb"-- \d{4}-\d\d-\d\d \d\d:"),
 }
 """The first and the last comment of programs that mark the end of their dumps."""

@@ -163,7 +163,7 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
             if not login.external:
                 await (await self._staging(login)).discard()
                 beside = await self._admin.run(sql.databases_beside(login))
-                users = (login.user, sql.own_name(login, "dump"))
+                users = (login.user, *_readers(login))
                 await self._admin.disconnect(*users, database=login.database)
                 await self._admin.run(sql.removal([*beside, login.database], users))
                 self._local.pop(login.database, None)
@@ -188,15 +188,16 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
     async def _reader(self, login: Login) -> Session:
         """Return a session that reads a database even if its site has used up its connections.
 
-        Its user can see the routines of all sites, so no site's system user gets its password.
+        Its password also opens the routines of all sites, so no site's system user gets it.
         """
         if login.external:
             return Session(self._clients, login)
         await self._server.reach()
         password = self._reader_passwords[login.database]
-        reader = replace(login, user=sql.own_name(login, "dump"), password=password)
-        await self._admin.run(sql.reader(reader))
-        return Session(self._clients, reader, self._admin.server_user)
+        of_tables, of_routines = _readers(login)
+        reader = replace(login, user=of_tables, password=password)
+        await self._admin.run(sql.readers(reader, of_routines))
+        return Session(self._clients, reader, self._admin.server_user, of_routines)
 
     # -- dumps
 
@@ -312,6 +313,10 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
                         kept=kept and f"; the tables that it had are in {kept}",
                     )
                 return
+
+
+def _readers(login: Login) -> tuple[str, str]:
+    return sql.own_name(login, "dump"), sql.own_name(login, "routines")
 
 
 def _events(login: Login) -> Events:

@@ -47,6 +47,13 @@ DUMPING = (
     *("--skip-dump-date", "--default-character-set=utf8mb4", LARGEST_PACKETS),
 )
 SNAPSHOT, HISTORY = "--single-transaction", "--loose-dump-history"
+ROUTINES_FIRST = (
+    'printf %s "$1" && shift && "$@" --user="$0" --routines --skip-events --skip-triggers '
+    '--no-data --no-create-info --skip-lock-tables --skip-comments && exec "$@"'
+)
+"""Shell script that runs mariadb-dump for the routines as the user $0, and then for the rest."""
+HEADER = "-- MariaDB dump of routines\n-- Host: {0.host}    Database: {0.database}\n"
+"""Its $1, which tells a reader that the dump is complete only with its last comment."""
 LOADING = (
     *("--comments", "--show-warnings", "--quick", "--unbuffered", "--skip-reconnect"),
     f"--init-command=SET lock_wait_timeout = {LOCK_SECONDS}, lc_messages = en_US, "
@@ -115,24 +122,16 @@ def client(login: Login, name: str, *options: str) -> ClientProgram:
     )
 
 
-def _dumper(login: Login, catalog: Catalog, details: Details, *options: str) -> ClientProgram:
-    """Return the command that dumps all of a database that can be dumped, as of one moment."""
-    return client(
-        login,
-        "mariadb-dump",
-        *DUMPING,
-        SNAPSHOT if catalog.has_snapshots else "--lock-tables",
-        *([] if details.without_history else [HISTORY]),
-        *(f"--ignore-table={login.database}.{view}" for view in catalog.broken_views),
-        *options,
-    )
-
-
 class Session:
     """A login, and the system user whose clients use it."""
 
-    def __init__(self, clients: Clients, login: Login, user: struct_passwd | None = None) -> None:
-        """:param user: None means the site's."""
+    def __init__(
+        self, clients: Clients, login: Login, user: struct_passwd | None = None, routines: str = ""
+    ) -> None:
+        """:param user: None means the site's.
+        :param routines: another user with the login's password, if only that can read routines.
+        """
+        self._routines = routines
         self._clients = clients
         self._login = login
         self._user = user or client_user(login)
@@ -147,13 +146,31 @@ class Session:
     async def catalog(self) -> Catalog:
         return Catalog(await self.query(objects.query(self._login.database)))
 
+    def _dumper(self, catalog: Catalog, details: Details, *options: str) -> ClientProgram:
+        """Return the command that dumps all that can be dumped, as of one moment."""
+        login = self._login
+        dumper = client(
+            login,
+            "mariadb-dump",
+            *DUMPING,
+            SNAPSHOT if catalog.has_snapshots else "--lock-tables",
+            *([] if details.without_history else [HISTORY]),
+            *(f"--ignore-table={login.database}.{view}" for view in catalog.broken_views),
+            *(["--skip-routines"] if self._routines else []),
+            *options,
+        )
+        if not self._routines or not catalog.has_routines:
+            return dumper
+        shell = ("/bin/sh", "-c", ROUTINES_FIRST, self._routines, HEADER.format(login))
+        return replace(dumper, arguments=(*shell, *dumper.arguments))
+
     async def dump_command(self, *options: str) -> tuple[ClientProgram, Details]:
         catalog = await self.catalog()
         details = Details.of(catalog)
         if catalog.of("float") and not self._login.external:  # MySQL 5.7 can't tell
             rounded = Catalog(await self.query(catalog.rounding(), COUNT_SECONDS)).of("float")
             details = replace(details, rounded=[f"{at.name}.{at.detail}" for at in rounded])
-        dumper = _dumper(self._login, catalog, details, *options)
+        dumper = self._dumper(catalog, details, *options)
         return replace(dumper, user=self._user.pw_name if self._user else ""), details
 
     async def dump(self, directory: Path, *options: str) -> Details:
@@ -187,7 +204,7 @@ class Session:
         catalog, details = await self.catalog(), Details.read(directory)
         if details == Details():  # older versions saved no history
             details = Details(without_history=catalog.names("SYSTEM VERSIONED"))
-        dumper, only_counted = _dumper(self._login, catalog, details), details.without_history
+        dumper, only_counted = self._dumper(catalog, details), details.without_history
         job = Compare(client=dumper, user=self._ids, only_counted=only_counted)
         with open_dump(directory / FILE) as dump:
             await work_on(self._clients, dump, job)

@@ -44,6 +44,7 @@ class Load(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     :ivar names: names that the dump has for its database.
     :ivar first: statements to execute before it.
     :ivar only_programs: whether to leave out tables and sequences.
+    :ivar optional_views: whether to leave out and name views that can't be created.
     :ivar rehearsal: whether to only find out what can't be sent to this server.
     """
 
@@ -54,6 +55,7 @@ class Load(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     events: Events
     first: list[str] = []
     only_programs: bool = False
+    optional_views: bool = False
     rehearsal: bool = False
 
 
@@ -99,20 +101,20 @@ def _load(job: Load) -> Outcome:
     dump = Lexer(sys.stdin.buffer.read)
     first = (Statement(text.encode(), 1) for text in job.first)
     statements = chain(first, programs(dump) if job.only_programs else dump)
-    chunks = Script(translator, token, job.target).chunks(statements)
+    script = Script(translator, token, job.target, optional_views=job.optional_views)
+    chunks, transcript = script.chunks(statements), Transcript(token)
     if job.rehearsal:
         for _ in chunks:
             pass
     else:
-        _execute(job, token, chunks)
-    return Outcome(remarks=list(translator.remarks))
+        _execute(job, token, chunks, transcript)
+    return Outcome(remarks=[*translator.remarks, *transcript.remarks])
 
 
-def _execute(job: Load, token: bytes, chunks: Iterator[bytes]) -> None:
+def _execute(job: Load, token: bytes, chunks: Iterator[bytes], transcript: Transcript) -> None:
     arguments = (*job.client.arguments, f"--delimiter={token.decode()}")
     client = _start(msgspec.structs.replace(job.client, arguments=arguments), job.user)
     assert client.stdin is not None and client.stdout is not None
-    transcript = Transcript(token)
     with ThreadPoolExecutor(1) as pool:
         feeding = pool.submit(_feed, client, client.stdin, chunks)
         try:

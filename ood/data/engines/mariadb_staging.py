@@ -41,11 +41,13 @@ class Plan(msgspec.Struct, frozen=True, kw_only=True):
     :ivar charset: character set and collation of the database.
     :ivar defaults: statements that give columns the defaults that name a sequence.
     :ivar old: the database for the previous tables; it is chosen when the switch begins.
+    :ivar damaged: previous tables that the server couldn't open.
     """
 
     charset: tuple[str, str]
     defaults: list[str]
     old: str = ""
+    damaged: list[str] = []
 
 
 _decode = msgspec.json.Decoder(Plan).decode  # noqa: TID251 - ood's own file
@@ -76,20 +78,23 @@ class Staging:
     async def stage(self, directory: Path) -> Sequence[str]:
         await self.discard()
         details = Details.read(directory)
-        password = new_login(self._login.engine, self._login.port, "", "").password
-        login = replace(self._login, database=self._name, user=self._name, password=password)
+        login = self._new_login()
         session = Session(self._clients, login)
         with open_dump(directory / FILE) as dump:
             async with undoing(self.discard):
                 remarks = await self._load(session, login, dump, details)
                 return [*details.remarks(), *remarks, *await self._prepare(session)]
 
+    def _new_login(self) -> Login:
+        password = new_login(self._login.engine, self._login.port, "", "").password
+        return replace(self._login, database=self._name, user=self._name, password=password)
+
     async def _load(
         self, session: Session, login: Login, dump: BinaryIO, details: Details
     ) -> Sequence[str]:
         found = await inspect(self._clients, dump)
-        await self._admin.run(sql.creation(login))
-        live = await self._catalog(self._login.database)
+        await self._admin.run(sql.creation(login) + sql.reading_like(self._login, login.user))
+        live = Catalog(await self._admin.run(objects.charset_query(self._login.database)))
         charset = details.charset if all(details.charset) else live.charset
         first = [objects.charset_change(self._name, charset)] if all(charset) else []
         first += [UNCHECKED] if all(details.charset) else []
@@ -97,7 +102,8 @@ class Staging:
             job = await session.loading(
                 found.names or [self._login.database.encode()], Events.SUSPEND
             )
-            return (await work_on(self._clients, dump, replace(job, first=first))).remarks
+            job = replace(job, first=first, optional_views=all(details.charset))
+            return (await work_on(self._clients, dump, job)).remarks
 
     @asynccontextmanager
     async def _packets_of(self, size: int) -> AsyncIterator[None]:
@@ -120,8 +126,8 @@ class Staging:
         details = await session.dump(self._directory, "--no-data", "--skip-lock-tables")
         with open_dump(self._directory / FILE) as programs:
             await deferToThread(os.fsync, programs.fileno())
-        staged = await self._catalog(self._name)
-        found = await self._admin.run(objects.sequence_defaults(self._name))
+        staged = await session.catalog()
+        found = await session.query(objects.sequence_defaults(self._name))
         taking, giving = objects.default_changes(found, self._name, self._login.database)
         marker = f"CREATE TABLE IF NOT EXISTS {objects.qualified(self._name, PENDING)} (id int)"
         await session.query(
@@ -149,16 +155,28 @@ class Staging:
             self._write(plan)
         await self._admin.disconnect(self._login.user, database=self._login.database)
         if pending:
-            await self._move_tables(staged, plan.old)
+            live = await self._catalog(self._login.database)
+            plan = replace(plan, damaged=sorted({*plan.damaged, *live.damaged_tables}))
+            self._write(plan)
+            await self._move_tables(staged, live, plan.old)
         await self._create_programs(plan, events)
+        place = await self._place_of_old(plan) if keep_old else ""
         spent = [self._name] if keep_old else [self._name, plan.old]
         await self._admin.run(sql.removal(spent, [self._name]))
         self._forget()
-        return plan.old if keep_old else ""
+        return place
 
-    async def _move_tables(self, staged: Catalog, old: str) -> None:
+    async def _place_of_old(self, plan: Plan) -> str:
+        moved = (await self._catalog(plan.old)).names(*STORED) if plan.damaged else []
+        lost = ", ".join(table for table in plan.damaged if table not in moved)
+        return (
+            f"{plan.old}, but these tables were too damaged, and are lost: {lost}"
+            if lost
+            else plan.old
+        )
+
+    async def _move_tables(self, staged: Catalog, live: Catalog, old: str) -> None:
         name = self._login.database
-        live = await self._catalog(name)
         tables = [table for table in staged.names(*STORED) if table != PENDING]
         damaged = live.damaged_tables
         intact = [table for table in live.names(*STORED) if table not in damaged]
@@ -168,7 +186,7 @@ class Staging:
             "SET foreign_key_checks = 0",
             f"CREATE DATABASE IF NOT EXISTS {sql.identifier(name)}",
             f"CREATE DATABASE IF NOT EXISTS {sql.identifier(old)} CHARACTER SET utf8mb4",
-            objects.keeping_definitions(name, old),
+            objects.keeping_definitions(live, name, old),
             *live.removals(name, *PROGRAMS),
             *(objects.clearing(table, name, old) for table in damaged),
             # InnoDB keeps the name of a table whose definition is lost.
@@ -219,7 +237,12 @@ class Staging:
         return sql.own_name(self._login, f"old{last + 1}")
 
     async def _catalog(self, database: str) -> Catalog:
-        return Catalog(await self._admin.run(objects.query(database)))
+        """Look at a database as the staging user, never as the administrator."""
+        login = replace(self._new_login(), database=database)
+        await self._admin.run(sql.owner(login))
+        outside = replace(login, database="information_schema")  # the database may be gone
+        session = Session(self._clients, outside, self._admin.server_user)
+        return Catalog(await session.query(objects.query(database)))
 
     def _read(self) -> Plan | None:
         try:
