@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import pwd
 import subprocess
 from pathlib import Path
 
@@ -245,6 +246,46 @@ INSERT INTO pages VALUES ('Home');
         await self.restore(saved)
         await self.engine.compare(self.shop, saved)
 
+    async def test_comparisons_by_the_operators_of_extensions_are_restored(self) -> None:
+        await self.sql(
+            "CREATE EXTENSION hstore; CREATE EXTENSION citext;"
+            "CREATE TABLE users (tags hstore, name citext, nick citext);"
+            "INSERT INTO users VALUES ('', 'Ann', 'ANN');"
+            "CREATE TRIGGER changed BEFORE UPDATE ON users FOR EACH ROW"
+            "  WHEN (old.tags IS DISTINCT FROM new.tags)"
+            "  EXECUTE FUNCTION suppress_redundant_updates_trigger();"
+            "CREATE VIEW renamed AS SELECT * FROM users WHERE name IS DISTINCT FROM nick"
+        )
+        await self.restore(await self.dumped())
+        self.assertEqual(await self.sql("SELECT count(*) FROM renamed"), "0")
+
+    async def test_nulls_in_arrays_are_restored_whatever_the_site_has_set(self) -> None:
+        await self.sql(
+            "CREATE TABLE lists AS SELECT ARRAY[NULL] AS list;"
+            "ALTER DATABASE shop SET array_nulls = off"
+        )
+        await self.restore(await self.dumped())
+        self.assertEqual(await self.sql("SELECT list[1] IS NULL FROM lists"), "t")
+
+    async def test_dump_command_reads_what_a_policy_hides_from_the_site(self) -> None:
+        await self.sql(
+            ORDERS + "ALTER TABLE orders ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY"
+        )
+        command, saved = await self.engine.dump_command(self.shop), self.directory()
+        user = pwd.getpwnam(command.user) if command.user else None
+        await Clients(reactor).dump_to(command, saved / self.engine.file, user=user)
+        await self.restore(saved)
+        self.assertEqual(await self.superuser.run("TABLE public.orders", "shop"), ["1|a"])
+
+    async def test_site_with_privileges_in_another_database_can_be_removed(self) -> None:
+        guest = await self.site("guest")
+        await self.sql(
+            ORDERS + "GRANT SELECT ON orders TO guest; GRANT CONNECT ON DATABASE shop TO guest"
+        )
+        await self.engine.drop(guest)
+        await self.refusal(self.sql(COUNT, replace(guest, database="shop")))
+        self.assertEqual((await self.engine.login("guest")).user, "guest_2")
+
     async def test_more_large_objects_than_locks_are_restored(self) -> None:
         """With the default settings, it takes 15,000 of them."""
         await self.superuser.run(
@@ -304,7 +345,8 @@ class RoleTests(PostgresCase):
             pass
         self.assertIn("too many connections", await self.refusal(self.sql(COUNT)))
         self.assertEqual(await self.sql("SELECT 1", await self.site("other")), "1")
-        await Clients(reactor).dump_to(self.engine.dumping(self.shop), Path(self.mktemp()))
+        command = await self.engine.dump_command(self.shop)
+        await Clients(reactor).dump_to(command, Path(self.mktemp()), user=self.server.user)
         await self.restore(await self.dumped())
         self.assertEqual(await self.sql(COUNT), "1")
 

@@ -33,6 +33,7 @@ SESSION = {
     "default_transaction_read_only": "off",
     "client_encoding": "UTF8",
     "standard_conforming_strings": "on",
+    "array_nulls": "on",
 }
 """Settings of ood's sessions, whatever a site has set for its database."""
 ADMINISTRATION = {
@@ -239,7 +240,13 @@ def drop_database(name: str) -> str:
 
 
 def drop_roles(login: Login) -> str:
-    return f"DROP ROLE IF EXISTS {identifier(own_role(login))}, {identifier(login.user)};\n"
+    """A role with objects or privileges in another database stays for these, but is locked."""
+    blocks = (
+        f"BEGIN DROP ROLE IF EXISTS {role}; EXCEPTION WHEN dependent_objects_still_exist "
+        f"THEN ALTER ROLE {role} NOLOGIN PASSWORD NULL; END"
+        for role in map(identifier, (own_role(login), login.user))
+    )
+    return "".join(f"DO {literal(block)};\n" for block in blocks)
 
 
 def as_hex(query: str) -> str:

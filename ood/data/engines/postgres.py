@@ -5,6 +5,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from pwd import struct_passwd
 
 from msgspec.structs import replace
 from twisted.internet.defer import DeferredLock
@@ -19,6 +20,7 @@ from ood.data.clients import (
     QUERY_SECONDS,
     Clients,
     DatabaseError,
+    IInspectingEngine,
     TakenError,
     client_user,
     undoing,
@@ -64,7 +66,7 @@ DIFFERENCES_MAX = 5
 """More objects than these don't make a message more useful."""
 
 
-@implementer(ILimitingEngine, IStagingEngine)
+@implementer(IInspectingEngine, ILimitingEngine, IStagingEngine)
 class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
     name = "postgres"
     title = "PostgreSQL"
@@ -156,7 +158,7 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         return _as_site(login, program("psql"), "--set=ON_ERROR_STOP=1")
 
     def dumping(self, login: Login) -> ClientProgram:
-        return _as_site(self._for_ood(login), self._pg_dump(login), *ARCHIVE)
+        return _as_site(login, self._pg_dump(login), *ARCHIVE)
 
     def _pg_dump(self, login: Login) -> str:
         return pg_dump(self._versions.get((login.host, login.port), 0))
@@ -187,17 +189,15 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
 
     async def dump(self, login: Login, directory: Path) -> Sequence[str]:
         client, superuser = await self._reader(login, *ARCHIVE)
-        if superuser is None:
-            await self._clients.dump_to(client, directory / self.file, user=client_user(login))
-            write_companion(directory, Companion(role=login.user))
-            return []
-        await self._clients.dump_to(client, directory / self.file, user=superuser.user)
-        companion = await Staging(superuser, login).describe()
+        await self._clients.dump_to(client, directory / self.file, user=_runner(login, superuser))
+        companion = await _companion(login, superuser)
         write_companion(directory, companion)
-        return [
-            f"the replication slot {slot} of the database {login.database} can't be saved"
-            for slot in (companion.properties.slots if companion.properties else ())
-        ]
+        return _gaps(login, companion)
+
+    async def dump_command(self, login: Login) -> ClientProgram:
+        client, superuser = await self._reader(login, *ARCHIVE)
+        user, gaps = _runner(login, superuser), _gaps(login, await _companion(login, superuser))
+        return replace(client, user=user.pw_name if user else "", gaps=gaps)
 
     async def load(self, login: Login, directory: Path) -> None:
         if self.can_stage(login):
@@ -243,6 +243,23 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         """
         client = _as_site(login, program("psql"), *QUERY)
         return await self._clients.query(client, text, client_user(login), seconds)
+
+
+def _runner(login: Login, superuser: Superuser | None) -> struct_passwd | None:
+    return client_user(login) if superuser is None else superuser.user
+
+
+async def _companion(login: Login, superuser: Superuser | None) -> Companion:
+    if superuser is None:
+        return Companion(role=login.user)
+    return await Staging(superuser, login).describe()
+
+
+def _gaps(login: Login, companion: Companion) -> tuple[str, ...]:
+    return tuple(
+        f"the replication slot {slot} of the database {login.database} can't be saved"
+        for slot in (companion.properties.slots if companion.properties else ())
+    )
 
 
 def _as_site(login: Login, path: str, *options: str) -> ClientProgram:

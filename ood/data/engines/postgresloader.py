@@ -34,6 +34,8 @@ TOO_NEW = frozenset({"42601", "0A000", "42883", NO_OBJECT, INVALID_VALUE})
 
 _NEW_LARGE_OBJECT = re.compile(rb"SELECT pg_catalog\.lo_create\('?(\d+)'?\)")
 _GRANTABLE = re.compile(r"(?:MATERIALIZED )?(TABLE|VIEW|SEQUENCE|SCHEMA|FUNCTION|PROCEDURE) (.+)")
+_UNNAMED_EQUALITY = re.compile(rb"IS DISTINCT FROM |NULLIF\(| USING \(|\bCASE (?!WHEN)")
+"""Comparisons for which pg_dump can't name the schema of an extension's operator."""
 _WITHOUT_PATH = "SELECT PG_CATALOG . SET_CONFIG ( 'SEARCH_PATH' , '' "
 
 
@@ -142,8 +144,8 @@ class Loader:
         return failure
 
     def _apply(self, statement: Statement, kind: Kind) -> None:
-        self._lend_path(wanted=kind is Kind.ROWS)
         text = statement.text
+        self._lend_path(wanted=kind is Kind.ROWS or _UNNAMED_EQUALITY.search(text) is not None)
         match kind:
             case Kind.ROWS:
                 self._insert(statement)
@@ -173,7 +175,8 @@ class Loader:
     def _lend_path(self, *, wanted: bool) -> None:
         """Give functions that run for rows a search path, which pg_dump has cleared.
 
-        They had one when the site wrote these rows. Definitions are read without it, as intended.
+        They had one when the site wrote these rows. Definitions are read without it, as intended,
+        unless they would then compare by another operator, or by none.
         """
         if self._lacks_path and wanted != self._has_lent_path:
             self._server.run(sql.FULL_PATH if wanted else "SET search_path = ''")
