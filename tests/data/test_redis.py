@@ -8,7 +8,7 @@ from twisted.trial.unittest import TestCase
 
 from ood.data.clients import DatabaseError
 from ood.data.engines.redis import BEFORE, CONFIGURATION, SNAPSHOT
-from ood.data.serverprocess import DATA
+from ood.data.serverprocess import DATA, LOG
 from tests.support.databases import NO_REDIS, redis, redis_cli, server_directory
 
 
@@ -49,6 +49,23 @@ class RedisTests(TestCase):
         self.assertEqual(await redis_cli(engine, login, "GETSET state later"), ["dumped"])
         self.assertEqual(await engine.switch(login, keep_old=True), old)
         self.assertEqual(await redis_cli(engine, login, "GET state"), ["later"])
+
+    async def test_dump_does_not_wait_for_other_replicas(self):
+        _, login, _ = await self.site("SET state dumped")
+        log = (self.servers / str(login.port) / LOG).read_text()
+        self.assertIn("Starting BGSAVE for SYNC", log)
+        self.assertNotIn("Delay next BGSAVE", log)
+
+    async def test_external_server_without_a_password_is_dumped(self):
+        engine, login, directory = await self.site("SET state dumped")
+        await engine.end()
+        configuration = self.servers / str(login.port) / CONFIGURATION
+        configuration.write_text(configuration.read_text().replace("requirepass", "#"))
+        engine = redis(self, self.servers)
+        await engine.check(login := replace(login, password=""))
+        (directory / engine.file).unlink()
+        await engine.dump(replace(login, external=True), directory)
+        self.assertIn(b"dumped", (directory / engine.file).read_bytes())
 
     async def test_unreadable_dump_is_refused_by_its_cause(self):
         engine, login, directory = await self.site("SET state dumped")

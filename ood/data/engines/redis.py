@@ -51,6 +51,8 @@ NAMES = ("valkey", "redis")
 """Names of programs, packages and users; the first is preferred."""
 USUAL_PORT = 6379
 CONFIGURATION = "redis.conf"
+PROMPT_DUMPS = ("--repl-diskless-sync-delay", "0")
+"""By default, each dump waits 5 seconds for other replicas, and visitors may wait for the dump."""
 SNAPSHOT = "dump.rdb"
 TRIAL, STAGED = "trial.rdb", "staged.rdb"
 """A dump that a second server is reading, and one that it has read completely."""
@@ -140,7 +142,7 @@ class RedisEngine:
                 self._reactor,
                 self._clock,
                 self._server_directory(login),
-                lambda: (find("server"), CONFIGURATION),
+                lambda: (find("server"), CONFIGURATION, *PROMPT_DUMPS),
                 user=self._user,
             )
         return self._servers[login.port]
@@ -191,9 +193,9 @@ class RedisEngine:
     def shell(self, login: Login) -> ClientProgram:
         connection = ("-h", login.host, "-p", str(login.port), "-n", login.database or "0")
         user = ("--user", login.user) if login.user else ()
-        return ClientProgram(
-            arguments=(find("cli"), *connection, *user), env={"REDISCLI_AUTH": login.password}
-        )
+        # A server without a password refuses an empty one.
+        env = {"REDISCLI_AUTH": login.password} if login.password or login.user else {}
+        return ClientProgram(arguments=(find("cli"), *connection, *user), env=env)
 
     def dumping(self, login: Login) -> ClientProgram:
         shell = self.shell(login)
