@@ -6,7 +6,7 @@ which apply it. Then the command waits until it has taken effect.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from shlex import quote
@@ -276,8 +276,24 @@ class Controller:
 
     @deferred
     async def delete(self, name: str, *, purge: bool = False) -> None:
-        for one in (name, *self._store.document.parts(name)):
-            await self._delete(one, purge=purge)
+        names = (name, *self._store.document.parts(name))
+        if purge:
+            self._check_databases_unshared(names)
+        for app in names:
+            await self._delete(app, purge=purge)
+
+    def _check_databases_unshared(self, names: Sequence[str]) -> None:
+        databases = self._parts.databases
+        if databases is None:
+            return
+        for name in names:
+            for login in databases.of(name):
+                others = [app for app in databases.sharing(name, login) if app not in names]
+                if others and not login.external:
+                    raise ConflictError(
+                        f"the database of {name} is also used by {', '.join(others)}",
+                        "leave out --purge to keep it",
+                    )
 
     async def _delete(self, name: str, *, purge: bool) -> None:
         async with self._deployments.locked(name):

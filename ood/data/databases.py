@@ -20,7 +20,7 @@ from zope.interface import implementer
 from ood.common.atomic import replace_file
 from ood.common.background import Background, deferred
 from ood.data.clients import TakenError
-from ood.data.logins import namesake, url_of
+from ood.data.logins import LOOPBACK, namesake, url_of
 from ood.errors import ConflictError, NotFoundError, OodError, StartupError, UnavailableError
 from ood.interfaces.data import IDatabaseEngine, IDatabases
 from ood.model.document import App
@@ -322,12 +322,12 @@ class Databases(Service):
         return [] if self.others is None else sorted(self.others.names())
 
     def sharing(self, app: str, login: Login) -> list[str]:
-        """Return the other sites that reach a site's database by its URL."""
         return [
             name
             for name in self.names()
             for other in self.stored(name)
-            if name != app and _is_same(login, other) and other.host in {login.host, "localhost"}
+            if name != app and name in self._apps()
+            if _is_same(login, other) and _host(other) == _host(login)
         ]
 
     async def remove(self, app: str, engine: str | None = None) -> None:
@@ -356,6 +356,11 @@ class Databases(Service):
                 }
                 found |= {f"{{{login.engine}.{key}}}": text for key, text in values.items()}
         return found
+
+
+def _host(login: Login) -> str:
+    host = login.host.lower()
+    return LOOPBACK if host in {"localhost", "::1"} else host
 
 
 def _is_same(login: Login, other: Login) -> bool:

@@ -103,7 +103,7 @@ class IStagingEngine(IDatabaseEngine):
         It can be repeated after any failure or interruption, and does nothing once it is complete.
 
         :param keep_old: whether the previous content stays in the server, because no dump has it.
-        :return: the name under which it stays; empty if it doesn't.
+        :return: the name under which it stays, and what it lacks; empty if it doesn't stay.
         """
 
     def unstage(login: Login) -> Awaitable[None]:
@@ -155,6 +155,9 @@ class IDatabases(Interface):
 
     def remarks(app: str, login: Login) -> Sequence[str]:
         """Return what the user has to know about a site's new database."""
+
+    def sharing(app: str, login: Login) -> Sequence[str]:
+        """Return the other sites that have a site's database, too, because one gave its URL."""
 
     def scratch(engine: str) -> Awaitable[Login]:
         """Create an empty temporary database for a check.

@@ -137,6 +137,9 @@ class LineDatabases:
         login = Login(engine="lines", host="", port=0, database=app, user=app, password="secret")
         return [msgspec.structs.replace(login, external=self.external)]
 
+    def sharing(self, app: str, login: Login) -> Sequence[str]:
+        return ()
+
     def remarks(self, app: str, login: Login) -> Sequence[str]:
         return ()
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gzip
+import json
 import os
 import pty
 import re
@@ -70,6 +71,30 @@ class CommandTests(SynchronousTestCase):
         subprocess.run(command, env=self.env, check=True, timeout=60, **streams)  # type: ignore[call-overload]
         self.assertRegex(ran.read_text(), "^/dev/pts/")
         self.assertNotEqual(ran.read_text().strip(), os.ttyname(inner))
+
+    def test_database_of_two_sites_is_not_replaced_or_purged_for_one(self) -> None:
+        service, dump = self.service, self.service.directory / "shop.sql"
+        service.ood("database", "add", "shop", "postgres")
+        self.shell("CREATE TABLE orders AS SELECT 'kept'")
+        login = json.loads((service.home / "databases.json").read_text())["apps"]["shop"]
+        url = service.directory / "url"
+        form = "postgres://{user}:{password}@localhost:{port}/{database}"
+        url.write_text(form.format(**login["postgres"]))
+        (other := service.directory / "admin").mkdir()
+        (other / "server.js").write_text(SERVER)
+        service.ood(
+            "init", "admin", "--cwd", str(other), *(("--user", "daemon") if IS_ROOT else ())
+        )
+        self.addCleanup(service.run, "delete", "admin", "--purge")
+        service.ood("database", "add", "admin", "--url-file", str(url))
+
+        self.assertIn("also used by admin", service.run("delete", "shop", "--purge").stderr)
+        dump.write_text("CREATE TABLE other (id int);")
+        for site, neighbour in (("shop", "admin"), ("admin", "shop")):
+            loading = ("database", "load", site, str(dump), "--yes")
+            self.assertIn(f"with {neighbour}, whose data", service.run(*loading).stderr)
+        self.undo(service.ood(*loading, "--overwrite"))
+        self.assertIn("kept", self.shell("TABLE orders").stdout)
 
     def test_printed_undo_of_a_load_and_of_a_removal_brings_the_data_back(self) -> None:
         service, dump = self.service, self.service.directory / "shop.rdb"

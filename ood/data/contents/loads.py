@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from shlex import quote
@@ -13,6 +13,9 @@ from ood.data.contents.saved import SavedDatabase
 from ood.errors import ConflictError, MissingPackagesError, NotFoundError, OodError
 from ood.interfaces.data import IDatabases, IStagingEngine
 from ood.model.logins import Login
+
+UNLOADED = ("redis",)
+"""Engines whose external servers take no dumps."""
 
 
 @dataclass
@@ -110,6 +113,21 @@ class Loads:
         """Whether a failed load in place leaves the database as it was."""
         engine = self.databases.engine(login.engine)
         return not IStagingEngine.providedBy(engine) or IStagingEngine(engine).transactional
+
+    def sharing_risks(self, replaced: Collection[str]) -> list[str]:
+        """Return why the loads would affect more than the apps in ``replaced``."""
+        risks = []
+        for load in self.loads:
+            login = load.login
+            if login is None or load.dump is None or (login.external and login.engine in UNLOADED):
+                continue
+            sharing = self.databases.sharing(self.name, login)
+            if others := ", ".join(other for other in sharing if other not in replaced):
+                risks.append(
+                    f"{self.name} shares {_described(login)} with {others}, whose data there would "
+                    "be replaced, too"
+                )
+        return risks
 
     async def prove(self) -> None:
         """Try the dumps on this machine whose failure would damage their database."""

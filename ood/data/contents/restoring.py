@@ -95,6 +95,7 @@ class Restoration:
         self._occasion = occasion
         self._overwrite = overwrite
         self._risks: list[str] = []
+        self._shares_database = False
         self.neighbours: set[str] = set()
         for target in targets:
             self._claim_directory(target)
@@ -117,12 +118,15 @@ class Restoration:
 
         :raises OodError: it can't be done, or needs a confirmation.
         """
+        names = {target.name for target in self._targets}
         for target in self._targets:
             if target.saved is not None:
                 for number, database in enumerate(target.saved.site().databases):
                     await target.loads.add(database, target.saved.dump(number))
             await target.loads.prove()
-            self._risks += target.loads.risks
+            shared = target.loads.sharing_risks({*names, *self._occasion.apps})
+            self._shares_database |= bool(shared)
+            self._risks += (*target.loads.risks, *shared)
         if self._risks and not self._overwrite:
             raise UnsafeError("; ".join(self._risks))
 
@@ -355,7 +359,8 @@ class Restoration:
         if not copies:
             return Replaced(notes=notes)
         site = self._occasion.apps[0] if len(self._targets) > 1 else self._targets[0].name
-        undo = rollback_command(site, copies[0].name) + (" --overwrite" if self.neighbours else "")
+        is_shared = self.neighbours or self._shares_database
+        undo = rollback_command(site, copies[0].name) + (" --overwrite" if is_shared else "")
         return Replaced(copy=copies[0].name, undo=undo, notes=notes)
 
     def _unchanged(self, target: Target) -> list[str]:
