@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import secrets
 from collections import Counter
 from collections.abc import Iterable, Mapping
@@ -29,6 +30,8 @@ from ood.proxy.core.rules.networks import among
 from ood.proxy.core.static.paths import FileName
 from ood.proxy.siterules import RuleContext, SiteRules, Verdict, decide
 from ood.proxy.state import COMMON, NO_FILES, SiteFiles
+
+_PEM_CONTENT = re.compile(rb"-----BEGIN [A-Z0-9 ]+-----([^-]+)")
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)
@@ -60,6 +63,7 @@ class RuleEngine:
         self._warning = Throttle(clock, limits.PROXY_HEADER_WARNING_SECONDS)
         self._files: Mapping[str, SiteFiles] = {}
         self.client_cas: dict[str | None, bytes] = {}
+        self._withdrawals: dict[str | None, int] = {}
 
     # From the document.
 
@@ -92,14 +96,25 @@ class RuleEngine:
 
     def use_files(self, files: Mapping[str, SiteFiles]) -> None:
         """Use the contents of the sites' files, by app."""
-        self._files = files
+        self._files, before = files, self.client_cas
         self.client_cas = {
             app: site.client_ca for app, site in self._files.items() if site.client_ca
         }
+        for app, old in before.items():
+            new = self.client_cas.get(app, b"")
+            if new != old and set(_PEM_CONTENT.findall(old)) - set(_PEM_CONTENT.findall(new)):
+                self._withdrawals[app] = self._withdrawals.get(app, 0) + 1
         common = self._files.get(COMMON, NO_FILES).error_pages
         for name, site in self._sites.items():
             own = self._files.get(name, NO_FILES)
-            site.use_files({**common, **own.error_pages}, own.listed)
+            site.use_files({**common, **own.error_pages}, own.listed, self.certification(name))
+
+    def certification(self, app: str) -> str:
+        """Return the mark of connections with a client certificate for ``app``.
+
+        It changes when one of the app's CAs is withdrawn, so that open connections lose access.
+        """
+        return f"{app} {self._withdrawals.get(app, 0)}"
 
     # For the dispatcher.
 

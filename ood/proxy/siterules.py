@@ -102,13 +102,14 @@ class SiteRules:
     :ivar response_seconds: timeout for the beginning of the app's response.
     :ivar rate: counts requests; shared with the paths that inherit the limit.
     :ivar listed: redirects read from a file.
+    :ivar certification: the mark of connections whose client certificate the site accepts.
     :ivar error_pages: the site's own pages by status, or ``maintenance``.
     """
 
     def __init__(
         self, name: str, app: App, before: SiteRules | None = None, part_of: str = ""
     ) -> None:
-        self.name = name
+        self.name = self.certification = name
         self.app = app
         self.part_of = part_of
         self.guards_paths = bool(part_of) or app.guards_paths
@@ -176,9 +177,12 @@ class SiteRules:
         """Return the rules for each path whose requests are counted separately."""
         return {path: part for path, part in self.below.items() if self.app.rules[path].rate_limit}
 
-    def use_files(self, error_pages: Mapping[str, bytes], listed: ListedRedirects | None) -> None:
+    def use_files(
+        self, error_pages: Mapping[str, bytes], listed: ListedRedirects | None, certification: str
+    ) -> None:
         for rules in (self, *self.below.values()):
             rules.error_pages, rules.listed = error_pages, listed
+            rules.certification = certification
 
     def at(self, path: UrlPath) -> list[SiteRules]:
         """Return the rules for a path, then those that may concern it, which only restrict."""
@@ -194,8 +198,8 @@ class SiteRules:
         has_address = peer.address != NO_ADDRESS
         if has_address and self._access is not None and not self._access.allows(peer.address):
             return self.customize_page(localreply.forbidden())
-        if self.app.client_ca and not peer.local and peer.certified != self.name:
-            asked = peer.certified == UNCERTIFIED + self.name
+        if self.app.client_ca and not peer.local and peer.certified != self.certification:
+            asked = peer.certified == UNCERTIFIED + self.certification
             return self.customize_page(localreply.no_client_certificate(asked=asked))
         if self.by_address and not (has_address and peer.sender in ("", self.name)):
             return localreply.misdirected()  # don't trust another site's report of the client

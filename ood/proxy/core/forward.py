@@ -72,7 +72,7 @@ _WITH_DESTINATION = frozenset((b"COPY", b"MOVE"))
 
 
 UNCERTIFIED = "!"
-"""Prefix of an app's name when the client was asked for a certificate and presented none."""
+"""Prefix of an app's mark when the client was asked for a certificate and presented none."""
 
 
 class Peer(msgspec.Struct, frozen=True):
@@ -89,7 +89,7 @@ class Peer(msgspec.Struct, frozen=True):
     :ivar prefix: the path prefix stripped by routes or by that proxy.
     :ivar sender: the app whose worker holds the visitor's connection and relayed the request; empty
         if the request arrived directly.
-    :ivar certified: the app for which the client presented a certificate; see also
+    :ivar certified: the mark of the app for which the client presented a certificate; see also
         :data:`UNCERTIFIED`.
     """
 

@@ -122,7 +122,7 @@ class TlsAcceptor(TlsServer):
             kernel = self._kernel_for(app, hello, handshake.incoming)
             client_ca = self.context.sites.client_cas.get(app, b"")
             if client_ca:
-                handshake.request_certificate(app or "")
+                handshake.request_certificate(self.context.sites.certification(app or ""))
             find = partial(self._contexts.find, client_ca=client_ca)
             self._begin(handshake, certificate, find, kernel)
 

@@ -258,9 +258,9 @@ class TlsHandshake:
 
     # The handshake.
 
-    def request_certificate(self, app: str) -> None:
-        """Remember that the client is asked for a certificate for ``app``."""
-        self._certify(UNCERTIFIED + app)
+    def request_certificate(self, certification: str) -> None:
+        """Remember that the client is asked for a certificate, and the mark that one earns."""
+        self._certify(UNCERTIFIED + certification)
 
     def _certify(self, certified: str) -> None:
         entry = replace(self.incoming.entry, certified=certified)

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import ssl
+from http.client import HTTPSConnection
 from pathlib import Path
 
 from twisted.internet.defer import execute
+from twisted.internet.threads import deferToThread
 
 from ood.model.document import App, Document
 from ood.testing.certificates import make_certificate
@@ -58,6 +60,26 @@ class ClientCertificateTests(HttpsTestCase):
         client = await self.client(self.ports["site"])  # as a web server in front would
         client.send(request("/"))
         self.assertIn(b" 200 OK", await client.end())
+
+    async def test_open_connection_loses_access_with_its_authority(self) -> None:
+        (self.directory / "both.pem").write_bytes(STRANGER.chain_pem + CLIENT.chain_pem)
+        (self.directory / "other.pem").write_bytes(STRANGER.chain_pem)
+        self.demand("ca.pem")
+        settings = self.showing(CLIENT.fingerprint)
+        connection = HTTPSConnection("site.localhost")
+        connection.sock = await deferToThread(self.connect, settings)
+        self.addCleanup(connection.close)
+
+        def status() -> int:
+            connection.request("GET", "/")
+            with connection.getresponse() as response:
+                response.read()
+                return response.status
+
+        for file, expected in (("ca.pem", 200), ("both.pem", 200), ("other.pem", 421)):
+            self.demand(file)
+            self.assertEqual(await deferToThread(status), expected, file)
+        self.assertIn(b" 200 OK", await self.ask(request("/"), self.showing(STRANGER.fingerprint)))
 
     async def test_no_authority(self) -> None:
         """If the CA file can't be read, all access is denied."""
