@@ -241,6 +241,14 @@ class MoveTests(SynchronousTestCase):
             told = self.failureResultOf(refused, ConflictError).value.message
             self.assertIn("shop sends requests to stock", told)
 
+    def test_move_does_not_take_a_part_from_the_guards_of_its_site(self) -> None:
+        self.old.make("stock", port=3002, part_of="shop")
+        self.old.make(release=NEW, deny=("192.0.2.0/24",))
+        for name in ("shop", "stock"):
+            refused = self.old.moves.begin(name, MoveOrder(), lambda _: None)
+            told = self.failureResultOf(refused, ConflictError).value.message
+            self.assertIn("the guards of shop cover its part stock", told)
+
     def test_silence(self) -> None:
         """If the CLI goes silent, the target times out and removes the partial site."""
         *_, arriving = self.moved(self.old, self.new, last=5)

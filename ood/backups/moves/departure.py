@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -13,7 +13,7 @@ from ood.backups.moves.side import MoveSide
 from ood.errors import ConflictError, OodError
 from ood.model.apptypes import PROXY
 from ood.model.copies import KeptCopy, Occasion, rollback_command
-from ood.model.document import App
+from ood.model.document import App, Document
 from ood.model.moves import COPY, HOLD, LEAVE, MoveState, MoveStep
 from ood.model.upstreams import UPSTREAMS
 
@@ -31,6 +31,17 @@ def forwarding(name: str, app: App, upstream: str) -> App:
         "domains": tuple(host for host in app.hosts(name) if host not in implicit),
     }
     return App(type=PROXY, upstreams=UPSTREAMS.parse(upstream), running=app.running, **kept)
+
+
+def _ties(document: Document, moving: str) -> Iterator[str]:
+    """Describe why an app has to stay on the same machine as another."""
+    for name, app in document.apps.items():
+        for route in app.routes.values():
+            if moving in (name, route.app):
+                yield f"{name} sends requests to {route.app}"
+    for name, app in document.apps.items():
+        if moving in (name, app.part_of) and document.inherits_guards(name):
+            yield f"the guards of {app.part_of} cover its part {name}"
 
 
 class Departure(MoveSide):
@@ -53,14 +64,11 @@ class Departure(MoveSide):
                 f"{self.name} is not on this machine, which only forwards its visitors to {where}",
                 "run the command there",
             )
-        for name, one in self.context.store.document.apps.items():
-            for route in one.routes.values():
-                if self.name in (name, route.app):
-                    raise ConflictError(
-                        f"{name} sends requests to {route.app}: they can't be moved separately",
-                        "move both with a backup: ood backup, then on that machine ood restore "
-                        "--from",
-                    )
+        for tie in _ties(self.context.store.document, self.name):
+            raise ConflictError(
+                f"{tie}: they can't be moved separately",
+                "move both with a backup: ood backup, then on that machine ood restore --from",
+            )
 
     async def _copy(self, _: MoveStep) -> MoveState:
         self.progress(f"copying {self.name} while it runs")
