@@ -11,8 +11,11 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 
 from ood.data.contents.directories import ReplaceableDirectory
+from ood.data.contents.replacing import _with_changes as with_changes
 from ood.errors import UnavailableError
+from ood.model.document import App
 from ood.model.logins import Login
+from ood.model.rules import PathRule
 from tests.data.support import NEW, OLD
 from tests.data.test_sitedata import SiteDataCase
 
@@ -82,6 +85,18 @@ class OverlapTests(SiteDataCase):
         shop = self.machine.store.document.app("shop")
         self.assertEqual((shop.env, shop.release), ({"KEY": "new"}, OLD))
         self.assertEqual((shop.running, shop.maintenance), (True, None))
+
+    def test_guards_set_meanwhile_win_over_those_of_the_restored_release(self) -> None:
+        """Both releases bring guards of their own, under the same keys."""
+        closed, limited = PathRule(deny=("192.0.2.0/24",)), PathRule(rate_limit="1/s")
+        origins = {"allow": "ood.json", "rules./login": "ood.json"}
+        before = App(cwd="/srv/shop", port=3000, script="server.js")
+        wanted = replace(before, allow=("0.0.0.0/0",), rules={"/login": limited}, origins=origins)
+        present = replace(before, allow=("10.0.0.0/8",), rules={"/admin": closed})
+        shop = with_changes("shop", wanted, before, present)
+        self.assertEqual(shop.allow, ("10.0.0.0/8",))
+        self.assertEqual(shop.rules, {"/login": limited, "/admin": closed})
+        self.assertEqual(shop.origins, {"rules./login": "ood.json"})
 
     def test_configured_and_undone(self) -> None:
         """It also stays if the restore fails."""

@@ -7,7 +7,7 @@ service is killed, the next one therefore doesn't start the site with incomplete
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -36,12 +36,17 @@ from ood.errors import InvalidError, OodError, WorkerError
 from ood.interfaces import IApps, IStore
 from ood.interfaces.data import IDatabases
 from ood.model.apptypes import PROXY
-from ood.model.document import App, Document, to_plain
+from ood.model.document import App, Document, names_by_key, to_plain
 from ood.model.rules import HOLD_MS_MAX, Maintenance
 from ood.model.schema.checks import parse_document
 
 HELD = Maintenance(hold=HOLD_MS_MAX)
 """Maintenance mode that holds visitors' requests."""
+GUARDS = (
+    *("allow", "deny", "clientCa", "basicAuth", "basicAuthPaths", "rules"),
+    *("rateLimit", "rateLimitBurst", "rateLimitAllow", "bodyLimit"),
+)
+"""Keys for which a user's change during a replacement wins over the restored release."""
 
 
 def settings_of(name: str, plain: Mapping[str, Any]) -> App:
@@ -57,10 +62,35 @@ def _with_changes(name: str, wanted: App, before: App, present: App) -> App:
         for key in App.__struct_fields__
         if key not in {"running", "maintenance"} and getattr(wanted, key) == getattr(before, key)
     }
-    try:
-        return settings_of(name, to_plain(replace(wanted, **changes)))
-    except InvalidError:  # they don't suit the restored release
-        return wanted
+    for app in (replace(wanted, **changes), wanted):
+        with suppress(InvalidError):  # they don't suit the restored release
+            return settings_of(name, to_plain(_with_guards(app, before, present)))
+    return wanted
+
+
+def _with_guards(app: App, before: App, present: App) -> App:
+    """Add the guards that were changed since ``before``, with their origins."""
+    changes: dict[str, Any] = {}
+    changed: list[str] = []
+    for key in GUARDS:
+        field = names_by_key(App)[key]
+        old, new = getattr(before, field), getattr(present, field)
+        if isinstance(new, Mapping):
+            entries = [entry for entry in {**old, **new} if old.get(entry) != new.get(entry)]
+            changes[field] = _with_entries(getattr(app, field), new, entries)
+            changed += (f"{key}.{entry}" for entry in entries)
+        elif old != new:
+            changes[field] = new
+            changed.append(key)
+    return replace(app, origins=_with_entries(app.origins, present.origins, changed), **changes)
+
+
+def _with_entries(
+    values: Mapping[str, Any], source: Mapping[str, Any], entries: Collection[str]
+) -> dict[str, Any]:
+    """Return ``values`` with ``entries`` as they are in ``source``, which may lack them."""
+    kept = {entry: value for entry, value in values.items() if entry not in entries}
+    return kept | {entry: source[entry] for entry in entries if entry in source}
 
 
 @dataclass(frozen=True)
