@@ -71,6 +71,9 @@ class Follower:
         self._request.registerProducer(self, True)
         # Send the head even if the log is empty, so that the client knows that it is connected.
         self._request.write(b"".join(self._encode(one) for one in first))
+        streaming: Deferred[None] | None = getattr(self._request, "streaming", None)
+        if streaming is not None:
+            streaming.callback(None)
 
     def send(self, value: object) -> None:
         """Write ``value`` now, or when the client has caught up."""
@@ -140,6 +143,13 @@ class Follower:
             self._finished = True
             self._backlog.clear()
             self.done.callback(None)
+
+
+def when_streaming(request: WebRequest) -> Deferred[None]:
+    """Return a Deferred that fires if a :class:`Follower` starts the response."""
+    streaming: Deferred[None] = Deferred()
+    request.streaming = streaming
+    return streaming
 
 
 def cut_off(request: WebRequest) -> None:

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, S
 from contextlib import suppress
 from functools import partial
 from http import HTTPStatus
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple, TypeAlias, TypeVar
 
 from twisted.internet.defer import CancelledError, Deferred, DeferredLock
 from twisted.logger import Logger
@@ -19,6 +19,7 @@ from twisted.python.failure import Failure
 from twisted.web.server import NOT_DONE_YET
 
 from ood.api.browser import check_role, requester
+from ood.api.follow import when_streaming
 from ood.api.operation import Operation, Role
 from ood.api.problems import (
     InternalError,
@@ -41,8 +42,7 @@ Handler: TypeAlias = Callable[..., Awaitable[object]]
 body as bytes, or None if the status is 204 or it has finished the response itself.
 """
 
-QUEUED_MAX = 4
-"""Maximum number of a read-only user's requests for one costly operation at a time."""
+T = TypeVar("T")
 
 _log = Logger(namespace="ood.api")
 
@@ -72,7 +72,7 @@ class Router(LeafResource):
             )
             for operation, handler in routes
         ]
-        self._turns = Turns("requests of this kind", QUEUED_MAX)
+        self._turns = Turns("requests of this kind", REQUESTS_MAX)
         self._shared: defaultdict[str, DeferredLock] = defaultdict(DeferredLock)
         self._running: Counter[str] = Counter()
 
@@ -108,13 +108,29 @@ class Router(LeafResource):
             self._running -= Counter([name])
 
     async def _in_turn(
-        self, path: str, request: WebRequest, work: Callable[[], Awaitable[bytes | None]]
+        self, path: str, request: WebRequest, work: Callable[[], Coroutine[Any, Any, bytes | None]]
     ) -> bytes | None:
-        """Run a costly operation for one read-only user at a time, going round among them."""
+        """Run a costly operation for one read-only user at a time, going round among them.
+
+        A stream gives up its turn once it has sent its first part.
+        """
         gone: list[Failure] = []
         _ = request.notifyFinish().addErrback(gone.append)
         async with self._turns.of((path, requester(request).name)), self._shared[path]:
-            return None if gone else await work()
+            if gone:
+                return None
+            over: Deferred[None] = Deferred()
+
+            def give_up(result: T) -> T:
+                if not over.called:
+                    over.callback(None)
+                return result
+
+            _ = when_streaming(request).addCallback(give_up)
+            done = Deferred.fromCoroutine(work())
+            _ = done.addBoth(give_up)
+            await over
+        return await done
 
     def _find(self, request: WebRequest) -> tuple[Operation | Route, Handler, Mapping[str, str]]:
         """Return the handler for ``request``; HEAD is treated like GET.

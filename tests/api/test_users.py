@@ -320,6 +320,22 @@ class UserTests(BrowserCase):
             if not pending.called:
                 pending.callback(b"{}")
 
+    def test_read_only_users_take_turns_at_reading_logs_but_not_at_following(self) -> None:
+        reads: list[Deferred] = []
+
+        def tail(*_: object) -> Deferred:
+            reads.append(Deferred())
+            return reads[-1]
+
+        self.patch(self.controller, "tail", tail)
+        self.put("bob", password=SECRET, readOnly=True)
+        self.log_in("bob")
+        for query in ("?follow=true", "", "?follow=true"):
+            self.open(f"{SHOP}/log{query}").addErrback(lambda _: None)
+        for count in (1, 2, 3):
+            self.assertEqual(len(reads), count)
+            reads[-1].callback([])
+
     def test_work_counts_until_it_ends_even_without_its_connection(self) -> None:
         reads: list[Deferred] = []
 
@@ -337,6 +353,9 @@ class UserTests(BrowserCase):
         self.assertEqual(self.page("GET", APPS).status, 429)
         reads[0].callback([])
         self.assertEqual(self.page("GET", APPS).status, 200)
+        for pending in reads:  # it grows, until nobody waits for a turn
+            if not pending.called:
+                pending.callback([])
 
     def test_token_in_the_query_of_a_source_is_masked(self) -> None:
         source = "https://git.example/site.tgz?private_token=hidden"

@@ -188,7 +188,9 @@ class MonitoringHandlers(Handlers):
             self._controller.status(app)
         return await available(self._search, "searches no logs")(request, app)
 
-    @operation("GET /apps/{app}/log", "Log", role=Role.VIEWER, query=LOG_QUERY, errors=(503,))
+    @operation(
+        "GET /apps/{app}/log", "Log", role=Role.VIEWER, query=LOG_QUERY, costly=True, errors=(503,)
+    )
     async def read_log(self, request: WebRequest, app: str) -> object:
         """An app's last log lines; with follow, also new ones."""
         lines, stream, follow = read_query(request, LOG_QUERY).values()
