@@ -66,6 +66,7 @@ class UserTests(BrowserCase):
         self.addCleanup(rmtree, self.directory)
         self.file = self.directory / "users.json"
         self.clock = Clock()
+        self.addCleanup(self.clock.pump, [WRONG_SECONDS] * (WAITING_MAX + 1))  # ends waiting logins
         # Logins that still wait would fail in a later test, when they are garbage collected.
         self.addCleanup(self.clock.pump, [WRONG_SECONDS] * (WAITING_MAX + 1))
         self.restart()
@@ -316,6 +317,9 @@ class UserTests(BrowserCase):
                 self.open(f"{SHOP}/log/search")
         searches[0][1].callback(b"{}")
         self.assertEqual([name for name, _ in searches], ["bob", "boss", "eve"])
+        for _, search_ended in searches:  # each one that ends lets another begin
+            if not search_ended.called:
+                search_ended.callback(b"{}")
         for _, pending in searches:  # it grows, until nobody waits for a turn
             if not pending.called:
                 pending.callback(b"{}")

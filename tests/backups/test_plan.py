@@ -44,6 +44,16 @@ class SelectionTests(SynchronousTestCase):
         error = self.assertRaises(QuestionError, selected, *arguments, **order)
         return sorted(choice.value for choice in error.choices)
 
+    def test_machine_that_has_replaced_its_namesake_is_chosen_without_a_question(self) -> None:
+        third, later = Origin("web", "ee"), FRIDAY - timedelta(days=1)
+        successor = [
+            Snapshot("8", later, NAMESAKE, "shop"),
+            Snapshot("9", later, NAMESAKE, sites=("shop",)),
+        ]
+        self.assertEqual(selected(third, successor), ["8"])
+        beside = Snapshot("10", FRIDAY, WEB, "shop")
+        self.assertEqual(self.choices(third, [*successor, beside]), ["web/aa", "web/cc"])
+
     def test_each_site_comes_from_its_newest_backup(self) -> None:
         """Deleted sites are only restored if they are named."""
         self.assertEqual(selected(), ["5", "3"])

@@ -43,6 +43,16 @@ class DirectoryTests(SiteDataCase):
         self.undo(restored.copy)
         self.assertEqual((self.cwd / "more/file").read_text(), "today")
 
+    def test_data_directory_is_emptied_if_the_site_had_none(self) -> None:
+        """Otherwise its next release would get the newer data instead of the restored one."""
+        data = self.machine.apps / "blog/data"
+        shutil.rmtree(self.saved / "data")
+        mode = data.stat().st_mode
+        restored = self.done(self.sites.load("blog", self.saved))
+        self.assertEqual((os.listdir(data), data.stat().st_mode), ([], mode))
+        self.undo(restored.copy)
+        self.assertIn("notes.txt", os.listdir(data))
+
     def test_missing_directory_is_created_for_the_sites_user(self) -> None:
         other = self.new_machine()
         self.assertEqual(self.done(other.sites.load("blog", self.saved)).undo, "")

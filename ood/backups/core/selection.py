@@ -118,6 +118,7 @@ def _machine(
         or [machine for machine in machines if machine.origin.name == here.name]
         or machines
     )
+    usual = [old for old in usual if not any(_has_replaced(new, old) for new in usual)]
     offering = [
         machine
         for machine in machines
@@ -132,6 +133,14 @@ def _machine(
         return offering[0]
     choices = (Choice(machine.label, _described(machine, now)) for machine in offering)
     raise QuestionError("Which machine's backups?", "machine", tuple(choices))
+
+
+def _has_replaced(new: Machine, old: Machine) -> bool:
+    """Whether a machine began after another's last backup, and has all the sites of that backup."""
+    last = max(snapshot.time for snapshot in old.snapshots)
+    sites = {snapshot.site for snapshot in old.snapshots if snapshot.time == last}
+    is_later = all(snapshot.time > last for snapshot in new.snapshots)
+    return is_later and sites <= {snapshot.site for snapshot in new.snapshots}
 
 
 def _called(machines: Sequence[Machine], name: str) -> list[Machine]:

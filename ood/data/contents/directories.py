@@ -71,7 +71,7 @@ class ReplaceableDirectory:
 
     def prepare(
         self,
-        copy: Path,
+        copy: Path | None,
         owner: Callable[[int, int], Owner],
         interrupt: Event,
         *,
@@ -79,6 +79,7 @@ class ReplaceableDirectory:
     ) -> None:
         """Prepare the next content.
 
+        :param copy: None leaves the directory empty.
         :param spent: whether the files of ``copy`` aren't needed afterwards.
         :raises OodError: there isn't enough space, or something can't be replaced.
         """
@@ -89,11 +90,15 @@ class ReplaceableDirectory:
                 raise ConflictError(reason, "unmount it first")
         self.discard(interrupt)
         os.mkdir(STAGING, 0o700, dir_fd=self._fd)
-        with self._staging() as staging, opened(str(copy)) as source:
+        with self._staging() as staging:
             os.mkdir(OLD, 0o700, dir_fd=staging)
             os.mkdir(COPYING, 0o700, dir_fd=staging)
-            work = TreeCopy(None, owner=owner, interrupt=interrupt, spent=spent)
-            work.copy(source, f"/proc/self/fd/{staging}/{COPYING}", str(copy))
+            if copy is None:
+                os.chmod(COPYING, stat.S_IMODE(os.fstat(self._fd).st_mode), dir_fd=staging)
+            else:
+                with opened(str(copy)) as source:
+                    work = TreeCopy(None, owner=owner, interrupt=interrupt, spent=spent)
+                    work.copy(source, f"/proc/self/fd/{staging}/{COPYING}", str(copy))
             sync_disk(staging)
             os.rename(COPYING, NEW, src_dir_fd=staging, dst_dir_fd=staging)
 

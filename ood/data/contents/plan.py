@@ -219,6 +219,8 @@ class Planner:
         if app.release is not None and not files.directory(name, app.release).exists():
             files.make(name, app.release, account)
         present_trees = {one: path for one, path in found.items() if saved.tree(one).is_dir()}
+        if os.path.isdir(found[DATA]):  # what it has got since must not come back with a release
+            present_trees[DATA] = found[DATA]
         return Planned(app=app, trees=present_trees, records=contents)
 
     async def _built(self, name: str, app: App, saved: SavedDirectory, site: SavedSite) -> Planned:

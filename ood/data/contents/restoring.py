@@ -210,9 +210,8 @@ class Restoration:
             self._tools.claims.create(target.directory)
         for tree, path in plan.trees.items():
             with ReplaceableDirectory(path) as directory:
-                directory.prepare(
-                    saved.tree(tree), owners, self._tools.interrupt, spent=target.spent
-                )
+                copy = saved.tree(tree) if saved.tree(tree).is_dir() else None
+                directory.prepare(copy, owners, self._tools.interrupt, spent=target.spent)
         aside = self._tools.copies.directory.with_name(ASIDE)
         if saved.path.parent.parent != self._tools.copies.directory:  # not for a rollback
             target.notes += namedfiles.restore(saved.path, aside, owners)
