@@ -139,8 +139,9 @@ def _has_replaced(new: Machine, old: Machine) -> bool:
     """Whether a machine began after another's last backup, and has all the sites of that backup."""
     last = max(snapshot.time for snapshot in old.snapshots)
     sites = {snapshot.site for snapshot in old.snapshots if snapshot.time == last}
-    is_later = all(snapshot.time > last for snapshot in new.snapshots)
-    return is_later and sites <= {snapshot.site for snapshot in new.snapshots}
+    own = [snapshot for snapshot in new.snapshots if snapshot.origin.id == new.origin.id]
+    is_later = all(snapshot.time > last for snapshot in own)
+    return is_later and sites <= {snapshot.site for snapshot in own}
 
 
 def _called(machines: Sequence[Machine], name: str) -> list[Machine]:
