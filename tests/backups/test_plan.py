@@ -52,7 +52,7 @@ class SelectionTests(SynchronousTestCase):
         ]
         self.assertEqual(selected(third, successor), ["8"])
         beside = Snapshot("10", FRIDAY, WEB, "shop")
-        self.assertEqual(self.choices(third, [*successor, beside]), ["web/aa", "web/cc"])
+        self.assertEqual(self.choices(third, [*successor, beside]), ["db", "web/aa", "web/cc"])
 
     def test_each_site_comes_from_its_newest_backup(self) -> None:
         """Deleted sites are only restored if they are named."""
