@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import os
 import shlex
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from contextlib import suppress
-from typing import Any
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -21,7 +21,7 @@ from ood.control.checks import (
 from ood.control.configuration import Configuration
 from ood.control.deployments import DeploymentProgress, Deployments
 from ood.control.machines import Machines
-from ood.control.origins import notes, on_release, remembered
+from ood.control.origins import notes, on_release, remembered, with_written
 from ood.control.parts import Parts
 from ood.control.users import NEW
 from ood.detect.core.planning import DIRECTORY
@@ -44,6 +44,16 @@ SHARED_WITH_API = ("env", "user", "node")
 """Settings of a new site that also apply to its API."""
 
 
+class _Remains(NamedTuple):
+    """What a deleted app has left under a name.
+
+    :ivar engines: those of its databases.
+    """
+
+    exist: bool
+    engines: set[str]
+
+
 class InitialDeployments:
     """Creates apps with their first release."""
 
@@ -55,7 +65,7 @@ class InitialDeployments:
         configuration: Configuration,
     ) -> None:
         self._store, self._releases, self._data = parts.store, parts.releases, parts.data
-        self._databases = parts.databases
+        self._databases, self._sites = parts.databases, parts.sites
         self._machines = machines
         self._deployments = deployments
         self._configuration = configuration
@@ -88,6 +98,7 @@ class InitialDeployments:
         api = f"{name.replace('.', '-')}-api"  # with a dot it would be a host name
         progress.note(f"{site.api} is its API: a separate app, {api}, for {', '.join(site.paths)}")
         inherited = {key: values[key] for key in SHARED_WITH_API if key in values}
+        earlier = self._remains(api)
         is_new = await self._init(
             api, _for(order, site.api), {**inherited, "partOf": name}, progress.of_part(api)
         )
@@ -99,14 +110,16 @@ class InitialDeployments:
             return await self._init(name, pages, {**values, "routes": routes}, progress)
         except BaseException:
             if is_new:
-                await to_the_end(self._undo(api))
+                await to_the_end(self._undo(api, earlier))
             raise
 
-    async def _undo(self, name: str) -> None:
-        user = self._store.document.app(name).user
+    async def _undo(self, name: str, earlier: _Remains) -> None:
+        app = self._store.document.app(name)
         await self._store.update(lambda document: document.without_app(name))
+        if earlier.exist and self._sites is not None:
+            self._sites.remember(name, app)  # its release has the data now
         with suppress(OodError):  # report the first failure
-            await self._remove(name, user or "", self._engines(name))
+            await self._remove(name, app.user or "", earlier)
 
     async def _init(
         self, name: str, order: Order, values: Mapping[str, Any], progress: DeploymentProgress
@@ -122,8 +135,7 @@ class InitialDeployments:
             return False
         self._configuration.checked(self._store.document.with_app(name, app))
         async with self._deployments.locked(name):
-            is_new = not self._releases.listed(name, None)
-            user, known = "", self._engines(name)
+            user, earlier = "", self._remains(name)
             try:
                 if new_user:
                     progress.step("creating its user")
@@ -138,9 +150,8 @@ class InitialDeployments:
                 work = self._add(name, app, release, order, progress, free_port=free_port)
                 await to_the_end(work, final=True)
             except BaseException:
-                if is_new:
-                    with suppress(OodError):  # the first error is the relevant one
-                        await to_the_end(self._remove(name, user, self._engines(name) - known))
+                with suppress(OodError):  # the first error is the relevant one
+                    await to_the_end(self._remove(name, user, earlier))
                 raise
         return True
 
@@ -188,7 +199,7 @@ class InitialDeployments:
             hint = f"to run it on all: ood config -a {shlex.quote(name)} --unset machines"
             progress.note(f"runs on this machine only: {why} ({hint})")
             final = pinned
-        await self._data.share(name, final, None, ())
+        final = await self._with_data(name, final, progress)
 
         def add(now: Document) -> Document:
             port = (
@@ -202,16 +213,42 @@ class InitialDeployments:
 
         await self._store.update(add)
 
+    async def _with_data(self, name: str, app: App, progress: DeploymentProgress) -> App:
+        """Link the app's data into its release, with all that a deleted app of its name wrote."""
+        former = None if self._sites is None else self._sites.former(name)
+        if former is None or former.release is None or not (former.is_program and app.is_program):
+            await self._data.share(name, app, None, ())
+            return app
+        former = msgspec.structs.replace(former, user=app.user, group=app.group)
+        await self._data.settle(name, app)
+        wrote = await self._data.written(name, former)
+        paths = dict.fromkeys((*former.shared, *wrote.shared))
+        if new := [path for path in paths if path not in app.shared]:
+            app = with_written(app, new)
+        await self._data.share(name, app, former, wrote.along)
+        if paths:
+            progress.note(f"has the data of the deleted {name}: {', '.join(paths)}")
+        for note in await self._data.gather(name, app, former):
+            progress.note(note)
+        return app
+
+    def _remains(self, name: str) -> _Remains:
+        has_traces = self._sites is not None and self._sites.has_traces(name)
+        return _Remains(has_traces or bool(self._releases.listed(name, None)), self._engines(name))
+
     def _engines(self, name: str) -> set[str]:
         """Return the engines of an app's databases: a deleted app may have left some."""
         return (
             set() if self._databases is None else {one.engine for one in self._databases.of(name)}
         )
 
-    async def _remove(self, name: str, user: str, engines: Iterable[str]) -> None:
-        for engine in engines:
+    async def _remove(self, name: str, user: str, earlier: _Remains) -> None:
+        """Remove what a failed attempt has created, but nothing that a deleted app has left."""
+        for engine in self._engines(name) - earlier.engines:
             assert self._databases is not None
             await self._databases.remove(name, engine)
+        if earlier.exist:
+            return
         await self._releases.abandon(name)
         if user:
             await self._data.remove_user(name, user)

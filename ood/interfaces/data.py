@@ -345,5 +345,11 @@ class ISiteCopies(IOccasions):
     def remember(name: str, app: App) -> None:
         """Record the settings of a site that is deleted while its data stays."""
 
+    def former(name: str) -> App | None:
+        """Return the last known settings of a site that was deleted or has moved away."""
+
+    def has_traces(app: str) -> bool:
+        """See :meth:`ISiteData.has_traces`."""
+
     def purge(app: str) -> Awaitable[None]:
         """Remove all copies of a deleted site, and the user that was created for it."""

@@ -67,6 +67,12 @@ class MemoryCopies:
     def trouble(self, app: str) -> tuple[str, ...]:
         return ()
 
+    def former(self, name: str) -> App | None:
+        return None
+
+    def has_traces(self, app: str) -> bool:
+        return False
+
     def remember(self, name: str, app: App) -> None:
         """Do nothing: no site is restored here."""
 

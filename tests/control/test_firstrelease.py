@@ -151,8 +151,7 @@ class PartsTests(SourceCase):
         self.assertEqual(api.answers, {"directory": "server"})
         self.assertEqual(site.answers, {"directory": "client", "api": f"5000 {api.port}"})
 
-    def test_nothing_is_left(self) -> None:
-        """If the front end can't be built, the API app is removed too."""
+    def fail_front_end(self) -> None:
         self.releases.found = {"script": "server.js"}
         made = self.releases.build
 
@@ -163,6 +162,17 @@ class PartsTests(SourceCase):
 
         self.patch(self.releases, "build", build)
         self.failureResultOf(self.bring_both(), ReleaseError)
+
+    def test_failure_keeps_what_a_deleted_api_has_left(self) -> None:
+        self.successResultOf(self.bring_both())
+        release = self.app(self.API).release
+        self.successResultOf(self.controller.delete(self.NAME))
+        self.fail_front_end()
+        self.assertIn(release, [kept.name for kept in self.releases.listed(self.API, None)])
+
+    def test_nothing_is_left(self) -> None:
+        """If the front end can't be built, the API app is removed too."""
+        self.fail_front_end()
         self.assertEqual((self.store.document.apps, self.data.users), ({}, {}))
 
     def test_together(self) -> None:

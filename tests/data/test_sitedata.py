@@ -11,6 +11,7 @@ from pathlib import Path
 from threading import Event
 from typing import Any
 
+import msgspec
 from msgspec.structs import replace
 from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.trial.unittest import SynchronousTestCase
@@ -24,7 +25,7 @@ from ood.data.contents.recovery import RETRY_SECONDS
 from ood.data.contents.replacing import HELD
 from ood.data.contents.saved import SavedDirectory
 from ood.data.engines.redis import RedisEngine
-from ood.errors import UnavailableError
+from ood.errors import UnavailableError, UnsafeError
 from ood.interfaces.data import ISiteData
 from ood.model.apptypes import WORKER
 from ood.model.document import App
@@ -106,6 +107,14 @@ class LoadTests(SiteDataCase):
         self.done(other.sites.load("shop", self.saved, spent=True))
         self.assertEqual((other.apps / "shop/data/notes.txt").stat().st_ino, inode)
         self.assertEqual(other.state(), self.machine.state())
+
+    def test_backup_that_lacks_the_sites_directory_needs_a_confirmation(self) -> None:
+        self.save()
+        saved = SavedDirectory(self.saved)
+        app = msgspec.structs.replace(saved.app("shop"), release=None, cwd=str(self.top / "gone"))
+        saved.write(saved.site(), app)
+        text = self.refused(self.machine.sites.load("shop", self.saved, spent=True), UnsafeError)
+        self.assertIn(f"lacks its directory {app.cwd}", text)
 
     def test_without_port(self) -> None:
         """A portless program stays portless, even next to other portless programs."""

@@ -107,6 +107,36 @@ class SameMachineTests(RestoreCase):
             told, r"Restored as of .*: fresh\nRestored from an older backup, .*: stale"
         )
 
+    def test_failed_init_keeps_the_data_of_a_deleted_site(self) -> None:
+        self.site("shop")
+        orders = self.old.home / "apps/shop/data/orders"
+        orders.parent.mkdir(parents=True, exist_ok=True)
+        orders.write_text("tea")
+        self.old.ood("delete", "shop", "--yes")
+        (self.index / "notes.txt").touch()
+        self.assertIn("What should be run", self.old.run("init", "shop", str(self.index)).stderr)
+        self.assertEqual(orders.read_text(), "tea")
+
+    def test_writes_to_a_release_that_is_not_current_are_kept(self) -> None:
+        self.site("shop")
+        self.old.ood("deploy", "shop")
+        self.back_up()
+        (release,) = self.old.home.glob("apps/shop/releases/*/")
+        (release / "orders").write_text("tea")
+        self.old.ood("rollback", "shop", "cwd")
+        told = re.search(r"set aside in (\S+), .*orders", self.old.ood("restore", "shop", "--yes"))
+        self.assertEqual(Path(told[1], "orders").read_text(), "tea")
+
+    def test_files_in_another_sites_data_are_only_replaced_on_request(self) -> None:
+        self.site("shop")
+        uploads = self.old.home / "apps/shop/data/uploads"
+        uploads.mkdir(parents=True)
+        self.old.ood("init", "files", "--static", str(uploads))
+        self.back_up()
+        (uploads / "new.png").touch()
+        self.assertIn("with shop", self.old.run("restore", "files", "--yes").stderr)
+        self.assertTrue((uploads / "new.png").exists())
+
     def test_neighbours_files_are_only_replaced_on_request(self) -> None:
         self.site("outer")
         inner = self.site("inner", below="outer/api")

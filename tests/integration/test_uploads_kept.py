@@ -121,3 +121,14 @@ class UploadTests(SynchronousTestCase):
         for files in self.answer()["files"]:
             uploads = {name for name in files if name.endswith(".png")} - {"logo.png"}
             self.assertEqual(uploads, {"kept.png", "later.png"})
+
+    def test_site_that_is_added_again_has_its_uploads(self) -> None:
+        self.upload("shared.png")
+        self.write_version(2)
+        self.service.ood("update", HOST)
+        self.upload("late.png")
+        self.service.ood("delete", HOST, "--yes")
+        self.assertIn("data of the deleted", self.service.ood("init", HOST, str(self.site)))
+        self.service.ood("start", HOST)
+        for files in self.answer()["files"]:
+            self.assertLessEqual({"shared.png", "late.png"}, set(files))

@@ -15,6 +15,7 @@ import msgspec
 from msgspec.structs import replace
 from twisted.internet import reactor
 from twisted.internet.defer import maybeDeferred
+from twisted.internet.task import Clock
 from twisted.internet.threads import deferToThread
 
 from ood.common.clock import MonotonicClock
@@ -197,6 +198,30 @@ class WhatIsDataTests(HandoverCase):
         (release / "docs/draft.pdf").rename(release / "docs/final.pdf")
         self.update("docs/a.css")
         self.assert_has("docs/final.pdf")
+
+    def test_rotated_shared_file_is_not_replaced_by_its_successor(self) -> None:
+        put(self.update(), "orders.csv", "visits.csv", "sales.csv", "archive/first.csv")
+        release = self.update()
+        names = {"orders.csv": "orders.1", "visits.csv": "visits.1", "sales.csv": "archive/sales"}
+        for name, rotated in names.items():
+            (release / name).rename(release / rotated)
+        put(release, "orders.csv", "sales.csv", text="next")
+        put(self.update(), "visits.csv", text="next")
+        for _ in range(2):
+            self.assert_has(*names.values())
+            self.assert_has(*names, text="next")
+            self.update()
+        self.assert_set_aside({})
+
+    def test_data_stays_when_its_path_is_taken_out_of_shared(self) -> None:
+        self.app = replace(self.app, shared=("content",))
+        put(self.update("content/a.md"), "uploads/a.png", "db.json", "content/b.md")
+        self.update("content/a.md")
+        self.app = replace(self.app, shared=("themes",))
+        for number in (3, 4):
+            self.update("content/a.md")
+            self.assert_has("uploads/a.png", "db.json", "content/b.md")
+            self.assert_has("content/a.md", text=f"version {number}")
 
 
 class CodeWinsTests(HandoverCase):
@@ -425,6 +450,17 @@ class LingeringWorkerTests(HandoverCase):
         self.update()
         worker.communicate()
         await self.until_uploaded()
+
+    @run
+    async def test_run_that_outlasts_the_kill_timeout_arrives(self) -> None:
+        clock = Clock()
+        self.keeper = AppData(reactor, clock, self.apps, maybeDeferred)
+        job = self.start_upload(self.update())
+        self.update()
+        clock.pump([3600] * 2)
+        job.communicate()
+        clock.advance(3600)
+        self.assert_has("uploads/a.png")
 
     @run
     async def test_upload_that_outlasts_the_service_arrives(self) -> None:

@@ -39,22 +39,30 @@ def has_content(path: str, spared: Collection[str] = ()) -> bool:
 
 class Claims:
     """:param home: ood's home.
+    :param files: directory with all apps' files.
     :param loaded: each site's last complete replacement.
     """
 
-    def __init__(self, home: Path, store: IStore, copies: Copies, loaded: Journals) -> None:
+    def __init__(
+        self, home: Path, files: Path, store: IStore, copies: Copies, loaded: Journals
+    ) -> None:
         self._home = home
+        self._files = files
         self._store = store
         self._copies = copies
         self._loaded = loaded
 
     def neighbours(self, name: str, path: str) -> list[str]:
-        """Return the other apps whose directory is ``path``, or is inside or around it."""
+        """Return the other apps with a directory that is ``path``, or is inside or around it."""
         real = os.path.realpath(path)
         return sorted(
             other
             for other, app in self._store.document.apps.items()
-            if other != name and app.cwd and _overlap(real, os.path.realpath(app.cwd))
+            if other != name
+            and (
+                (app.cwd and _overlap(real, os.path.realpath(app.cwd)))
+                or is_within(real, os.path.realpath(self._files / other))
+            )
         )
 
     def risks(self, name: str, path: str, replaced: Collection[str]) -> list[str]:

@@ -154,6 +154,7 @@ class Loads:
         for load in self.loads:
             if load.login is None:
                 load.login = await self.databases.provide(self.name, load.engine)
+                self.notes += self.databases.remarks(self.name, load.login)
             elif load.is_new:
                 await self.databases.keep(self.name, load.login)
             engine = self._staging(load.login)

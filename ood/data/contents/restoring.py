@@ -37,6 +37,8 @@ from ood.errors import OodError, UnavailableError, UnsafeError
 from ood.model.copies import Gap, Occasion, Replaced, rollback_command
 from ood.model.document import App, to_plain
 from ood.model.logins import Login
+from ood.procmon.appdata.release import ASIDE as SET_ASIDE
+from ood.procmon.appdata.store import rescue
 from ood.procmon.system.accounts import find
 
 ASIDE = "restored-files"
@@ -121,6 +123,11 @@ class Restoration:
         names = {target.name for target in self._targets}
         for target in self._targets:
             if target.saved is not None:
+                if target.spent and (directory := _lacking_directory(target.saved)):
+                    self._risks.append(
+                        f"this backup of {target.name} lacks its directory {directory}, so only "
+                        "its other data would be restored; an earlier one (--at) may have it"
+                    )
                 for number, database in enumerate(target.saved.site().databases):
                     await target.loads.add(database, target.saved.dump(number))
             await target.loads.prove()
@@ -191,6 +198,7 @@ class Restoration:
         tools.recovery.dismiss(name)
         self._record(target)
         if saved is not None and plan.trees:
+            await self._rescue(target, saved, plan)
             await self._saver.in_thread(self._prepare_files, target, saved, plan)
             await self._saver.certificates.restore(saved.certificates())
         await target.loads.stage()
@@ -202,6 +210,13 @@ class Restoration:
                 name, app, inventory.trees, draft, earlier=earlier, interrupt=tools.interrupt
             )
             target.draft = draft
+
+    async def _rescue(self, target: Target, saved: SavedDirectory, plan: Planned) -> None:
+        """Keep what only the restored release has; the copy contains just the current one."""
+        release = plan.app.release
+        if RELEASE in plan.trees and release and release != self._former(target).release:
+            apps = self._tools.planner.apps
+            await self._saver.in_thread(rescue, apps, target.name, release, saved.tree(RELEASE))
 
     def _prepare_files(self, target: Target, saved: SavedDirectory, plan: Planned) -> None:
         account = find(plan.app.user, plan.app.group)
@@ -229,12 +244,18 @@ class Restoration:
 
     # -- the copy
 
+    def _former(self, target: Target) -> App:
+        """Return the settings that describe an app's present files."""
+        assert target.plan is not None, "it is prepared first"
+        name, app, tools = target.name, target.before, self._tools
+        if app is None or is_new_here(app):
+            return tools.planner.left_over(name, tools.copies.former(name), target.plan.app)
+        return app
+
     async def _previous(self, target: Target) -> tuple[App, Inventory]:
         """Return an app's present settings, and the part of its inventory that is replaced."""
         assert target.plan is not None and target.work is not None, "it is prepared first"
-        name, plan, app = target.name, target.plan, target.before
-        if app is None or is_new_here(app):
-            app = self._tools.planner.left_over(name, self._tools.copies.former(name), plan.app)
+        name, plan, app = target.name, target.plan, self._former(target)
         inventory = await self._saver.inventory(name, app)
         old = [login for login in inventory.databases if login.engine not in target.work.created]
         if not plan.trees:
@@ -264,6 +285,9 @@ class Restoration:
         )
         tools.copies.label(copy.path, self._occasion)
         await self._saver.complete(copy, site, app)
+        if DATA in inventory.trees:  # what was set aside there is about to be in the copy alone
+            live, kept = (f"{top}/{SET_ASIDE}" for top in (inventory.trees[DATA], copy.tree(DATA)))
+            target.notes = [note.replace(live, kept) for note in target.notes]
 
     def _undumped(self, target: Target, login: Login, error: OodError) -> Gap:
         """Go on without a dump of a damaged database, if its content can stay in the server."""
@@ -372,6 +396,12 @@ class Restoration:
             for login in self._replacer.databases.of(target.name)
             if login.engine not in loaded
         ]
+
+
+def _lacking_directory(saved: SavedDirectory) -> str:
+    """Return a saved site's own directory if it was missing, which an earlier ood accepted."""
+    app = saved.app(saved.site().name)
+    return "" if app.release is not None or saved.tree(CWD).is_dir() else app.cwd
 
 
 def _has_data(trees: Mapping[str, str], is_new: bool) -> bool:

@@ -111,7 +111,7 @@ class SiteData(TaskService):
         self._recovery = Recovery(self._replacer, clock, alert)
         self._tools = Tools(
             planner=self._planner,
-            claims=Claims(directory.parent, store, copies, loaded),
+            claims=Claims(directory.parent, files, store, copies, loaded),
             saver=self._saver,
             copies=copies,
             replacer=self._replacer,
@@ -482,6 +482,9 @@ class SiteData(TaskService):
         with suppress(OSError):  # a site that fills the disk must be deletable
             if app.type != PROXY:
                 self._copies.remember(name, app)
+
+    def former(self, name: str) -> App | None:
+        return self._copies.former(name)
 
     async def purge(self, app: str) -> None:
         async with self._locks[app]:

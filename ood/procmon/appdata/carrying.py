@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable
+from contextlib import ExitStack
 from pathlib import Path
 
 from ood.procmon.appdata.release import ReleaseTree, SiteFiles, below
@@ -23,6 +24,7 @@ DELETED = "because the site has deleted them"
 STATIC = "because a static site publishes only the files of its release"
 ABANDONED = "because the site's data was restored since they were written"
 REMOVED = "because only this removed release had them"
+REPLACED = "because only this release had them before it was restored"
 
 
 def carry(
@@ -109,6 +111,31 @@ def _is_joined(first: Tree, first_path: str, second: Tree, second_path: str) -> 
     )
 
 
+def follow_renames(release: ReleaseTree) -> None:
+    """Move the shared files whose links the app has renamed to their new names.
+
+    Otherwise the next file with the old name would replace them, as when a journal is rotated.
+    """
+    data = release.site.data
+    keys = {
+        release.tree.relative(place, data.path / release.key(place)): release.key(place)
+        for place, version in release.handover.linked.items()
+        if version is not None and release.linked_key(place) is None
+    }
+    moved = set()
+    for tree in (release.tree, data) if keys else ():
+        for path in (path for path, version in tree.files().items() if is_link(version)):
+            key = keys.get(tree.link_text(path) or "")
+            is_interrupted_move = tree is data and path == key
+            if key is None or is_interrupted_move or _is_open_database(data, key):
+                continue
+            if data.is_real(key) and not data.is_directory(key):
+                tree.join(data, key, path, replace=True)
+                moved.add(key)
+    for key in moved:
+        data.remove(key)
+
+
 def forget_deleted(release: ReleaseTree) -> list[str]:
     """Set aside the shared files whose links the app has deleted; return the paths of the links."""
     site, linked = release.site, release.handover.linked
@@ -165,17 +192,19 @@ def _repeat_deletions(source: ReleaseTree, target: ReleaseTree) -> None:
             source.site.set_aside(target.tree, place, DELETED, move=True)
 
 
-def rescue(home: Path, name: str) -> None:
+def rescue(home: Path, name: str, saved: Path | None = None) -> None:
     """Set aside the written files that only a release has, which is about to be removed.
 
     :param home: the directory ``apps/APP``.
+    :param saved: a copy of the release that takes its place.
     """
     if not (home / "releases" / name).is_dir():
         return
     owner = (home / "releases" / name).stat()
     account = SystemUser("", "", owner.st_uid, owner.st_gid, frozenset({owner.st_gid}), other=True)
-    with SiteFiles.opened(home, account) as site:
+    with SiteFiles.opened(home, account) as site, ExitStack() as stack:
         release = site.release(name)
+        copies = [] if saved is None else [stack.enter_context(Tree(saved, account))]
         if not release.is_complete:  # no worker has ever run in it
             return
         release.adopt(None)
@@ -187,8 +216,9 @@ def rescue(home: Path, name: str) -> None:
         try:
             for path in sorted(release.changes.files):
                 elsewhere = (_is_joined(release.tree, path, other, path) for other in others)
-                if not release.is_settled(path) and not any(elsewhere):
-                    release.set_aside(path, REMOVED)
+                returns = (copy.has_same(path, release.tree, path) for copy in copies)
+                if not release.is_settled(path) and not any(elsewhere) and not any(returns):
+                    release.set_aside(path, REPLACED if copies else REMOVED)
         except OSError as error:
             site.tell(f"not removed, because its files can't be saved ({error.strerror})", name)
             raise

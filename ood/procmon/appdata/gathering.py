@@ -32,6 +32,8 @@ PASS_SECONDS = 3.0
 """Interval between passes while workers linger: each reads the names of a whole release."""
 POLL_SECONDS = 0.1
 """Interval between checks whether they have ended."""
+SLOW = 20
+"""Factor for both intervals once the workers must have ended: a job's run may go on for hours."""
 
 
 @dataclass(frozen=True)
@@ -84,11 +86,9 @@ class Gatherer:
 
     def _follow(self, name: str, app: App, before: App | None, last: _Pass) -> None:
         async def follow(last: _Pass, deadline: float) -> None:
-            while True:
-                await self._wait(last)
+            while last.lingering:
+                await self._wait(last, 1 if self._clock.seconds() < deadline else SLOW)
                 last = await to_the_end(self._pass(name, app, before, tell=False))
-                if not last.lingering or self._clock.seconds() >= deadline:
-                    return
 
         follower = self._followers.setdefault(name, Background())
         follower.run(f"keeping the files of {name}", follow(last, self._deadline(app)))
@@ -97,12 +97,12 @@ class Gatherer:
         """Return the time by which all workers have drained and stopped."""
         return self._clock.seconds() + 2 * app.kill_timeout / 1000 + KILLED_SECONDS
 
-    async def _wait(self, last: _Pass) -> None:
+    async def _wait(self, last: _Pass, factor: int = 1) -> None:
         def ended() -> bool:
             return not any(map(processes.is_alive, last.lingering))
 
-        deadline = self._clock.seconds() + PASS_SECONDS
-        await Condition(self._clock).until(ended, deadline, POLL_SECONDS)
+        deadline = self._clock.seconds() + factor * PASS_SECONDS
+        await Condition(self._clock).until(ended, deadline, factor * POLL_SECONDS)
 
     async def _pass(self, name: str, app: App, before: App | None, *, tell: bool) -> _Pass:
         """:param tell: whether the admin gets the notes; otherwise they wait for a later pass."""

@@ -230,13 +230,19 @@ class ReleaseTree:
     # -- what the app wrote
 
     @cached_property
+    def _entries(self) -> Files:
+        return self.tree.files()
+
+    @cached_property
+    def links(self) -> dict[str, str]:
+        """The keys of ood's links into the data directory, by place."""
+        places = (path for path, version in self._entries.items() if is_link(version))
+        return {place: key for place in places if (key := self.linked_key(place))}
+
+    @cached_property
     def files(self) -> Files:
-        """All its files, except for ood's links into the data directory."""
-        return {
-            path: version
-            for path, version in self.tree.files().items()
-            if not (is_link(version) and self.linked_key(path))
-        }
+        """All its files, except for those links."""
+        return {path: version for path, version in self._entries.items() if path not in self.links}
 
     @cached_property
     def caches(self) -> list[str]:

@@ -37,6 +37,8 @@ def set_aside_abandoned(release: ReleaseTree, current: ReleaseTree) -> None:
 class Sharing:
     """Gives a release the data of the one before it, whose workers are still running.
 
+    A path that was taken out of the setting ``shared`` counts as found, so the app keeps its data.
+
     :param shared: the setting ``shared``; ``earlier`` is its value for the old release.
     """
 
@@ -53,8 +55,14 @@ class Sharing:
         kept = KeptPaths(new.site.home / "beside.json")
         self._earlier |= {key for key in map(new.key, kept.with_new(())) if below(key, BESIDE)}
         self._found = set(map(new.key, kept.with_new(self._newly_found())))
-        beside = sorted(key for key in self._found if below(key, BESIDE))
-        self._paths = outermost((*shared, *beside))
+        listed = {path.rstrip("/") for path in shared}
+        others = {key for key in self._found if below(key, BESIDE)}
+        if old is not None:
+            used = {*old.links.values(), *map(old.key, old.changes.shared)}
+            others |= self._found & {above for key in used for above in parents(key)}
+            others |= {key for key in used if not is_below(key, listed | others)} - listed
+        self._found |= others - listed
+        self._paths = outermost((*shared, *sorted(others - listed)))
 
     def _newly_found(self) -> Iterator[str]:
         old, new = self._old, self._new

@@ -172,17 +172,19 @@ def _predecessor(site: SiteFiles, before: App, new: ReleaseTree) -> ReleaseTree 
     name = site.pending.replaced
     if name is None or name == new.name or not site.has(name):
         return None
+    carrying.follow_renames(site.release(name, site.pending.releases[name]))
     old = site.release(name, site.pending.releases[name])
     old.adopt(new)
     return old
 
 
-def rescue(apps: Path, name: str, release: str) -> None:
+def rescue(apps: Path, name: str, release: str, saved: Path | None = None) -> None:
     """Set aside what an app wrote into a release, and is nowhere else. This blocks.
 
+    :param saved: a copy of the release that takes its place.
     :raises ReleaseError: that failed, so the release must stay.
     """
-    _explained(lambda: carrying.rescue(apps / name, release))
+    _explained(lambda: carrying.rescue(apps / name, release, saved))
 
 
 def _explained(work: Any) -> Any:
