@@ -32,7 +32,7 @@ from ood.errors import (
 )
 from ood.events import Event
 from ood.model.copies import Replaced
-from ood.model.document import App
+from ood.model.document import App, Document
 from ood.model.release import (
     KEEPING,
     OWN_DIRECTORY,
@@ -381,6 +381,15 @@ class Deployments:
             return
         await copies.pause(name)
         paused = self._app(name)
+
+        def back(document: Document) -> Document:
+            """Undo the switch, but not the settings that a user has changed meanwhile."""
+            now = msgspec.structs.replace(document.app(name), running=False)
+            if now.release is not None:
+                script = paused.script if order and order.script is not None else now.script
+                now = msgspec.structs.replace(now, script=script, node_choice=paused.node_choice)
+            return document.with_app(name, on_release(name, now, None)[0])
+
         try:
             await self._data.share(name, app, before, ())
             await self._switch(name, release, order)
@@ -389,7 +398,7 @@ class Deployments:
                 await self._machines.settled(name)
                 await self._machines.restart(name)  # only a restart watches its workers for a while
         except BaseException:
-            await self._store.update(lambda document: document.with_app(name, paused))
+            await self._store.update(back)
             await self._machines.settled(name)
             raise
         finally:

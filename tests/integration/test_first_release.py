@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import os
+from concurrent.futures import ThreadPoolExecutor
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.integration.test_releases import HOST, Load
 from tests.support.http import get
-from tests.support.ood import RunningOod
+from tests.support.ood import RunningOod, wait_until
 
 SERVER = """
 const fs = require('fs');
@@ -18,6 +19,12 @@ require('http').createServer((request, response) => {
   response.end(JSON.stringify({text: String(count)}));
 }).listen(process.env.PORT);
 """
+BROKEN = """
+const fs = require('fs');
+fs.writeFileSync('GATE', '');
+setInterval(() => fs.existsSync('GATE') || process.exit(1), 50);
+"""
+"""Fails once its file GATE is removed."""
 
 
 class FirstReleaseTests(SynchronousTestCase):
@@ -29,13 +36,20 @@ class FirstReleaseTests(SynchronousTestCase):
         self.addCleanup(service.close)
         service.start()
         site, broken = service.directory / "site", service.directory / "broken"
-        for directory, script in ((site, SERVER), (broken, "throw new Error('broken');")):
+        gate = service.directory / "gate"
+        for directory, script in ((site, SERVER), (broken, BROKEN.replace("GATE", str(gate)))):
             (directory / "data").mkdir(parents=True)
             (directory / "server.js").write_text(script)
         (site / "data/count").write_text("0")
         service.add(HOST, site)
         service.ood("config", "-a", HOST, "-s", "shared", "data")
-        self.assertEqual(service.run("deploy", HOST, os.fspath(broken)).returncode, 1)
+        with ThreadPoolExecutor() as pool:
+            failing = pool.submit(service.run, "deploy", HOST, os.fspath(broken))
+            wait_until(gate.exists, "the release starts")
+            service.ood("config", "-a", HOST, "-s", "domains", "meanwhile.example")
+            wait_until(lambda: gate.unlink(missing_ok=True) or failing.done(), "it fails")
+        self.assertEqual(failing.result().returncode, 1)
+        self.assertIn("meanwhile.example", service.ood("config", "-a", HOST))
         self.assertEqual(service.json("status", HOST)["release"], "")
         before = self.count()
         with Load(service.http_port) as load:
