@@ -293,6 +293,33 @@ class RestoreTests(MariadbTestCase):
         (gap,) = await self.engine.dump(self.site, self.directory_with())
         self.assertIn("in the database shop, the values of places.x are rounded", gap)
 
+    async def test_bytes_that_a_dump_replaces_are_named(self):
+        await self.sql(
+            "CREATE TABLE old (bad text, good text) CHARSET cp1251;"
+            "INSERT INTO old VALUES (x'd098', x'c8')"
+        )
+        (gap,) = await self.engine.dump(self.site, self.directory_with())
+        self.assertIn("old.bad has bytes that its character set doesn't define", gap)
+
+    async def test_emoji_in_members_and_defaults_come_back(self):
+        await self.sql(
+            "CREATE TABLE votes (kind enum('?', '👍', 'it''s', '👎') COLLATE utf8mb4_bin NOT NULL"
+            " DEFAULT '👎', tags set('a', 'b🔥', 'c') DEFAULT 'a,b🔥', why char(4) DEFAULT 'why?',"
+            " icon varchar(9) NOT NULL DEFAULT '📁', raw binary(2) DEFAULT x'ff00');"
+            "INSERT INTO votes (kind, tags) VALUES ('👍', 'b🔥,c')"
+        )
+        saved = await self.dumped()
+        self.assertEqual(await self.restore(saved), "")
+        await self.engine.compare(self.site, saved)
+        self.assertEqual(
+            await self.sql(
+                "INSERT INTO votes () VALUES (); SELECT kind, tags, why, icon, HEX(raw) FROM votes"
+            ),
+            ["👍\tb🔥,c\twhy?\t📁\tFF00", "👎\ta,b🔥\twhy?\t📁\tFF00"],
+        )
+        gaps = (await self.engine.dump_command(self.site)).gaps
+        self.assertEqual(re.findall(r"votes\.(\w+)", " ".join(gaps)), ["kind", "tags", "icon"])
+
     async def test_rows_that_were_written_without_checks_come_back(self):
         await self.sql(
             "CREATE TABLE odd (a int CHECK (a > 0), b int AS (1 / a), c char AS (CONCAT(a, 'xx')));"

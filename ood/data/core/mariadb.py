@@ -117,8 +117,9 @@ def readers(login: Login, of_routines: str) -> str:
     Describing a view can run its functions, so the first has no right that the site lacks. The text
     of routines takes the right to read those of all sites, so the second sees no table or view.
     """
+    rights = "SELECT, SHOW VIEW, EXECUTE, TRIGGER, EVENT, LOCK TABLES, CREATE TEMPORARY TABLES"
     return (
-        _user(login, "SELECT, SHOW VIEW, EXECUTE, TRIGGER, EVENT, LOCK TABLES")
+        _user(login, rights)
         + _user(replace(login, user=of_routines), "CREATE TEMPORARY TABLES")  # lets it connect
         + f"GRANT SELECT ON mysql.proc TO {', '.join(_accounts(of_routines))};\n"
     )

@@ -59,6 +59,11 @@ def query(database: str) -> str:
             charset_query(database),
             f"SELECT 'float', HEX(table_name), HEX(column_name) FROM {columns} "
             "AND data_type = 'float' AND numeric_scale IS NULL;\n",
+            f"SELECT 'question mark', HEX(table_name), {_column_with('column_type')} "
+            f"FROM {columns} AND character_set_name = 'utf8mb4' AND data_type NOT LIKE '%text' "
+            "AND (column_type LIKE '%?%' OR column_default LIKE '''%?%''');\n",
+            f"SELECT 'narrow', HEX(table_name), {_column_with('character_set_name')} "
+            f"FROM {columns} AND character_set_name NOT REGEXP '^(utf|ucs|latin1|binary)';\n",
             f"SELECT DISTINCT 'readable', HEX(table_name), '' FROM {columns};\n",
             f"SELECT 'transaction history', HEX(table_name), '' FROM {columns} "
             "AND generation_expression = 'ROW START' AND data_type = 'bigint';\n",
@@ -72,6 +77,10 @@ def charset_query(database: str) -> str:
         "SELECT 'charset', HEX(default_character_set_name), HEX(default_collation_name) "
         f"FROM information_schema.schemata WHERE schema_name = {_text(database)};\n"
     )
+
+
+def _column_with(detail: str) -> str:
+    return f"CONCAT(HEX(column_name), '00', HEX({detail}))"
 
 
 def _text(value: str) -> str:
@@ -117,15 +126,23 @@ class Catalog:
         tables = self.of("BASE TABLE", "SYSTEM VERSIONED")
         return all(table.detail in SNAPSHOT_ENGINES for table in tables)
 
-    def rounding(self) -> str:
-        """Return queries for the FLOAT columns with values that a dump rounds, for a catalog."""
+    def columns(self, kind: str) -> list[tuple[str, str, str]]:
+        """Return table, column and detail of the findings about columns that aren't a view's."""
         tables = set(self.names(*STORED))
+        found = ((entry.name, *entry.detail.partition("\0")) for entry in self.of(kind))
+        return [(table, column, detail) for table, column, _, detail in found if table in tables]
+
+    def changing(self, *, floats: bool) -> str:
+        """Return queries for the columns with values that a dump changes, for a catalog."""
+        tests = {
+            "narrow": "HEX({0}) != HEX(CONVERT(CONVERT({0} USING utf8mb4) USING {1}))",
+            **({"float": "{0} != CAST(CONCAT({0}) AS FLOAT)"} if floats else {}),
+        }
         return "".join(
-            f"SELECT 'float', '{table.encode().hex()}', '{column.encode().hex()}' "
-            f"FROM {identifier(table)} "
-            f"WHERE {identifier(column)} != CAST(CONCAT({identifier(column)}) AS FLOAT) LIMIT 1;\n"
-            for table, column in ((entry.name, entry.detail) for entry in self.of("float"))
-            if table in tables
+            f"SELECT '{kind}', '{table.encode().hex()}', '{column.encode().hex()}' "
+            f"FROM {identifier(table)} WHERE {test.format(identifier(column), charset)} LIMIT 1;\n"
+            for kind, test in tests.items()
+            for table, column, charset in self.columns(kind)
         )
 
     def removals(self, database: str, *kinds: str) -> list[str]:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from enum import Enum
 from itertools import pairwise
 
+from ood.data.core.mariadb_emoji import Spelling, corrections
 from ood.data.core.mariadb_lexer import DumpError, Statement, Token, assignments, shown
 from ood.data.core.mariadb_statements import (
     Definition,
@@ -83,11 +84,19 @@ class Target:
 
 class Translator:
     """:param names: names that the dump has for its own database.
+    :param spellings: columns whose definitions in the dump lack their emoji.
 
     :ivar remarks: differences from the dump that its user should know.
     """
 
-    def __init__(self, names: Collection[bytes], target: Target, events: Events) -> None:
+    def __init__(
+        self,
+        names: Collection[bytes],
+        target: Target,
+        events: Events,
+        spellings: Sequence[Spelling] = (),
+    ) -> None:
+        self._spellings = spellings
         self._names = names
         self._target = target
         self._events = events
@@ -205,6 +214,7 @@ class Translator:
         if definition.kind == b"EVENT" and definition.verb != b"DROP":
             yield from self._event(definition, tokens)
         if definition.kind == b"TABLE":
+            yield from corrections(self._spellings, list(tokens), definition)
             for feature in _MYSQL_ONLY.findall(statement.text):
                 self.remarks[f"MariaDB ignores {shown(feature)} in the {definition.title}"] = None
             for first, sign, value in zip(tokens, tokens[1:], tokens[2:], strict=False):

@@ -208,7 +208,9 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
 
     async def dump_command(self, login: Login) -> ClientProgram:
         command, details = await (await self._reader(login)).dump_command()
-        return replace(command, gaps=tuple(details.remarks()))
+        lost = [f"{at.table}.{at.column}" for at in details.spellings]  # only a backup has them
+        alone = replace(details, misspelled=[*details.misspelled, *lost])
+        return replace(command, gaps=tuple(alone.remarks()))
 
     async def compare(self, login: Login, directory: Path) -> None:
         await (await self._reader(login)).compare(directory)
@@ -231,10 +233,12 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
         return await to_the_end(staging.switch(_events(login), keep_old=keep_old))
 
     async def _load_in_place(self, login: Login, directory: Path) -> None:
-        session, charset = Session(self._clients, login), Details.read(directory).charset
+        session, details = Session(self._clients, login), Details.read(directory)
+        charset = details.charset
         with open_dump(directory / self.file) as dump:
             found = await dumps.inspect(self._clients, dump)
             job = await session.loading(found.names, Events.KEEP)
+            job = replace(job, spellings=details.spellings)
             await dumps.work_on(self._clients, dump, replace(job, rehearsal=True))
             catalog = await session.catalog()
             changed = all(charset) and charset != catalog.charset

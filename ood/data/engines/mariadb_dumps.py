@@ -25,7 +25,9 @@ from ood.data.clients import (
 )
 from ood.data.core import mariadb as sql
 from ood.data.core import mariadb_catalog as objects
+from ood.data.core import mariadb_emoji as emoji
 from ood.data.core.mariadb_catalog import Catalog
+from ood.data.core.mariadb_emoji import Spelling
 from ood.data.core.mariadb_translation import Events, Target
 from ood.data.engines import mariadb_program
 from ood.data.engines.mariadb_program import Compare, Inspect, Job, Load, Outcome
@@ -71,12 +73,18 @@ class Details(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar broken_views: the queries of views that aren't in the dump, by name.
     :ivar without_history: system-versioned tables of which the dump has only the current rows.
     :ivar rounded: FLOAT columns with values that have more digits than the server prints.
+    :ivar garbled: columns with bytes that don't survive the way to UTF-8 and back.
+    :ivar spellings: columns whose definitions have emoji, which the dump lacks.
+    :ivar misspelled: such columns whose emoji aren't known.
     """
 
     charset: tuple[str, str] = ("", "")
     broken_views: dict[str, str] = {}
     without_history: list[str] = []
     rounded: list[str] = []
+    garbled: list[str] = []
+    spellings: list[Spelling] = []
+    misspelled: list[str] = []
 
     @classmethod
     def of(cls, catalog: Catalog) -> Details:
@@ -109,6 +117,16 @@ class Details(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
                 f"the values of {name} are rounded to 6 digits, as in every dump of a FLOAT "
                 "column; change it to DOUBLE to keep them all"
                 for name in self.rounded
+            ),
+            *(
+                f"{name} has bytes that its character set doesn't define, and the dump replaces "
+                "them; correct these values, or change the column to a binary type"
+                for name in self.garbled
+            ),
+            *(
+                f"the dump has ? for any emoji in the default or the ENUM or SET of {name}; "
+                "correct its CREATE TABLE before you load it"
+                for name in self.misspelled
             ),
         ]
 
@@ -166,12 +184,27 @@ class Session:
 
     async def dump_command(self, *options: str) -> tuple[ClientProgram, Details]:
         catalog = await self.catalog()
-        details = Details.of(catalog)
-        if catalog.of("float") and not self._login.external:  # MySQL 5.7 can't tell
-            rounded = Catalog(await self.query(catalog.rounding(), COUNT_SECONDS)).of("float")
-            details = replace(details, rounded=[f"{at.name}.{at.detail}" for at in rounded])
+        details = await self._with_spellings(Details.of(catalog), catalog)
+        if queries := catalog.changing(floats=not self._login.external):  # MySQL 5.7 can't tell
+            changed = Catalog(await self.query(queries, COUNT_SECONDS))
+            rounded, garbled = (
+                [f"{at.name}.{at.detail}" for at in changed.of(kind)]
+                for kind in ("float", "narrow")
+            )
+            details = replace(details, rounded=rounded, garbled=garbled)
         dumper = self._dumper(catalog, details, *options)
         return replace(dumper, user=self._user.pw_name if self._user else ""), details
+
+    async def _with_spellings(self, details: Details, catalog: Catalog) -> Details:
+        found, unread = [], []
+        for table, column, column_type in catalog.columns("question mark"):
+            try:
+                lines = await self.query(emoji.query(table, column, column_type))
+            except DatabaseError:  # the user of a URL may have no temporary tables
+                unread.append(f"{table}.{column}")
+            else:
+                found.append(Spelling.of(table, column, lines))
+        return replace(details, spellings=[at for at in found if at.has_emoji], misspelled=unread)
 
     async def dump(self, directory: Path, *options: str) -> Details:
         dumper, details = await self.dump_command(*options)

@@ -19,6 +19,7 @@ from typing import IO
 import msgspec
 
 from ood.common.descriptors import file_with
+from ood.data.core.mariadb_emoji import Spelling
 from ood.data.core.mariadb_lexer import DumpError, Lexer, Statement
 from ood.data.core.mariadb_rows import content_of, differences
 from ood.data.core.mariadb_script import Script, Transcript, programs
@@ -54,6 +55,7 @@ class Load(msgspec.Struct, frozen=True, kw_only=True, tag=True):
     target: Target
     events: Events
     first: list[str] = []
+    spellings: list[Spelling] = []
     only_programs: bool = False
     optional_views: bool = False
     rehearsal: bool = False
@@ -96,7 +98,7 @@ def main(*_: str) -> int:
 
 
 def _load(job: Load) -> Outcome:
-    translator = Translator(job.names, job.target, job.events)
+    translator = Translator(job.names, job.target, job.events, job.spellings)
     token = b"ood" + secrets.token_hex(6).encode()  # a delimiter has at most 15 bytes
     dump = Lexer(sys.stdin.buffer.read)
     first = (Statement(text.encode(), 1) for text in job.first)

@@ -102,7 +102,9 @@ class Staging:
             job = await session.loading(
                 found.names or [self._login.database.encode()], Events.SUSPEND
             )
-            job = replace(job, first=first, optional_views=all(details.charset))
+            job = replace(
+                job, first=first, optional_views=all(details.charset), spellings=details.spellings
+            )
             return (await work_on(self._clients, dump, job)).remarks
 
     @asynccontextmanager
