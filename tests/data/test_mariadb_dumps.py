@@ -12,6 +12,7 @@ from ood.data.core.mariadb_lexer import DumpError, Lexer, Statement
 from ood.data.core.mariadb_script import Script
 from ood.data.core.mariadb_survey import survey
 from ood.data.core.mariadb_translation import Events, Target, Translator
+from ood.data.engines.mariadb_dumps import client
 from tests.support.mariadb import MariadbTestCase
 
 DUMPS = Path(__file__).with_name("mariadb_dumps")
@@ -164,6 +165,22 @@ class LoadTests(MariadbTestCase):
             remarks = await self.restore(self.directory_with(dump))
             self.assertEqual(await self.sql(QUESTIONS), answers, name)
             self.assertEqual("utf8mb4_0900_ai_ci" in remarks, name != "mysql-5.7", remarks)
+
+    async def test_dump_without_its_settings_keeps_times_and_keys(self):
+        await self.sql(
+            "SET sql_mode = 'NO_AUTO_VALUE_ON_ZERO', time_zone = '+00:00';"
+            "CREATE TABLE b (id int AUTO_INCREMENT PRIMARY KEY, at timestamp);"
+            "INSERT INTO b VALUES (0, '2001-09-09 01:46:40')"
+        )
+        dumper = client(self.site, "mariadb-dump", "--compact")
+        dump = await self.clients.run(dumper)
+        await self.admin.run("SET GLOBAL time_zone = '+02:00';")
+        try:
+            remarks = await self.restore(self.directory_with(dump))
+        finally:
+            await self.admin.run("SET GLOBAL time_zone = DEFAULT;")
+        self.assertEqual(await self.sql("SELECT id, UNIX_TIMESTAMP(at) FROM b"), ["0\t1000000000"])
+        self.assertIn("UTC", remarks)
 
     async def test_settings_for_the_server_are_left_out(self):
         remarks = await self.restore(

@@ -58,6 +58,14 @@ _SERVER_VARIABLES = re.compile(
 )
 _REPLICATION = {b"MASTER", b"SLAVE", b"REPLICA", b"REPLICATION", b"ALL"}
 _WITHOUT_USERS = "the dump's users and their rights were left out: the site has a user of its own"
+_OMITTED_SETTINGS = (
+    b", time_zone = '+00:00', foreign_key_checks = 0, "
+    b"sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES'"
+)
+"""What the rows of ``mysqldump --compact`` rely on, though it leaves out the lines that say so."""
+_WITHOUT_SETTINGS = (
+    "the dump names no time zone, so its times are read as UTC, as mysqldump writes them"
+)
 
 
 class Events(Enum):
@@ -100,7 +108,7 @@ class Translator:
         self._names = names
         self._target = target
         self._events = events
-        self._history = False
+        self._history = self._has_settings = False
         self.remarks: dict[str, None] = {}
 
     def translate(self, statement: Statement) -> bytes:
@@ -114,6 +122,7 @@ class Translator:
         if definition is not None and definition.kind == b"DATABASE":
             return self._database(definition, tokens[definition.rest :])
         edits = [*self._renamed(tokens), *self._collations(tokens), *self._settings(statement)]
+        edits += self._omitted_settings(statement)
         if definition is not None:
             edits += self._definition(statement, definition, tokens)
         return edited(statement.text, edits)
@@ -206,6 +215,16 @@ class Translator:
                 if self._target.is_mysql and self._target.version >= (8,):
                     modes = [mode for mode in modes if mode != b"NO_AUTO_CREATE_USER"]
                 yield token.start + 1, token.end - 1, b",".join(filter(None, modes))
+
+    def _omitted_settings(self, statement: Statement) -> Iterator[Edit]:
+        """Add them to the statement that mysqldump writes before its first table."""
+        for name, value in () if self._has_settings else assignments(statement):
+            if name.endswith((b"SQL_MODE", b"TIME_ZONE")):
+                self._has_settings = True
+            elif name == b"@SAVED_CS_CLIENT" and value:
+                self._has_settings = True
+                self.remarks[_WITHOUT_SETTINGS] = None
+                yield value[-1].end, value[-1].end, _OMITTED_SETTINGS
 
     def _definition(
         self, statement: Statement, definition: Definition, tokens: Sequence[Token]
