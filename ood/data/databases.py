@@ -20,6 +20,7 @@ from zope.interface import implementer
 from ood.common.atomic import replace_file
 from ood.common.background import Background, deferred
 from ood.data.clients import TakenError
+from ood.data.core.gaps import uses
 from ood.data.logins import LOOPBACK, namesake, url_of
 from ood.errors import ConflictError, NotFoundError, OodError, StartupError, UnavailableError
 from ood.interfaces.data import IDatabaseEngine, IDatabases
@@ -324,10 +325,13 @@ class Databases(Service):
     def sharing(self, app: str, login: Login) -> list[str]:
         return [
             name
-            for name in self.names()
-            for other in self.stored(name)
-            if name != app and name in self._apps()
-            if _is_same(login, other) and _host(other) == _host(login)
+            for name, site in sorted(self._apps().items())
+            if name != app
+            if uses(site.env, login)
+            or any(
+                _is_same(login, other) and _host(other) == _host(login)
+                for other in self.stored(name)
+            )
         ]
 
     async def remove(self, app: str, engine: str | None = None) -> None:

@@ -145,18 +145,17 @@ def _database_gaps(
     name: str, project: Project, env: Mapping[str, str], known: Iterable[Login]
 ) -> list[Gap]:
     """Describe the databases that a site uses and ood doesn't know."""
-    logins = [(login.engine, login.host.lower(), login.database) for login in known]
-    found = list(references(env))
+    logins, found = list(known), list(references(env))
     unknown = {
         reference[1:]: reference
         for reference in reversed(found)
-        if not any(reference.leads_to(*login) for login in logins)
+        if not any(map(reference.may_be, logins))
     }
     gaps = [
         _database_gap(name, reference.engine, f"the variable {reference.variable} leads to")
         for reference in reversed(unknown.values())
     ]
-    engines = {*(login[0] for login in logins), *(reference.engine for reference in found)}
+    engines = {*(login.engine for login in logins), *(reference.engine for reference in found)}
     if engines.isdisjoint({*SQL, MONGODB, ""}):
         with suppress(BrokenPackageError):
             needs = SiteDatabases(project).needs(())

@@ -48,6 +48,21 @@ class GapTests(SiteDataCase):
         (gap,) = self.gaps(replace(LOGIN, database="shop"), env={"OLD": URL})
         self.assertIn("OLD", gap)
 
+    def test_database_that_only_resembles_a_saved_one_is_named(self) -> None:
+        redis = replace(LOGIN, engine="redis", port=6380, database="0")
+        for env in (
+            {"DATABASE_URL": URL.replace("5432", "5433")},
+            {"REDIS_URL": "redis://localhost"},
+            {"DB_HOST": "localhost", "DB_NAME": "wiki"},
+            {"PGHOST": "localhost", "PGDATABASE": "legacy", "PGPORT": "5433"},
+        ):
+            self.assertEqual(len(self.gaps(LOGIN, redis, env=env)), 1, env)
+        for env in (
+            {"REDIS_URL": "redis://localhost:6380/2"},
+            {"DB_HOST": "localhost", "DB_NAME": "legacy", "DB_PORT": "{postgres.port}"},
+        ):
+            self.assertEqual(self.gaps(LOGIN, redis, env=env), [], env)
+
     def test_databases_in_env_files_and_host_variables_are_named(self) -> None:
         self.write(".env.production", 'export STORE="mongodb+srv://a:b@db.example/x" # main\r\n')
         mongodb, mysql = self.gaps(env={"MYSQL_HOST": "db.example"})

@@ -86,6 +86,9 @@ class CommandTests(SynchronousTestCase):
             "init", "admin", "--cwd", str(other), *(("--user", "daemon") if IS_ROOT else ())
         )
         self.addCleanup(service.run, "delete", "admin", "--purge")
+        service.ood("config", "-a", "admin", "-s", "env.DATABASE_URL", url.read_text())
+        self.assertIn("used by admin", service.run("database", "remove", "shop", "--yes").stderr)
+        service.ood("config", "-a", "admin", "--unset", "env.DATABASE_URL")
         service.ood("database", "add", "admin", "--url-file", str(url))
 
         self.assertIn("also used by admin", service.run("delete", "shop", "--purge").stderr)

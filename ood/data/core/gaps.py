@@ -7,6 +7,8 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 from urllib.parse import unquote
 
+from ood.model.logins import Login
+
 SCHEMES: Mapping[str, str] = {
     **dict.fromkeys(("postgres", "postgresql", "pg"), "postgres"),
     **dict.fromkeys(("mysql", "mysql2", "mariadb"), "mariadb"),
@@ -23,6 +25,7 @@ WORDS: Mapping[str, str] = {
     **dict.fromkeys(("DB", "DATABASE", "SQL", "TYPEORM"), ""),
 }
 """Database engines by the word in a variable's name; empty for any."""
+USUAL_PORTS: Mapping[str, int] = {"postgres": 5432, "mariadb": 3306, "redis": 6379}
 LOCAL_HOSTS = frozenset({"", "localhost", "127.0.0.1", "::1"})
 SYSTEM_DIRECTORIES = (
     *("/bin", "/sbin", "/lib", "/lib64", "/usr/bin", "/usr/sbin", "/usr/lib", "/usr/share"),
@@ -31,9 +34,11 @@ SYSTEM_DIRECTORIES = (
 )
 """Directories whose content belongs to packages, or isn't meant to last."""
 
-_URL = re.compile(r"(?:jdbc:)?([a-z0-9+]+)://(?:.*@)?(\[[^]]*\]|[^:/?;]*)[^/?]*/?([^?]*)", re.I)
+_URL = re.compile(
+    r"(?:jdbc:)?([a-z0-9+]+)://(?:.*@)?(\[[^]]*\]|[^:/?;]*)(?::(\d{0,5}))?[^/?]*/?([^?]*)", re.I
+)
 _HOST = re.compile(
-    rf"(?:.*_)?({'|'.join(WORDS)})_?(?:_CONNECTION__)?(?:HOST|HOSTNAME|SERVER)", re.I
+    rf"((?:.*_)?({'|'.join(WORDS)})_?(?:_CONNECTION__)?)(?:HOST|HOSTNAME|SERVER)", re.I
 )
 _PATH = re.compile(r"(?:--[\w-]+=)?(?:(?:file|sqlite3?):(?://)?)?(/[^?\0\n]*)(?:\?.*)?")
 
@@ -42,16 +47,39 @@ class Reference(NamedTuple):
     """A variable that leads to a database.
 
     :ivar engine: empty if unknown; so is ``database``.
+    :ivar port: 0 if unknown.
+    :ivar name: the database that another variable names, if this one has only the host.
     """
 
     variable: str
     engine: str
     host: str
     database: str
+    port: int = 0
+    name: str = ""
 
     def leads_to(self, engine: str, host: str, database: str) -> bool:
         same_host = self.host == host or {self.host, host} <= LOCAL_HOSTS
         return same_host and self.engine in {"", engine} and self.database in {"", database}
+
+    def may_be(self, login: Login) -> bool:
+        """Whether nothing that is known, including port and name, tells it apart from a login's."""
+        # A dump of Redis has all of a server's databases.
+        database = self.database if self.engine == "redis" else login.database
+        return (
+            self.leads_to(login.engine, login.host.lower(), database)
+            and (self.port == login.port or 0 in {self.port, login.port})
+            and (self.engine == "redis" or self.name in {"", database})
+        )
+
+
+def uses(env: Mapping[str, str], login: Login) -> bool:
+    """Whether variables lead to a database, and not just to its host."""
+    return any(
+        found.port if login.engine == "redis" else found.database or found.name
+        for found in references(env)
+        if found.may_be(login)
+    )
 
 
 def references(env: Mapping[str, str]) -> Iterator[Reference]:
@@ -59,11 +87,22 @@ def references(env: Mapping[str, str]) -> Iterator[Reference]:
     for variable, value in env.items():
         url, named = _URL.match(value), _HOST.fullmatch(variable)
         if url is not None and url[1].lower() in SCHEMES and "{" not in url[2]:
-            host = url[2].strip("[]").lower()
-            yield Reference(variable, SCHEMES[url[1].lower()], host, unquote(url[3]))
+            engine, host = SCHEMES[url[1].lower()], url[2].strip("[]").lower()
+            port = USUAL_PORTS.get(engine, 0) if url[3] is None else int(url[3] or 0)
+            yield Reference(variable, engine, host, unquote(url[4]), port)
         elif named is not None and value and "{" not in value:
             host = "" if value.startswith("/") else value.lower()  # a socket
-            yield Reference(variable, WORDS[named[1].upper()], host, "")
+            name = _beside(env, named[1], "DATABASE", "NAME", "DB")
+            number = _beside(env, named[1], "PORT")
+            port = int(number) if re.fullmatch("[0-9]{1,5}", number) else 0
+            yield Reference(variable, WORDS[named[2].upper()], host, "", port, name)
+
+
+def _beside(env: Mapping[str, str], prefix: str, *endings: str) -> str:
+    """Return the value of a variable that begins like a host's; empty if it is unknown."""
+    names = (prefix + (ending if prefix.isupper() else ending.lower()) for ending in endings)
+    value = next(filter(None, map(env.get, names)), "")
+    return "" if {"{", "$"} & {*value} else value
 
 
 def path_in(value: str) -> str:
