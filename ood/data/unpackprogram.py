@@ -20,7 +20,13 @@ from typing import IO
 
 from ood.common.atomic import FULL_ERRORS, room_bytes
 from ood.common.bootstrap import become
-from ood.data.core.dumpfiles import POSTGRES_CONTENTS, DumpError, RecodingCheck, check_beginning
+from ood.data.core.dumpfiles import (
+    POSTGRES_CONTENTS,
+    DumpError,
+    RecodingCheck,
+    check_beginning,
+    check_marked_utf8,
+)
 from ood.procmon.archives import formats
 from ood.procmon.archives.entry import ArchiveError, Entry
 from ood.text.encoding import encoding_of
@@ -127,6 +133,8 @@ def _as_utf8(content: IO[bytes]) -> Iterator[bytes]:
     first = content.read(PIECE_BYTES)
     encoding, skip = _encoding(first) or ("", 0)
     pieces = chain([first[skip:]], iter(partial(content.read, PIECE_BYTES), b""))
+    if first.startswith(codecs.BOM_UTF8):
+        check_marked_utf8(first[skip:])
     if encoding not in WIDE_ENCODINGS:
         yield from pieces
         return

@@ -37,6 +37,8 @@ LOADED = {
     b"SELECT 'last'; END; INSERT INTO notes VALUES (f());": "last",
 }
 REFUSED = {
+    b"-- PostgreSQL database dump\nSELECT pg_catalog.setval('public.s', 7, true);\n"
+    b"-- PostgreSQL database dump complete\n": "--data-only",
     b"": "is empty",
     b"\n": "is empty",
     b"-- nothing\nSET client_encoding = 'UTF8';\n": "is empty",

@@ -139,6 +139,12 @@ class UnpackingTests(TestCase):
         await self.assert_refused("made in latin1", as_powershell(MYSQL, "cp850"), "mariadb")
         await self.assert_refused("cut off", as_powershell(SQL)[:-1])
 
+    async def test_dump_that_an_editor_has_recoded_is_refused(self):
+        recoded = MYSQL.decode("latin-1").encode("utf-8-sig")
+        await self.assert_refused("made in latin1", recoded, "mariadb")
+        recoded = codecs.BOM_UTF8 + b"SET client_encoding = 'LATIN1';\n" + SQL
+        await self.assert_refused("made in LATIN1", recoded)
+
     async def test_other_files_are_refused_by_what_they_are(self):
         for cause, content, engine in (
             ("from MySQL or MariaDB", MYSQL, "postgres"),
@@ -146,6 +152,8 @@ class UnpackingTests(TestCase):
             ("from PostgreSQL", b"PGDMP\1\16", "redis"),
             ("from PostgreSQL", b"SET statement_timeout = 0;", "mariadb"),
             ("from SQLite", b"PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;", "postgres"),
+            ("append-only", b"REDIS0009\xfa\x0caof-preamble\xc0\x01", "redis"),
+            ("append-only", b"REDIS0010\xfa\x08aof-base\xc0\x01", "redis"),
             ("not a dump of Redis", b"SET a 1", "redis"),
             ("empty", b"\n", "mariadb"),
             ("empty", gzip.compress(b""), "postgres"),

@@ -11,6 +11,8 @@ POSTGRES_CONTENTS = "toc.dat"
 """First file of a dump by ``pg_dump --format=tar``, or ``--format=directory``."""
 RUNS_MAX = 10_000
 """Runs of non-ASCII characters after which it is clear whether a text is garbled."""
+REDIS_HEADER_BYTES = 256
+"""Room for the fields in which a dump of Redis describes itself."""
 CONSOLE_PAGES = ("cp437", "cp850")
 """Code pages in which PowerShell decodes the output of programs in America and Western Europe."""
 ON_WINDOWS = "let the program write the file: pg_dump --file FILE, or mysqldump --result-file FILE"
@@ -51,6 +53,7 @@ _DECLARED = re.compile(
     r"^(?:/\*!\d+ )?SET (?:NAMES|client_encoding =) '?(?!utf|unicode)(\w+)",
     re.IGNORECASE | re.MULTILINE,
 )
+_APPEND_ONLY = re.compile(rb"\xfa(?:\x0caof-preamble|\x08aof-base)\xc0\x01")
 _RUN = re.compile(r"[^\x00-\x7f]+")
 
 
@@ -75,6 +78,9 @@ def check_beginning(head: bytes, engine: str) -> None:
     if head.startswith(_ENCRYPTED):
         raise DumpError("it is encrypted", "decrypt it first")
     found, title = _origin(head), TITLES[engine]
+    if engine == "redis" and _APPEND_ONLY.search(head, 0, REDIS_HEADER_BYTES):
+        hint = "make a dump of a server that has read it: redis-cli --rdb FILE"
+        raise DumpError("it is an append-only file, whose latest changes would be lost", hint)
     if found == title:
         return
     if found:
@@ -106,6 +112,19 @@ def _origin(head: bytes) -> str:
             return title
     found = (title for mark, title in _SIGNATURES if re.search(mark, preamble, re.MULTILINE))
     return next(found, "")
+
+
+def check_marked_utf8(head: bytes) -> None:
+    """Check a text that had the byte-order mark of UTF-8, which only an editor adds.
+
+    :raises DumpError: the server would read it in another encoding.
+    """
+    declared = _DECLARED.search(head.partition(b"CREATE TABLE")[0].decode("latin-1"))
+    if declared and declared[1].lower() not in {"binary", "sql_ascii"}:
+        raise DumpError(
+            f"it was made in {declared[1]}, but saved as UTF-8",
+            "load the original, or correct its SET NAMES or SET client_encoding",
+        )
 
 
 class RecodingCheck:

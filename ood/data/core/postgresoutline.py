@@ -141,7 +141,7 @@ class Outline:
 
     def _note(self, statement: Statement, kind: Kind) -> None:
         database = self._databases[self.database]
-        if kind is Kind.ROWS:
+        if kind is Kind.ROWS or statement.head.startswith("SELECT PG_CATALOG . SETVAL "):
             database.has_rows = True
         elif kind is Kind.DEFINITION:
             database.has_definitions = True
