@@ -129,9 +129,11 @@ def _serve(
         page = localreply.malformed(431, "the request's headers are too long")
         downstream.page(context.sites.customize_page(page, site))
         return
-    if routed.app in context.asleep:
+    if routed.app in context.asleep and not original.upgrade:
         request = routed.request
-        if is_check(request.method, request.target, original.fields, context.asleep[routed.app]):
+        rewritten = routed.below + request.target != original.target
+        health_path = None if rewritten else context.asleep[routed.app]
+        if is_check(request.method, request.target, original.fields, health_path):
             downstream.page(localreply.asleep())
             return
     if site not in context.https_policy.unaffected:

@@ -6,7 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.proxy.limits import SERVE_STALE_AFTER_SECONDS
 from tests.support.apps import nodes
-from tests.support.http import Answer, Client
+from tests.support.http import Answer, Client, get, get
 from tests.support.ood import RunningOod, wait_until
 
 SERVER = """
@@ -73,3 +73,27 @@ class SleepingSiteTests(SynchronousTestCase):
         self.sleep()
         self.assertIn(b"asleep", self.ask("/login").body)
         self.assertIn(b"process", self.ask("/login", "POST").body)
+
+    def test_websocket_of_a_monitor_reaches_the_app(self) -> None:
+        self.sleep()
+        fields = {"User_Agent": "Uptime-Kuma", "Connection": "Upgrade", "Upgrade": "websocket"}
+        self.assertIn(b"process", get(self.service.http_port, "blog.localhost", **fields).body)
+
+    def test_page_that_is_rewritten_to_the_health_path_reaches_the_app(self) -> None:
+        self.configure("healthPath", "/index")
+        self.configure("rewrites./report", "/index")
+        self.sleep()
+        self.assertIn(b"asleep", self.ask("/index?full").body)
+        self.assertIn(b"process", self.ask("/report").body)
+
+    def test_websocket_of_a_monitor_reaches_the_app(self) -> None:
+        self.sleep()
+        fields = {"User_Agent": "Uptime-Kuma", "Connection": "Upgrade", "Upgrade": "websocket"}
+        self.assertIn(b"process", get(self.service.http_port, "blog.localhost", **fields).body)
+
+    def test_page_that_is_rewritten_to_the_health_path_reaches_the_app(self) -> None:
+        self.configure("healthPath", "/index")
+        self.configure("rewrites./report", "/index")
+        self.sleep()
+        self.assertIn(b"asleep", self.ask("/index?full").body)
+        self.assertIn(b"process", self.ask("/report").body)
