@@ -11,7 +11,7 @@ import msgspec
 
 from ood.control.machines import Machines
 from ood.control.parts import Parts
-from ood.model.document import HTTPS_PORT, App
+from ood.model.document import HTTPS_PORT, App, Document
 from ood.model.schema import changed_settings
 from ood.model.status import Advice, AppCertificate, AppStatus
 
@@ -57,6 +57,7 @@ class AppStatuses:
             status,
             trouble=(
                 *unsaved,
+                *_without_site(self._store.document, name),
                 *status.trouble,
                 *self._machines.trouble(name),
                 *self._parts.trouble(name),
@@ -80,6 +81,15 @@ class AppStatuses:
         suffix = "" if port == HTTPS_PORT else f":{port}"
         hosts = [host for host in certificate.names if not host.startswith("*")]
         return [f"https://{host}{suffix}" for host in hosts]
+
+
+def _without_site(document: Document, name: str) -> Iterator[str]:
+    site = document.missing_site(name)
+    if site and document.apps[name].is_site:
+        yield (
+            f"it is closed to visitors as a part of {site}, which doesn't exist: restore or create "
+            "that site, or remove the setting partOf"
+        )
 
 
 def open_tool(name: str, app: App) -> tuple[Advice, ...]:

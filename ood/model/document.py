@@ -353,6 +353,10 @@ class App(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
         return {}
 
 
+CLOSED = App(maintenance=Maintenance())
+"""Stands in for a site whose guards are unknown."""
+
+
 class Document(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     schema: int = SCHEMA_VERSION
     settings: Settings = Settings()
@@ -371,11 +375,21 @@ class Document(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return tuple(one for one, app in self.apps.items() if app.part_of == name != one)
 
     def enclosing(self, name: str) -> tuple[App, ...]:
-        """Return the site that the app ``name`` is a part of, that site's site, and so on."""
+        """Return the site that the app ``name`` is a part of, that site's site, and so on.
+
+        One that doesn't exist counts as :data:`CLOSED`, since its guards are unknown.
+        """
+        return tuple(self.apps.get(site, CLOSED) for site in self._above(name))
+
+    def missing_site(self, name: str) -> str:
+        """Return the name of the enclosing site of ``name`` that doesn't exist, if there is one."""
+        return next((site for site in self._above(name) if site not in self.apps), "")
+
+    def _above(self, name: str) -> list[str]:
         names = [name]
-        while (site := self.apps[names[-1]].part_of or "") in self.apps and site not in names:
+        while (site := self.apps.get(names[-1], CLOSED).part_of) and site not in names:
             names.append(site)
-        return tuple(self.apps[site] for site in names[1:])
+        return names[1:]
 
     def inherits_guards(self, name: str) -> bool:
         """Whether the app ``name`` is a part of a site that may refuse a client."""
@@ -396,6 +410,10 @@ class Document(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     def sites(self) -> Document:
         """Return the document with only the apps that serve visitors."""
         apps = {name: app for name, app in self.apps.items() if app.is_site}
+        others = self.apps.keys() - apps.keys()
+        for name in [name for name, app in apps.items() if app.part_of in others]:
+            site = next((above for above in self._above(name) if above not in others), None)
+            apps[name] = msgspec.structs.replace(apps[name], part_of=site)
         return msgspec.structs.replace(self, apps=apps)
 
 

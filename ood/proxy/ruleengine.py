@@ -16,8 +16,7 @@ from twisted.logger import Logger
 
 from ood.common.background import Background, InThread
 from ood.common.clock import Throttle
-from ood.model.document import App, Document
-from ood.model.rules import Maintenance
+from ood.model.document import CLOSED, Document
 from ood.proxy import limits
 from ood.proxy.contentguards import guard_file, guard_part
 from ood.proxy.core.forward import Peer, client_key
@@ -73,7 +72,9 @@ class RuleEngine:
         self._trusted = among(settings.trusted_proxies)
         self._proxy_protocol_peers = among(settings.proxy_protocol)
         self.behind_proxy = bool(settings.trusted_proxies or settings.proxy_protocol)
-        self._sites = {name: self._rules(name, document) for name in document.apps}
+        sites = {name: self._rules(name, document) for name in document.apps}
+        missing = {site.part_of for site in sites.values() if site.part_of} - set(sites)
+        self._sites = sites | {name: SiteRules(name, CLOSED) for name in missing}
         self._parts = frozenset(name for name, site in self._sites.items() if site.part_of)
         for name in list(self._holding):
             app = document.apps.get(name)
@@ -92,7 +93,7 @@ class RuleEngine:
         except Exception:
             # Otherwise this site would be open, and no other would get its rules.
             self.log.failure("{app} is closed, because its rules can't be used", app=name)
-            return SiteRules(name, App(maintenance=Maintenance()))
+            return SiteRules(name, CLOSED)
 
     def use_files(self, files: Mapping[str, SiteFiles]) -> None:
         """Use the contents of the sites' files, by app."""

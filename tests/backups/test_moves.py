@@ -249,6 +249,13 @@ class MoveTests(SynchronousTestCase):
             told = self.failureResultOf(refused, ConflictError).value.message
             self.assertIn("the guards of shop cover its part stock", told)
 
+    def test_part_of_an_unguarded_site_stays_open_after_moving_alone(self) -> None:
+        self.old.make("front", port=3002)
+        self.old.make(release=NEW, part_of="front")
+        for side in self.moved(self.old, self.new):
+            self.successResultOf(side)
+        self.assertFalse(self.new.store.document.inherits_guards("shop"))
+
     def test_silence(self) -> None:
         """If the CLI goes silent, the target times out and removes the partial site."""
         *_, arriving = self.moved(self.old, self.new, last=5)

@@ -7,6 +7,8 @@ import shutil
 from collections.abc import Awaitable, Callable, Mapping
 from shlex import quote
 
+from msgspec.structs import replace
+
 from ood.backups.context import Progress
 from ood.backups.errors import NoRoomError
 from ood.backups.moves.differences import complete
@@ -115,10 +117,23 @@ class Arrival(MoveSide):
         occasion = self.context.data.occasion("the move", apps=(self.name,))
         self._record(occasion=occasion.name)
         loaded = await self.context.data.load(self.name, last, spent=True, occasion=occasion)
+        notes = (*loaded.notes, *await self._leave_site())
         app = self.context.store.document.app(self.name)
         if app.running and app.type != JOB:  # a job that starts now would run twice
             await self.context.start(self.name)
-        return MoveState(notes=loaded.notes)
+        return MoveState(notes=notes)
+
+    async def _leave_site(self) -> tuple[str, ...]:
+        """Detach a part from a site that stays behind, without which it would be closed.
+
+        Only parts of sites without guards can move.
+        """
+        store, name = self.context.store, self.name
+        app = store.document.app(name)
+        if not app.is_site or not app.part_of or app.part_of in store.document.apps:
+            return ()
+        await store.update(lambda now: now.with_app(name, replace(now.app(name), part_of=None)))
+        return (f"{name} is no longer a part of {app.part_of}, which is not on that machine",)
 
     async def _expect(self, _: MoveStep) -> MoveState:
         self._record(state=EXPECT)
