@@ -15,6 +15,7 @@ from ood.model.apptypes import PROXY
 from ood.model.copies import KeptCopy, Occasion, rollback_command
 from ood.model.document import App, Document
 from ood.model.moves import COPY, HOLD, LEAVE, MoveState, MoveStep
+from ood.model.rules import PathRule
 from ood.model.upstreams import UPSTREAMS
 
 KEPT = ("port", "default", "domains", "https", "hsts", "tls", "access_log", "error_pages")
@@ -22,13 +23,23 @@ KEPT = ("port", "default", "domains", "https", "hsts", "tls", "access_log", "err
 
 
 def forwarding(name: str, app: App, upstream: str) -> App:
-    """Return the settings of a site that forwards requests to its new machine."""
+    """Return the settings of a site that forwards requests to its new machine.
+
+    Address rules stay, since the new machine may take every visitor for this one.
+    """
     if not app.is_site:
         return msgspec.structs.replace(app, running=False)
     implicit = {name, f"{name}.localhost"}
     kept = {
         **{key: getattr(app, key) for key in KEPT},
         "domains": tuple(host for host in app.hosts(name) if host not in implicit),
+        "allow": app.allow,
+        "deny": app.deny,
+        "rules": {
+            path: PathRule(allow=rule.allow, deny=rule.deny)
+            for path, rule in app.rules.items()
+            if rule.allow is not None or rule.deny is not None
+        },
     }
     return App(type=PROXY, upstreams=UPSTREAMS.parse(upstream), running=app.running, **kept)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 import ssl
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from ipaddress import ip_address, ip_network
@@ -54,6 +54,8 @@ PASSTHROUGH = "passthrough"
 """Value of ``tls`` for a site that terminates TLS itself."""
 SETTINGS = ("acmeAgreeTos", "acmeEmail")
 """Settings for renewing certificates, copied unless the other machine has its own."""
+BY_ADDRESS = ("allow", "deny", "rules", "rateLimit", "maintenanceAllow")
+"""Settings that may depend on a visitor's address."""
 
 
 class UnreachableError(OodError):
@@ -247,8 +249,10 @@ class _Move:
         self._gaps = first.get("gaps", ())
         target = await there.step(RECEIVE, size=first["size"])
         await deferToThread(ssh.check_owner, target["directory"])
+        seen = source = ""
         if status["urls"]:
-            await deferToThread(check_reachable, self._peer.address, target)
+            source = await deferToThread(check_reachable, self._peer.address, target)
+            seen = await deferToThread(ssh.client_address)
         self._progress.now(f"sending {decimal_size(first['size'])} to {ssh.host}")
         await send(ssh, full_copy(first), f"{target['directory']}/{FIRST}")
         await self._check()
@@ -257,6 +261,7 @@ class _Move:
         loaded = await there.step(LOAD)
         name = PASSTHROUGH if config["tls"] == PASSTHROUGH else _name(status)
         upstream = await deferToThread(upstream_of, self._peer.address, target, name)
+        trusted = await self._gain_trust(seen) if source else []
         await there.step(EXPECT)
         await self._cut_over(upstream)
         try:
@@ -265,7 +270,8 @@ class _Move:
                 await self._configure()
         except OodError as error:  # the site has moved, even if some settings are missing
             self._session.output.remark(f"some settings may not have been copied: {error}")
-        return {**last, "notes": loaded.get("notes", ())}
+        untrusted = "" if not source or _among(source, trusted) else source
+        return {**last, "notes": [*loaded.get("notes", ()), *_guard_notes(config, untrusted)]}
 
     async def _check(self) -> None:
         """Test the first copy on the other machine, and install the servers that it lacks."""
@@ -299,19 +305,46 @@ class _Move:
                 "there",
             ) from None
 
+    async def _gain_trust(self, address: str) -> list[str]:
+        """Make the other machine trust ``address`` as a proxy; return all that it trusts."""
+        known: list[str] = (await self._client.ask("GET", "/settings"))["trustedProxies"]
+        if not address or _among(address, known):
+            return known
+        try:
+            await self._client.ask("PATCH", "/settings", {"trustedProxies": [*known, address]})
+        except ApiError as error:
+            self._session.output.remark(f"{address} was not added to trustedProxies: {error}")
+            return known
+        return [*known, address]
+
     async def _configure(self) -> None:
-        """Make the other machine trust this one as a proxy, and copy the settings for certificate
-        renewal.
-        """
+        """Copy the settings for certificate renewal."""
         here = await self._session.client.ask("GET", "/settings")
         there = await self._client.ask("GET", "/settings")
         changes = {key: here[key] for key in SETTINGS if there[key] is None and here[key]}
-        address = await deferToThread(self._peer.ssh.client_address)
-        known = there["trustedProxies"]
-        if address and not any(ip_address(address) in ip_network(one) for one in known):
-            changes["trustedProxies"] = [*known, address]
         if changes:
             await self._client.ask("PATCH", "/settings", changes)
+
+
+def _among(address: str, networks: Sequence[str]) -> bool:
+    return any(ip_address(address) in ip_network(network) for network in networks)
+
+
+def _guard_notes(config: Mapping[str, Any], untrusted: str) -> Iterator[str]:
+    """Describe how the site's guards treat forwarded visitors differently.
+
+    :param untrusted: the address from which they are forwarded, unless it is trusted there.
+    """
+    if config["clientCa"]:
+        yield (
+            "all forwarded visitors are refused, because client certificates can't be forwarded: "
+            "change the site's DNS records now"
+        )
+    if untrusted and any(config[key] for key in BY_ADDRESS):
+        yield (
+            f"if forwarded visitors arrive from {untrusted}, address rules and rate limits take "
+            f"them all for one client: add {untrusted} to its trustedProxies"
+        )
 
 
 def _name(status: Mapping[str, Any]) -> str:
@@ -320,14 +353,15 @@ def _name(status: Mapping[str, Any]) -> str:
     return next((name for name in names if not name.startswith("*")), "")
 
 
-def check_reachable(address: str, target: Mapping[str, Any]) -> None:
-    """Connect to the other machine as visitors do.
+def check_reachable(address: str, target: Mapping[str, Any]) -> str:
+    """Connect to the other machine as visitors do; return this machine's address for that.
 
     :raises UnreachableError: the machine can't be reached from here.
     """
     port = target["httpPort"] or target["httpsPort"]
     try:
-        socket.create_connection((address, port), CONNECT_SECONDS).close()
+        with socket.create_connection((address, port), CONNECT_SECONDS) as connection:
+            return str(connection.getsockname()[0])
     except OSError as error:
         raise UnreachableError(
             f"this machine can't send visitors to {address}, port {port}: {error}",
