@@ -526,6 +526,18 @@ class MakingTests(ReleasesCase):
             self.assertEqual(record["found"].get("type"), expected, record)
 
     @run
+    async def test_unreadable_site_file_stops_the_build(self) -> None:
+        (self.site / "ood.json").symlink_to("../shared/ood.json")
+        error = await self.refused(ReleaseError)
+        self.assertIn("ood.json is not a readable file", error.message)
+
+    @run
+    async def test_invalid_package_file_is_named(self) -> None:
+        self.write("site/package.json", '{"ood": {"deny": ["all"]}')
+        error = await self.refused(ReleaseError)
+        self.assertIn("package.json is not valid JSON", error.message)
+
+    @run
     async def test_type_errors(self) -> None:
         """Type errors don't fail the build as long as the compiler emitted the server."""
         (self.site / "server.js").unlink()

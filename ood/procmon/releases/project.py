@@ -413,7 +413,11 @@ class ProjectBuild:
 
 def copy_package_file(files: Directory, steps: Steps) -> None:
     """Copy a package.json into place, as the app's own setup command would."""
-    if package := package_elsewhere(files):
+    try:
+        package = package_elsewhere(files)
+    except BrokenPackageError as error:
+        raise ReleaseError(str(error), "correct it") from None
+    if package:
         steps.begin(f"using {package}")
         steps.write(PACKAGE, files.text(package) or "")
 

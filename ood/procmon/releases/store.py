@@ -32,7 +32,7 @@ from ood.model.document import App, Settings
 from ood.model.nodeversions import NodeChoice
 from ood.model.placeholders import with_databases
 from ood.model.release import Order, Release, placed
-from ood.model.sitefile import SiteFile, read_site_file
+from ood.model.sitefile import OWN_FILE, SiteFile, read_site_file
 from ood.model.valuetypes import DURATION_MS_MAX
 from ood.procmon.appdata.store import rescue
 from ood.procmon.core import environment, releases
@@ -250,7 +250,7 @@ class ReleaseStore(TaskService):
         if own_lock:
             await lock(steps, await self._first_runtime(app, steps))
         else:
-            site = read_site_file(name, Directory(target, confined=True).text)
+            site = _site_file(name, Directory(target, confined=True))
         digest = await self._digest(name, app, order, target)
         app, order = _with_site_file(app, order, site)
         copy_package_file(Directory(target, confined=True), steps)
@@ -444,6 +444,16 @@ def _with_variables(found: Mapping[str, Any], env: Mapping[str, str]) -> Mapping
     if not env or found.get("type") == STATIC:
         return found
     return {**found, "env": {**env, **found.get("env", {})}}
+
+
+def _site_file(name: str, files: Directory) -> SiteFile:
+    """Read the site's own file. It may hold guards, so an unreadable one doesn't count as none."""
+    if files.text(OWN_FILE) is None and OWN_FILE in files.names(""):
+        raise ReleaseError(
+            f"{OWN_FILE} is not a readable file of the project",
+            "if it is a symbolic link, replace it with the file itself",
+        )
+    return read_site_file(name, files.text)
 
 
 def _with_site_file(app: App, order: Order, site: SiteFile) -> tuple[App, Order]:
