@@ -213,6 +213,30 @@ class WhatIsDataTests(HandoverCase):
             self.update()
         self.assert_set_aside({})
 
+    def test_shared_file_keeps_its_content_at_another_depth(self) -> None:
+        names = {"a.csv": "old/2020/a.csv", "docs/b.csv": "b.csv", "c.csv": "uploads/c.csv"}
+        put(self.update("docs/a.css"), *names, "uploads/a.png")
+        release = self.update("docs/a.css")
+        (release / "old/2020").mkdir(parents=True)
+        for name, moved in names.items():
+            (release / name).rename(release / moved)
+        for _ in range(2):
+            self.update("docs/a.css")
+            self.assert_has(*names.values())
+            self.assert_lacks(*names)
+
+    def test_renamed_shared_directory_keeps_its_content(self) -> None:
+        put(self.update(), "inbox/a.csv", "outbox/a.csv")
+        release = self.update()
+        (release / "done").mkdir()
+        (release / "inbox").rename(release / "done/monday")
+        (release / "outbox").rename(release / "sent")
+        put(release, "inbox/a.csv", "outbox/a.csv", text="next")
+        for _ in range(2):
+            self.update()
+            self.assert_has("done/monday/a.csv", "sent/a.csv")
+            self.assert_has("inbox/a.csv", "outbox/a.csv", text="next")
+
     def test_data_stays_when_its_path_is_taken_out_of_shared(self) -> None:
         self.app = replace(self.app, shared=("content",))
         put(self.update("content/a.md"), "uploads/a.png", "db.json", "content/b.md")
@@ -525,6 +549,18 @@ class OwnDirectoryTests(HandoverCase):
         self.successResultOf(self.keeper.gather("shop", self.app, before))
         self.update()
         self.assert_has("uploads/a.png")
+
+    def test_shared_code_that_was_edited_after_a_return_to_cwd_is_named(self) -> None:
+        put(self.cwd, "pages/a.md", "pages/same.md")
+        self.app = replace(self.app, shared=("pages",))
+        self.update("pages/a.md")
+        before, self.app = self.app, replace(self.app, release=None)
+        self.successResultOf(self.keeper.gather("shop", self.app, before))
+        put(self.cwd, "pages/a.md", "pages/b.md", text="edited")
+        for name in ("a.md", "b.md"):
+            os.utime(self.cwd / "pages" / name, (0, 0))
+        self.update("pages/a.md")
+        self.assertRegex(self.notes, f"stay in {self.cwd}: pages/a.md, pages/b.md$")
 
     def test_directory_restored_as_a_release_keeps_what_the_next_one_lacks(self) -> None:
         release = self.path(self.build("server.js", "removed.js", "db.json"))

@@ -112,24 +112,28 @@ def _is_joined(first: Tree, first_path: str, second: Tree, second_path: str) -> 
 
 
 def follow_renames(release: ReleaseTree) -> None:
-    """Move the shared files whose links the app has renamed to their new names.
+    """Move the shared paths whose links the app has renamed to their new names.
 
     Otherwise the next file with the old name would replace them, as when a journal is rotated.
     """
     data = release.site.data
     keys = {
         release.tree.relative(place, data.path / release.key(place)): release.key(place)
-        for place, version in release.handover.linked.items()
-        if version is not None and release.linked_key(place) is None
+        for place in release.handover.linked
+        if release.linked_key(place) is None
     }
     moved = set()
     for tree in (release.tree, data) if keys else ():
         for path in (path for path, version in tree.files().items() if is_link(version)):
             key = keys.get(tree.link_text(path) or "")
-            is_interrupted_move = tree is data and path == key
-            if key is None or is_interrupted_move or _is_open_database(data, key):
+            if key is None or _is_open_database(data, key):
                 continue
-            if data.is_real(key) and not data.is_directory(key):
+            if tree is data and (path == key or below(path, key)):  # as after an interrupted move
+                continue
+            if data.is_directory(key):
+                tree.remove(path)
+                tree.take(data, key, path)
+            elif data.is_real(key):
                 tree.join(data, key, path, replace=True)
                 moved.add(key)
     for key in moved:

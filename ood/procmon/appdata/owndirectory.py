@@ -86,7 +86,8 @@ def catch_up(release: ReleaseTree, cwd: str, since_ns: int | None) -> None:
             place = release.places(path)[0]
             source, target = Path(cwd, path), release.tree.path / place
             exists = os.path.lexists(target)
-            if _is_source(path) and (exists or os.path.dirname(place) in release.held):
+            is_code = _is_source(path) and (exists or os.path.dirname(place) in release.held)
+            if is_code and release.resolve(place)[0] is release.tree:  # a shared file is data
                 continue
             with suppress(OSError):  # it is named below
                 if exists and (since_ns is None or _is_copy(source, status, target)):
