@@ -107,6 +107,20 @@ class SameMachineTests(RestoreCase):
             told, r"Restored as of .*: fresh\nRestored from an older backup, .*: stale"
         )
 
+    def test_restoring_a_proxy_over_another_kind_can_be_undone(self) -> None:
+        self.old.ood("init", "shop", "--upstream", f"unix:{self.old.directory}/app.sock")
+        self.back_up()
+        self.old.ood("delete", "shop", "--yes")
+        pages = self.old.directory / "pages"
+        pages.mkdir()
+        (pages / "index.html").write_text("old")
+        self.old.ood("init", "shop", "--static", str(pages))
+        undo = re.search("To undo that: ood (.*)", self.old.ood("restore", "shop", "--yes"))
+        assert undo is not None, "no undo was printed"
+        self.old.ood(*undo[1].split(), "--yes")
+        self.old.ood("start", "shop")
+        self.assertEqual(get(self.old.http_port, "shop").body, b"old")
+
     def test_failed_init_keeps_the_data_of_a_deleted_site(self) -> None:
         self.site("shop")
         orders = self.old.home / "apps/shop/data/orders"

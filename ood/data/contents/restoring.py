@@ -258,7 +258,8 @@ class Restoration:
         name, plan, app = target.name, target.plan, self._former(target)
         inventory = await self._saver.inventory(name, app)
         old = [login for login in inventory.databases if login.engine not in target.work.created]
-        if not plan.trees:
+        becomes_proxy = is_new_here(plan.app) and not is_new_here(target.before)
+        if not plan.trees and not becomes_proxy:  # only a whole copy brings a site's kind back
             loaded = [login for login in old if login.engine in target.work.staged]
             return app, Inventory(trees={}, databases=loaded)
         trees = {tree: path for tree, path in inventory.trees.items() if tree != CWD}
