@@ -320,6 +320,37 @@ class RestoreTests(MariadbTestCase):
         gaps = (await self.engine.dump_command(self.site)).gaps
         self.assertEqual(re.findall(r"votes\.(\w+)", " ".join(gaps)), ["kind", "tags", "icon"])
 
+    async def test_values_that_a_migration_moves_during_the_dump_come_back(self):
+        await self.sql("CREATE TABLE a (id int);" + ORDERS)
+        waiting = "SELECT 1 FROM information_schema.processlist WHERE state LIKE '{}'"
+        migration = Deferred.fromCoroutine(
+            self.admin.run(
+                f"USE {self.site.database}; LOCK TABLES a WRITE, orders WRITE;\nDELIMITER //\n"
+                f"WHILE NOT EXISTS ({waiting.format('%metadata lock')}) "
+                "DO DO SLEEP(0.2); END WHILE// ALTER TABLE orders ADD number int// "
+                "UPDATE orders SET number = id// ALTER TABLE orders DROP id//"
+            )
+        )
+        while not await self.admin.run(waiting.format("User sleep")):
+            pass
+        saved = await self.dumped()
+        await migration
+        await self.restore(saved)
+        self.assertEqual(await self.sql("SELECT * FROM orders"), ["1", "2", "3"])
+
+    async def test_columns_of_a_table_with_the_name_of_its_database_keep_their_table(self):
+        await self.sql(
+            "CREATE TABLE shop (day date, value text); INSERT INTO shop VALUES (20260102, 'xa');"
+            "CREATE VIEW years AS SELECT EXTRACT(YEAR FROM day), TRIM('x' FROM value) FROM shop;"
+            "CREATE PROCEDURE days() SELECT value, shop.day FROM shop"
+        )
+        saved, other = await self.dumped(), await self.new_database("other")
+        await self.restore(saved, other)
+        self.assertEqual(
+            await self.sql("SELECT * FROM years; CALL days()", other),
+            ["2026\ta", "xa\t2026-01-02"],
+        )
+
     async def test_rows_that_were_written_without_checks_come_back(self):
         await self.sql(
             "CREATE TABLE odd (a int CHECK (a > 0), b int AS (1 / a), c char AS (CONCAT(a, 'xx')));"

@@ -163,6 +163,22 @@ class _Interrupting(Clients):
 
 
 class ContentTests(PostgresCase):
+    async def test_table_that_a_migration_rewrites_during_the_dump_keeps_its_rows(self) -> None:
+        await self.sql(ORDERS)
+        migration = Deferred.fromCoroutine(
+            self.sql(
+                "BEGIN; ALTER TABLE orders ALTER item TYPE char(5); DO $$ BEGIN "
+                "WHILE NOT EXISTS (SELECT FROM pg_locks WHERE NOT granted) "
+                "LOOP PERFORM pg_sleep(0.05); END LOOP; END $$; COMMIT"
+            )
+        )
+        while not await self.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'"):
+            pass
+        saved = await self.dumped()
+        await migration
+        await self.restore(saved)
+        self.assertEqual(await self.sql(COUNT), "1")
+
     async def test_all_but_rows_comes_back_here_and_in_a_new_database(self) -> None:
         await self.sql(f"{ORDERS} CREATE EXTENSION cube; {BY_SITE}")
         await self.superuser.run(BY_ADMINISTRATOR, "shop")

@@ -79,6 +79,18 @@ def charset_query(database: str) -> str:
     )
 
 
+def layout(database: str) -> str:
+    """Return queries with lines for each table, which change when the table is altered."""
+    name = _text(database)
+    return f"""\
+SELECT CONCAT_WS(' ', HEX(table_name), create_time) FROM information_schema.tables
+    WHERE table_schema = {name} AND table_type NOT IN ('VIEW', 'TEMPORARY');
+SELECT CONCAT_WS(' ', MIN(HEX(table_name)), COUNT(*),
+        SUM(CRC32(CONCAT_WS(' ', ordinal_position, column_name, column_type))))
+    FROM information_schema.columns WHERE table_schema = {name} GROUP BY HEX(table_name);
+"""
+
+
 def _column_with(detail: str) -> str:
     return f"CONCAT(HEX(column_name), '00', HEX({detail}))"
 

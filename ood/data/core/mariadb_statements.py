@@ -26,7 +26,8 @@ _INSERT = re.compile(
 _BEFORE_OBJECTS = frozenset(
     b"FROM JOIN INTO UPDATE TABLE TABLES VIEW EXISTS REFERENCES CALL TRIGGER EVENT TRUNCATE".split()
 )
-_SECOND_BEFORE_OBJECTS = frozenset(b"NEXTVAL LASTVAL SETVAL VALUE INSERT DELETE".split())
+_SECOND_BEFORE_OBJECTS = frozenset(b"NEXTVAL LASTVAL SETVAL INSERT DELETE".split())
+_FUNCTIONS_WITH_FROM = frozenset(b"EXTRACT TRIM SUBSTRING SUBSTR".split())
 
 
 @dataclass(frozen=True)
@@ -144,12 +145,25 @@ def qualifiers(tokens: Sequence[Token], database: bytes) -> Iterator[Token]:
         if keys[index + 1] == b"." and keys[index - 1] not in {b".", b"@"}:
             certain = (
                 keys[index + 3] in {b".", b"("}
-                or keys[index - 1] in _BEFORE_OBJECTS
-                or keys[index - 2 : index] == [b"UPDATE", b"ON"]
+                or (
+                    keys[index - 1] in _BEFORE_OBJECTS
+                    and _function_around(keys, index) not in _FUNCTIONS_WITH_FROM
+                )
+                or keys[index - 2 : index] in ([b"UPDATE", b"ON"], [b"VALUE", b"FOR"])
                 or keys[index - 2] in _SECOND_BEFORE_OBJECTS
             ) and keys[index - 2] != b"KEY"  # ON DUPLICATE KEY UPDATE is followed by a column
             if certain or not ambiguous:
                 yield tokens[index]
+
+
+def _function_around(keys: Sequence[bytes], index: int) -> bytes:
+    """Return what precedes the innermost parenthesis around a token; empty if there is none."""
+    depth = 0
+    for at in range(index - 1, 0, -1):
+        depth += (keys[at] == b")") - (keys[at] == b"(")
+        if depth < 0:
+            return keys[at - 1]
+    return b""
 
 
 def _names(token: Token, name: bytes) -> bool:

@@ -52,6 +52,13 @@ SELECT datname FROM pg_database UNION SELECT rolname FROM pg_roles;
 
 VERSION = "SELECT pg_catalog.current_setting('server_version_num')::int / 10000;\n"
 
+LAYOUT = """\
+SELECT encode(textsend(oid::regclass::text), 'hex') || ' ' || relfilenode || ' ' || ARRAY(
+    SELECT attnum FROM pg_attribute WHERE attrelid = pg_class.oid AND NOT attisdropped ORDER BY 1
+)::text FROM pg_class WHERE relkind = 'r' AND relpersistence != 't' AND oid >= 16384;
+"""
+"""Prints a line for each table, which changes when it is rewritten or gets other columns."""
+
 ENCODING = """\
 SELECT pg_encoding_to_char(encoding) FROM pg_database WHERE datname = 'template1';
 """

@@ -30,6 +30,7 @@ from ood.data.core import mariadb as sql
 from ood.data.core import mariadb_catalog as objects
 from ood.data.core.mariadb_translation import Events
 from ood.data.engines import mariadb_dumps as dumps
+from ood.data.engines.alterations import undisturbed
 from ood.data.engines.mariadb_dumps import Details, Session, client
 from ood.data.engines.mariadb_server import (
     PACKAGES,
@@ -203,8 +204,14 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
 
     async def dump(self, login: Login, directory: Path) -> Sequence[str]:
         async with self._lock(login):
-            details = await (await self._reader(login)).dump(directory)
-        return [f"in the database {login.database}, {gap}" for gap in details.remarks()]
+            session = await self._reader(login)
+            details, altered = await undisturbed(
+                lambda: session.dump(directory),
+                directory / self.file,
+                lambda: session.query(objects.layout(login.database)),
+            )
+        gaps = [*details.remarks(), *altered]
+        return [f"in the database {login.database}, {gap}" for gap in gaps]
 
     async def dump_command(self, login: Login) -> ClientProgram:
         command, details = await (await self._reader(login)).dump_command()

@@ -28,6 +28,7 @@ from ood.data.clients import (
 from ood.data.core import postgres as sql
 from ood.data.core.postgresdigest import differences
 from ood.data.core.postgresproperties import Companion
+from ood.data.engines.alterations import undisturbed
 from ood.data.engines.postgresdumps import DUMP, Dump, write_companion
 from ood.data.engines.postgresserver import (
     ADMINISTRATOR,
@@ -189,10 +190,21 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
 
     async def dump(self, login: Login, directory: Path) -> Sequence[str]:
         client, superuser = await self._reader(login, *ARCHIVE)
-        await self._clients.dump_to(client, directory / self.file, user=_runner(login, superuser))
+        file, user = directory / self.file, _runner(login, superuser)
+        _, altered = await undisturbed(
+            lambda: self._clients.dump_to(client, file, user=user),
+            file,
+            lambda: self._layout(login, superuser),
+        )
         companion = await _companion(login, superuser)
         write_companion(directory, companion)
-        return _gaps(login, companion)
+        doubts = (f"in the database {login.database}, {gap}" for gap in altered)
+        return (*_gaps(login, companion), *doubts)
+
+    async def _layout(self, login: Login, superuser: Superuser | None) -> Sequence[str]:
+        if superuser is None:
+            return await self._query(login, sql.LAYOUT)
+        return await superuser.run(sql.LAYOUT, login.database)
 
     async def dump_command(self, login: Login) -> ClientProgram:
         client, superuser = await self._reader(login, *ARCHIVE)
