@@ -19,7 +19,6 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.plugins.ood_databases import SYSTEMD
 from tests.integration.test_releases import HOST, Load
 from tests.integration.test_ways_in import ANN, HASH, outer_address
-from tests.integration.test_ways_in import ANN, HASH, outer_address
 from tests.support import sshd
 from tests.support.apps import nodes
 from tests.support.databases import NO_POSTGRES

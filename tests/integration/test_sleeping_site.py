@@ -6,7 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.proxy.limits import SERVE_STALE_AFTER_SECONDS
 from tests.support.apps import nodes
-from tests.support.http import Answer, Client, get, get
+from tests.support.http import Answer, Client, get
 from tests.support.ood import RunningOod, wait_until
 
 SERVER = """
