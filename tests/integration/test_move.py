@@ -154,25 +154,6 @@ class MoveTests(MoveCase):
         self.assertIn(get(self.old.http_port, HOST).status, (403, 421))
         self.assertIn("client certificates", told)
 
-    def test_forwarding_admits_nobody_whom_the_site_refused(self) -> None:
-        """The new machine doesn't trust the address from which the visitors are forwarded."""
-        rules = ("-s", "rules./office", "deny=127.0.0.1", "-s", "basicAuth.ann", HASH)
-        self.old.ood("config", "-a", HOST, *rules)
-        told = self.old.ood("move", HOST, f"other:{self.new.home}", "--address", outer_address())
-
-        def status(path: str, **fields: str) -> int:
-            return get(self.old.http_port, HOST, path, address="127.0.0.1", **fields).status
-
-        self.assertEqual(403, status("/office", Authorization=ANN))
-        self.assertEqual((401, 200), (status("/"), status("/", Authorization=ANN)))
-        self.assertIn(f"add {outer_address()} to its trustedProxies", told)
-
-    def test_move_says_that_client_certificates_are_not_forwarded(self) -> None:
-        self.old.ood("config", "-a", HOST, "-s", "clientCa", "/etc/ssl/certs/ca-certificates.crt")
-        told = self.old.ood("move", HOST, f"other:{self.new.home}")
-        self.assertIn(get(self.old.http_port, HOST).status, (403, 421))
-        self.assertIn("client certificates", told)
-
 
 class Apart(RunningOod):
     """A service that sees its directory ``own`` at the path ``shared``."""

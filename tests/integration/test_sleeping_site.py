@@ -85,15 +85,3 @@ class SleepingSiteTests(SynchronousTestCase):
         self.sleep()
         self.assertIn(b"asleep", self.ask("/index?full").body)
         self.assertIn(b"process", self.ask("/report").body)
-
-    def test_websocket_of_a_monitor_reaches_the_app(self) -> None:
-        self.sleep()
-        fields = {"User_Agent": "Uptime-Kuma", "Connection": "Upgrade", "Upgrade": "websocket"}
-        self.assertIn(b"process", get(self.service.http_port, "blog.localhost", **fields).body)
-
-    def test_page_that_is_rewritten_to_the_health_path_reaches_the_app(self) -> None:
-        self.configure("healthPath", "/index")
-        self.configure("rewrites./report", "/index")
-        self.sleep()
-        self.assertIn(b"asleep", self.ask("/index?full").body)
-        self.assertIn(b"process", self.ask("/report").body)

@@ -128,21 +128,6 @@ class PartTests(WaysTestCase):
         with Client(self.service.http_port, "api.localhost") as held:
             self.assertEqual(200, held.ask().status)
             self.set("api", {"partOf": "shop"})
-            wait_until(lambda: held.ask().status == 503, "the worker returns its requests")
-        self.assertEqual(503, self.status("api.localhost"))
-        self.assertEqual(200, get(own_port, "127.0.0.1", address="127.0.0.1").status)
-        self.assertIn("shop, which doesn't exist", self.service.run("status", "api").stdout)
-        self.service.add_script("shop", NAMED)
-        self.assertEqual(200, self.status("api.localhost"))
-        self.service.ood("init", "mailer", "--cwd", str(self.service.directory / "api"), "--worker")
-        self.set("api", {"partOf": "mailer"})
-        self.assertEqual(200, self.status("api.localhost"), "it exists, though it is no site")
-
-    def test_part_is_closed_while_its_site_is_missing(self) -> None:
-        own_port = self.service.add_script("api", NAMED)
-        with Client(self.service.http_port, "api.localhost") as held:
-            self.assertEqual(200, held.ask().status)
-            self.set("api", {"partOf": "shop"})
             wait_until(lambda: held.ask().status == 503, "the worker returns its requests", 20)
         self.assertEqual(503, self.status("api.localhost"))
         self.assertEqual(200, get(own_port, "127.0.0.1", address="127.0.0.1").status)
