@@ -190,7 +190,7 @@ class SameMachineTests(RestoreCase):
         old.ood("database", "add", "shop", "--url-file", str(lost))
         dump = old.directory / "orders.sql"
         dump.write_text("CREATE TABLE orders (name text); INSERT INTO orders VALUES ('tea');\n")
-        old.ood("database", "load", "shop", str(dump), "--yes")
+        old.ood("database", "load", "shop", str(dump), "--yes", "--overwrite")
         self.back_up()
         for name in ("shop", "host"):
             old.ood("delete", name, "--purge", "--yes")

@@ -15,10 +15,12 @@ from twisted.trial.unittest import TestCase
 
 from ood.common.clock import MonotonicClock
 from ood.data.clients import Clients, unprivileged
+from ood.data.engines import redis as redis_module
 from ood.data.engines.postgres import PROGRAMS, ManagedPostgres, PostgresEngine, SystemPostgres
 from ood.data.engines.redis import RedisEngine
 from ood.data.engines.shared import ManagedServer
 from ood.model.logins import Login
+from tests.support.ports import free_port
 
 NO_POSTGRES = "" if any(PROGRAMS.glob("*/bin/postgres")) else "PostgreSQL (apt install postgresql)"
 """The package to install; empty if it is installed."""
@@ -47,7 +49,9 @@ def server_user() -> str | None:
 
 def managed(case: TestCase, kind: type[S]) -> S:
     """Return a new server that starts on demand."""
-    server = kind(reactor, clock, server_directory(case) / "server", server_user())
+    # Tests that run side by side would all choose the usual port.
+    own = type(kind.__name__, (kind,), {"usual_port": free_port()})
+    server: S = own(reactor, clock, server_directory(case) / "server", server_user())
     case.addCleanup(lambda: Deferred.fromCoroutine(server.end()))
     return server
 
@@ -65,6 +69,7 @@ def as_debian(server: ManagedPostgres) -> PostgresEngine:
 
 def redis(case: TestCase, directory: Path | None = None) -> RedisEngine:
     """Return a Redis engine, which runs one server per database."""
+    case.patch(redis_module, "USUAL_PORT", free_port())
     engine = RedisEngine(
         reactor, clock, directory or server_directory(case) / "redis", server_user()
     )
