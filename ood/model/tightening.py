@@ -20,7 +20,7 @@ from ood.model.urlpath import is_below
 GUARD_KEYS = frozenset(
     (
         *("allow", "basicAuth", "basicAuthPaths", "maintenanceAllow"),
-        *("rateLimitAllow", "rateLimitBurst", "rules", "tls"),
+        *("rateLimitAllow", "rateLimitBurst", "requestHeaders", "rules", "tls"),
     )
 )
 """The keys with which a release could loosen another key."""
@@ -40,11 +40,12 @@ def tightened(admin: App, key: str, value: Any) -> Any:
         return None
     if (head, value) == ("tls", "passthrough"):
         return None if msgspec.structs.replace(admin, maintenance=None).is_guarded else value
-    if head == "rateLimitBurst":
-        return None if admin.rate_limit else value
-    if head == "rateLimitAllow":
-        limited = admin.rate_limit or any(rule.rate_limit for rule in admin.rules.values())
-        return None if limited else value
+    if head == "requestHeaders":  # an app may read _ as -
+        fixed = {name.lower().replace("_", "-") for name in admin.request_headers}
+        return None if entry.lower().replace("_", "-") in fixed else value
+    if head in {"rateLimitBurst", "rateLimitAllow"}:
+        by_path = head == "rateLimitAllow" and any(rule.rate_limit for rule in admin.rules.values())
+        return None if admin.rate_limit or by_path else value
     if head == "allow":
         # The longer prefix would win. For the same network, deny does.
         denied = _Access((), admin.deny)

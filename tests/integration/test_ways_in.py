@@ -183,6 +183,12 @@ class FileTests(WaysTestCase):
         self.assertEqual(404, self.status("shop.localhost", "/cart", Accept="text/html"))
         self.set("shop", {"rules./index.html": "allow=127.0.0.1"})
         self.assertEqual(200, self.status("shop.localhost", "/cart", Accept="text/html"))
+        index = self.service.directory / "shop" / "dist" / "index.html"
+        index.rename(index.with_name("members.html"))
+        index.symlink_to("members.html")
+        self.assertEqual(200, self.status("shop.localhost", "/cart", Accept="text/html"))
+        self.set("shop", {"rules./members.html": "allow=192.0.2.0/24"})
+        self.assertEqual(404, self.status("shop.localhost", "/cart", Accept="text/html"))
 
 
 class WorkerPortTests(WaysTestCase):

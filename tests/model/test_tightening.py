@@ -53,6 +53,7 @@ class TighteningTests(SynchronousTestCase):
         admin = {
             "basicAuth.ann": HASH, "rateLimit": "10/s", "bodyLimit": "1M", "responseTimeout": "5s",
             "headers.X-Frame-Options": "DENY", "rules./login": "rateLimit=5/m",
+            "requestHeaders.X-Role": "guest",
         }  # fmt: skip
         before = {**to_plain(deployed(admin, {})), "origins": None}
         for project in (
@@ -63,6 +64,7 @@ class TighteningTests(SynchronousTestCase):
             {"maintenanceAllow": ["all"]},
             {"tls": "passthrough"},
             {"headers": {"x-frame-options": ""}},
+            {"requestHeaders": {"x_role": "admin"}},
             {"rules": {"/": "basicAuth=off rateLimit=off bodyLimit=off responseTimeout=0"}},
             {"rules": {"/a": "rateLimit=1/s rateLimitBurst=99 bodyLimit=2M"}},
             {"rules": {"/login/x": "rateLimit=1/s"}},

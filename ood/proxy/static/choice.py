@@ -91,11 +91,22 @@ class _Choice:
         if site.fallback is None or not _WANTS_PAGE.search(b"\n" + request.fields):
             return self._to_app(routed)
         # The app may well have the page, so this doesn't count for the fallback's rate limit.
-        verdict = self._decide([FileName(site.fallback)], counted=True)
+        verdict = self._decide([FileName(site.fallback), *self._names(site)], counted=True)
         if isinstance(verdict, RoutedRequest):
             changes = (_FrontendFallback(request, site), *verdict.changes)
             return self._to_app(structs.replace(verdict, changes=changes))
         return self._wait(verdict) if isinstance(verdict, Pending) else self._to_app(routed)
+
+    def _names(self, site: StaticSite) -> Sequence[FileName]:
+        """Return the names of the file that ``site`` would send, if a guard may depend on them."""
+        if not self._context.sites.guards_files(self._routed):
+            return ()
+        found = answer_to(self._routed.request, site, epoch_seconds())
+        if isinstance(found, LocalReply):
+            return ()
+        if found.file is not None:
+            found.file.close()
+        return found.names
 
     def _decide(self, names: Sequence[FileName], *, counted: bool) -> Verdict:
         sites, routed = self._context.sites, self._routed
