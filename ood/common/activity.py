@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+from pathlib import Path
+
 import psutil
 
 STALLED_SECONDS = 180.0
@@ -9,7 +12,9 @@ STALLED_SECONDS = 180.0
 PROGRESS_BYTES = 64 << 10
 """Traffic that counts as progress: more than keep-alive messages add up to in that time."""
 PROGRESS_CPU_SECONDS = 10.0
-"""Computation that counts as progress: more than a waiting program's housekeeping."""
+"""Time on a processor, or waiting for one, that counts as progress: more than
+a waiting program's housekeeping.
+"""
 
 
 class Activity:
@@ -33,7 +38,7 @@ class Activity:
             helpers = [helper.io_counters() for helper in process.children(recursive=True)]
             traffic = process.io_counters().read_chars
             traffic += sum(helper.read_chars + helper.write_chars for helper in helpers)
-            cpu_seconds = sum(process.cpu_times()[:2])
+            cpu_seconds = sum(process.cpu_times()[:2]) + _queued_seconds(self._pid)
         except psutil.NoSuchProcess:
             traffic, cpu_seconds = self._traffic, self._cpu_seconds
         except (psutil.Error, OSError, AttributeError):  # the kernel doesn't tell
@@ -44,3 +49,12 @@ class Activity:
         ):
             self._since, self._traffic, self._cpu_seconds = now, traffic, cpu_seconds
         return now - self._since >= STALLED_SECONDS
+
+
+def _queued_seconds(pid: int) -> float:
+    """Return how long a process has waited for a processor; a busy machine isn't a silent peer."""
+    nanoseconds = 0
+    with suppress(OSError):  # it has ended, or the kernel doesn't tell
+        for thread in Path(f"/proc/{pid}/task").iterdir():
+            nanoseconds += int((thread / "schedstat").read_bytes().split()[1])
+    return nanoseconds / 1e9
