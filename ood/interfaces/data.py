@@ -282,7 +282,7 @@ class ISiteData(IOccasions):
 class ISiteCopies(IOccasions):
     """Copies of sites on their own machine, from before commands changed their data."""
 
-    def keep(app: str, occasion: Occasion = ...) -> Awaitable[KeptCopy]:
+    def keep(app: str, occasion: Occasion) -> Awaitable[KeptCopy]:
         """Create another copy.
 
         :raises NoRoomError: the disk is too full.
@@ -317,7 +317,7 @@ class ISiteCopies(IOccasions):
         :param directory: contains the dump, as the engine names it.
         """
 
-    def hold(app: str, occasion: Occasion = ...) -> Awaitable[KeptCopy]:
+    def hold(app: str, occasion: Occasion) -> Awaitable[KeptCopy]:
         """Stop a site, let its visitors wait, and return a copy of its present data.
 
         If ood ends before :meth:`release`, the next one resumes the site.

@@ -54,6 +54,10 @@ class SiteDataCase(SynchronousTestCase):
         """Assert that ``work`` fails; return the error's text."""
         return str(self.failureResultOf(Deferred.fromCoroutine(work), kind).value)
 
+    async def keep(self) -> None:
+        sites = self.machine.sites
+        await sites.keep("shop", sites.occasion("the update"))
+
     def ruin(self) -> None:
         """Deploy a new release that changes code, files and databases."""
         machine, data = self.machine, self.machine.apps / "shop/data"
@@ -278,7 +282,7 @@ class LoadTests(SiteDataCase):
         self.machine.note(data / "notes.db", "x" * 200_000)
         self.patch(cloning, "SPACE_CHECK_BYTES", 0)
         self.patch(cloning, "room_bytes", lambda _: 100_000)
-        self.failureResultOf(Deferred.fromCoroutine(self.machine.sites.keep("shop")), NoRoomError)
+        self.failureResultOf(Deferred.fromCoroutine(self.keep()), NoRoomError)
 
     def test_no_room_for_dump(self) -> None:
         """A dump is cancelled when it reaches the space that is reserved for sites."""
@@ -289,7 +293,7 @@ class LoadTests(SiteDataCase):
             return Deferred()
 
         self.patch(self.machine.databases.engine("lines"), "dump", endless)
-        keeping = Deferred.fromCoroutine(self.machine.sites.keep("shop"))
+        keeping = Deferred.fromCoroutine(self.keep())
         self.machine.clock.pump([1, 1])
         self.failureResultOf(keeping, NoRoomError)
         self.assertEqual(os.listdir(self.top / "home/copies/shop"), [])

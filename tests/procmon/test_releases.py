@@ -527,7 +527,7 @@ class MakingTests(ReleasesCase):
 
     @run
     async def test_unreadable_site_file_stops_the_build(self) -> None:
-        (self.site / "ood.json").symlink_to("../shared/ood.json")
+        (self.site / "ood.json").symlink_to("missing.json")
         error = await self.refused(ReleaseError)
         self.assertIn("ood.json is not a readable file", error.message)
 

@@ -83,9 +83,13 @@ def _readings(typed: str, now: datetime) -> set[Period]:
         zone = datetime.strptime("Z" if offset.isalpha() else offset, "%z").tzinfo
         now = now.astimezone(zone)
     hours = int(hour) % 12 + 12 * (half == "pm") if half else int(hour)
-    last = {"hour": hours, "minute": int(minute), "second": int(second or 59)}
+    minutes, seconds = int(minute), int(second or 59)
     return {
-        Period(begin=day.begin, end=day.begin.replace(**last) + timedelta(seconds=1))  # type: ignore[arg-type]
+        Period(
+            begin=day.begin,
+            end=day.begin.replace(hour=hours, minute=minutes, second=seconds)
+            + timedelta(seconds=1),
+        )
         for day in _dates(typed[: clock.start()], now)
         if day.end - day.begin == DAY
     }

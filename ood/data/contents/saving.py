@@ -96,7 +96,9 @@ class Saver:
 
         :param earlier: a previous copy on this machine, whose unchanged files are shared.
         """
-        copy = _TreesCopy(name, _account(app), trees, self.workers(name), earlier, interrupt)
+        copy = _TreesCopy(
+            name, find(app.user, app.group), trees, self.workers(name), earlier, interrupt
+        )
         await self.in_thread(copy.write, target)
 
     async def write(
@@ -183,7 +185,7 @@ class Saver:
     ) -> SavedSite:
         present = [tree for tree in trees if target.tree(tree).is_dir()]
         copies = [target.copied(tree) for tree in present]
-        account = _account(app)
+        account = find(app.user, app.group)
         programs = any(has_programs(target.tree(tree)) for tree in present)
         users = {uid for copy in copies for uid in copy.users}
         groups = {gid for copy in copies for gid in copy.groups}
@@ -202,10 +204,6 @@ class Saver:
             directory=trees[CWD] if CWD in present else "",
             partial=not trees,
         )
-
-
-def _account(app: App) -> SystemUser:
-    return find(app.user, app.group)
 
 
 @dataclass(frozen=True)

@@ -354,8 +354,7 @@ class SiteData(TaskService):
         return self._copies.listed(app)
 
     @_operation
-    async def keep(self, name: str, occasion: Occasion | None = None) -> KeptCopy:
-        occasion = occasion or self.occasion("the move")
+    async def keep(self, name: str, occasion: Occasion) -> KeptCopy:
         async with self._locked(name):
             app = self._store.document.app(name)
             inventory = await self._saver.inventory(name, app)
@@ -424,8 +423,7 @@ class SiteData(TaskService):
         return await self._replace(targets, occasion, overwrite=overwrite)
 
     @_operation
-    async def hold(self, name: str, occasion: Occasion | None = None) -> KeptCopy:
-        occasion = occasion or self.occasion("the move")
+    async def hold(self, name: str, occasion: Occasion) -> KeptCopy:
         app = await self._pause(name)
         try:
             return await self._keep(name, app, await self._saver.inventory(name, app), occasion)
