@@ -192,6 +192,12 @@ class UndoTests(SiteDataCase):
         self.done(self.sites.resumed("shop"))
         self.assertEqual(self.machine.state(), self.old)
 
+    def test_lost_journal_does_not_keep_a_site_locked(self) -> None:
+        self.done(self.sites.pause("shop"))
+        (self.machine.home / "copies/.replacing/shop.json").unlink()
+        self.refused(self.sites.release("shop", None), ConflictError)
+        self.done(self.sites.settled("shop"))
+
     def test_start_waits_until_the_data_is_replaced(self) -> None:
         dump, dumped = self.engine.dump, Deferred()
 

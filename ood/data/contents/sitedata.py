@@ -460,7 +460,9 @@ class SiteData(TaskService):
 
     async def _release(self, name: str, after: App | None) -> None:
         work = self._replacer.journals.read(name)
-        assert work is not None and work.before is not None, "it is held"
+        if work is None or work.before is None:
+            self._locks[name].release()
+            raise ConflictError(f"the record of why {name} is paused can't be read")
         try:
             if after is not None:
                 if after.type == PROXY:
