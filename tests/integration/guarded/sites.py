@@ -139,8 +139,9 @@ def set_up(machine: Machine, sites: Sequence[Site]) -> None:
         (app / "files" / name).parent.mkdir(parents=True, exist_ok=True)
         (app / "files" / name).write_text(f"mark({right}) site(file {name})")
     shutil.copytree(app / "files" / "secret", app / "public" / "secret")
-    if any(site.kind == NEXT for site in sites):
-        _build(_copy(installed("guarded-next"), machine.directory / NEXT))
+    for site in sites:
+        if site.kind == NEXT:
+            _build(site, _copy(installed("guarded-next"), machine.directory / site.name))
     machine.home.mkdir(mode=0o700, exist_ok=True)
     document = {"schema": 1, "settings": {"edges": EDGES}}
     (machine.home / "config.json").write_text(json.dumps(document))
@@ -163,7 +164,10 @@ def _copy(source: Path, target: Path) -> Path:
     return target
 
 
-def _build(directory: Path) -> None:
+def _build(site: Site, directory: Path) -> None:
+    if site.settings is not BY_PATH:  # without the rules, it has none of the pages that need them
+        for name in ("app/admin", "app/office", "public"):
+            shutil.rmtree(directory / name)
     done = subprocess.run(
         ["node", "node_modules/next/dist/bin/next", "build"],
         check=False,
@@ -181,7 +185,7 @@ def _options(site: Site, directory: Path) -> list[str]:
         return ["--static", str(directory / "app" / "files")]
     if site.kind == NEXT:
         script = ["--script", "node_modules/next/dist/bin/next", "--args", "start"]
-        return ["--cwd", str(directory / NEXT), *script]
+        return ["--cwd", str(directory / site.name), *script]
     variables = {
         "FRAMEWORK": site.kind,
         "SITE": site.name,
