@@ -19,12 +19,12 @@ from ood.common.bootstrap import use_utf8
 from ood.common.descriptors import raise_descriptor_limit
 from ood.common.home import Home
 from ood.common.paths import DOCUMENT_FILE, MEMBER_FILE, default_home
-from ood.edge.helper import start_helper
+from ood.edgesupervisor.helper import start_helper
 from ood.errors import OodError
 from ood.model.conflicts import check_listeners
 from ood.model.schema.checks import read_document
 from ood.net.systemd import SystemdNotifier
-from ood.succession import inherited, taken_over
+from ood.upgrade.execve import inherited, taken_over
 
 if TYPE_CHECKING:
     from ood.composition import OodService

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
 from ood.control.machines import Apps
-from ood.edge.apps import ProxyApps, StaticApps
+from ood.edgesupervisor.apps import ProxyApps, StaticApps
 from ood.errors import NotFoundError
 from ood.interfaces import IApp, IApps, IBackends
 from ood.model.apptypes import PROXY, STATIC

@@ -17,10 +17,13 @@ ROOT = Path(__file__).parent.parent
 SITES = (
     "ood/backups",
     "ood/control",
+    "ood/data/appdata",
     "ood/data/contents",
+    "ood/deploy",
     "ood/detect",
-    "ood/edge/opener",
+    "ood/edgesupervisor/opener",
     "ood/procmon",
+    "ood/system",
 )
 """Packages that handle sites' directories; they must open files via ood.common.userfiles."""
 OWN_FILES: Mapping[str, str] = {
@@ -30,8 +33,8 @@ OWN_FILES: Mapping[str, str] = {
     "ood/control/users.py": "looks at modes only",
     "ood/data/contents/*.py": "copies are root's; in sites' directories by open ones",
     "ood/detect/directory.py": "tells whether a path, read with userfiles, lies in a release",
-    "ood/procmon/appdata/*.py": "below ood's home; in trees of apps by open directories",
-    "ood/procmon/archives/*.py": "runs as the site's user",
+    "ood/data/appdata/*.py": "below ood's home; in trees of apps by open directories",
+    "ood/deploy/archives/*.py": "runs as the site's user",
     "ood/procmon/crashes/evidence.py": "reads a plain file of the app's user, and no link",
     "ood/procmon/crashes/site.py": "acts as the app's user",
     "ood/procmon/endpoints/*.py": "ood's run directory, closed to apps meanwhile",
@@ -39,17 +42,18 @@ OWN_FILES: Mapping[str, str] = {
     "ood/procmon/leftovers.py": "ood's run directory",
     "ood/procmon/monitor.py": "ood's run directory",
     "ood/procmon/fdstore/*.py": "ood's run directory",
-    "ood/procmon/nodes/*.py": "versions of Node, which are root's",
-    "ood/procmon/releases/archive.py": "archives are root's; in releases by open directories",
-    "ood/procmon/releases/build.py": "the name of a release is root's",
-    "ood/procmon/releases/deploykeys.py": "keys are root's",
-    "ood/procmon/releases/files.py": "names of releases are root's",
-    "ood/procmon/releases/installing.py": "Node's headers",
-    "ood/procmon/releases/steps.py": "asks for free space only",
-    "ood/procmon/releases/store.py": "the program of Node",
-    "ood/procmon/releases/unfinished.py": "a directory that only root may enter",
+    "ood/deploy/nodes/*.py": "versions of Node, which are root's",
+    "ood/deploy/releases/archive.py": "archives are root's; in releases by open directories",
+    "ood/deploy/releases/build.py": "the name of a release is root's",
+    "ood/deploy/releases/deploykeys.py": "keys are root's",
+    "ood/deploy/releases/files.py": "names of releases are root's",
+    "ood/deploy/releases/installing.py": "Node's headers",
+    "ood/deploy/releases/steps.py": "asks for free space only",
+    "ood/deploy/releases/store.py": "the program of Node",
+    "ood/deploy/releases/unfinished.py": "a directory that only root may enter",
     "ood/procmon/rolling/trust.py": "looks at files' times only",
-    "ood/procmon/system/*.py": "/proc, /sys and programs; watchedtree acts as the site's owner",
+    "ood/system/*.py": "/proc, /sys and programs; in trees of apps by open directories",
+    "ood/procmon/watchedtree.py": "acts as the site's owner",
     "ood/procmon/workers/output.py": "/proc",
 }
 
@@ -64,9 +68,9 @@ STARTERS: Mapping[str, str] = {
     "ood/common/bootstrap.py": "ood itself",
     "ood/common/daemons.py": "servers of ood's own, with user, directory and environment",
     "ood/common/programs.py": "says user, directory and environment",
-    "ood/procmon/archives/formats.py": "runs as the site's user",
-    "ood/procmon/system/process.py": "says user, directory and environment",
-    "ood/succession.py": "ood itself",
+    "ood/deploy/archives/formats.py": "runs as the site's user",
+    "ood/system/process.py": "says user, directory and environment",
+    "ood/upgrade/execve.py": "ood itself",
 }
 
 OS = {one.__name__ for one in os.supports_dir_fd | os.supports_fd} | {"makedirs", "replace", "walk"}
@@ -140,4 +144,4 @@ class BoundaryTests(SynchronousTestCase):
     def test_programs(self) -> None:
         """Only listed modules start programs, with an explicit user, cwd and environment."""
         found = {name for name, module in modules("ood") if starts_programs(module)}
-        self.check(found, STARTERS, "ood.common.programs or ood.procmon.system.runner")
+        self.check(found, STARTERS, "ood.common.programs or ood.system.runner")

@@ -10,10 +10,10 @@ from OpenSSL import SSL, crypto
 from twisted.internet.interfaces import IOpenSSLContextFactory
 from zope.interface import implementer
 
+from ood.certs.formats import read_certificates, read_key
 from ood.errors import StartupError
 from ood.model.apitls import ApiTls
 from ood.model.document import HTTPS_PORT
-from ood.text.certificates import read_certificates, read_key
 
 
 @implementer(IOpenSSLContextFactory)

@@ -18,7 +18,7 @@ from ood.backups.errors import (
     SilentError,
     WrongKeyError,
 )
-from ood.procmon.system.runner import TOO_SLOW, CommandResult
+from ood.system.runner import TOO_SLOW, CommandResult
 
 INSTALL = "install it: sudo apt install restic"
 _STATUS = '{"message_type":"status"'

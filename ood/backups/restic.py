@@ -25,10 +25,10 @@ from ood.common.clock import wall_time, watched
 from ood.common.system import SYSTEM_PATH
 from ood.errors import OodError, UnavailableError
 from ood.model.backups import is_elsewhere
-from ood.procmon.core.environment import INHERITED
-from ood.procmon.system import accounts
-from ood.procmon.system.command import ResolvedCommand
-from ood.procmon.system.runner import Runner
+from ood.system import accounts
+from ood.system.command import ResolvedCommand
+from ood.system.environment import INHERITED
+from ood.system.runner import Runner
 
 QUERY_SECONDS = 300.0
 """Timeout for queries: a slow repository has to send its index."""

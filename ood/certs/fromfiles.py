@@ -18,11 +18,11 @@ from twisted.logger import Logger
 from ood.certs.core.schedule import Leaf
 from ood.certs.errors import CertificateError, KeyMismatchError
 from ood.certs.files import read_record, write_private, write_record
+from ood.certs.formats import PasswordError, read_certificates, read_key
 from ood.certs.pem import load_objects, load_pair, missing_signer, split_pem, weakness
 from ood.common import userfiles
 from ood.errors import ConflictError, NotFoundError
 from ood.interfaces import Certificate
-from ood.text.certificates import PasswordError, read_certificates, read_key
 from ood.text.encoding import decode_line
 
 SUPPLIED_DIRECTORY = "own"

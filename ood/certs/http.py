@@ -17,10 +17,10 @@ from twisted.web.client import BrowserLikePolicyForHTTPS, RequestTransmissionFai
 
 import ood
 from ood.certs.errors import AcmeError
+from ood.certs.formats import read_certificates
 from ood.common.background import cancellable, deferred, with_timeout
 from ood.net.httpsclient import HttpsConnections, Response, dns_connector, tls_problem
 from ood.net.responses import TooLongError, causes
-from ood.text.certificates import read_certificates
 
 REQUEST_SECONDS = 40.0
 """Response timeout: public CAs take up to half a minute."""

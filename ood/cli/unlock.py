@@ -10,11 +10,11 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
+from ood.certs.formats import PasswordError, read_certificates, read_key, without_password
 from ood.cli.asking import ask_secret
 from ood.common import userfiles
 from ood.common.atomic import replace_file
 from ood.errors import Fault, InvalidError, NotFoundError
-from ood.text.certificates import PasswordError, read_certificates, read_key, without_password
 
 ATTEMPTS_MAX = 3
 """The customary number of password attempts."""

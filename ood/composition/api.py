@@ -102,7 +102,7 @@ def _make_founder(parts: Parts) -> IClusterFounder:
         base.file,
         placed=parts.releases.placed,
         data=parts.data,
-        renew=parts.renew,
+        renew=parts.upgrade,
     )
 
 

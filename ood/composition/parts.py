@@ -42,14 +42,17 @@ from ood.control.machines import Apps, AppSource
 from ood.control.origins import on_release
 from ood.control.parts import Parts as ControlParts
 from ood.control.pushes import PushHooks
+from ood.data.appdata.store import AppData, rescue
 from ood.data.contents.sitedata import SiteData
 from ood.data.databases import Databases
 from ood.data.secrets import SiteSecrets
-from ood.edge.apps import StaticApps
-from ood.edge.counts import EdgeCounts
-from ood.edge.edges import Edges
-from ood.edge.edges import Parts as EdgeParts
-from ood.edge.helper import ForkServer
+from ood.deploy.nodes.versions import NodeVersions
+from ood.deploy.releases.store import KEYS_DIRECTORY, ReleaseStore
+from ood.edgesupervisor.apps import StaticApps
+from ood.edgesupervisor.counts import EdgeCounts
+from ood.edgesupervisor.edges import Edges
+from ood.edgesupervisor.edges import Parts as EdgeParts
+from ood.edgesupervisor.helper import ForkServer
 from ood.errors import NotFoundError
 from ood.interfaces import IStore
 from ood.interfaces.data import IDatabaseEngine, IDatabaseEngineMaker
@@ -60,22 +63,19 @@ from ood.model.upstreams import Tls
 from ood.net.listen import port_is_free
 from ood.net.systemd import SystemdNotifier
 from ood.notify.service import Notifier
-from ood.procmon.appdata.store import AppData
 from ood.procmon.context import MonitorContext
 from ood.procmon.fdstore.store import FdStore
 from ood.procmon.logs import Logs
 from ood.procmon.monitor import ProcessMonitor
-from ood.procmon.nodes.versions import NodeVersions
-from ood.procmon.releases.store import KEYS_DIRECTORY, ReleaseStore
-from ood.procmon.system.command import NodeRuntime
-from ood.procmon.system.inheritance import Inheritance, InheritedWorkers
-from ood.procmon.system.runner import Runner
+from ood.procmon.upgrade import Inheritance, InheritedWorkers
 from ood.proxy.messages import Begin
 from ood.proxy.tls.upstream import UpstreamTlsContexts
-from ood.renewal import Renewal
+from ood.system.command import NodeRuntime
+from ood.system.runner import Runner
 from ood.traffic.access import AccessLogs
 from ood.traffic.history import HistoryKeeper
 from ood.traffic.traffic import Traffic
+from ood.upgrade.inplace import InPlaceUpgrade
 
 if TYPE_CHECKING:
     from ood.cluster.features.clusterpart import ClusterPart
@@ -115,11 +115,11 @@ class Parts:
     :param launch: starts edges.
     :param fdstore: keeps workers' descriptors open if this process is killed.
     :param left: what the previous version of ood left behind.
-    :ivar renewal: replaces the service; set when all parts are composed, as is ``api``.
+    :ivar in_place: replaces the service; set when all parts are composed, as is ``api``.
     :raises OodError: the document can't be read, or a port can't be bound.
     """
 
-    renewal: Renewal
+    in_place: InPlaceUpgrade
     api: Api
 
     def __init__(
@@ -158,7 +158,7 @@ class Parts:
             return None
         from ood.cluster.features.clusterpart import make_part  # noqa: PLC0415 - only members load it
 
-        return make_part(base.reactor, base.clock, base.home, base.file, renew=self.renew)
+        return make_part(base.reactor, base.clock, base.home, base.file, renew=self.upgrade)
 
     def _make_apps(self) -> None:
         base, home = self.base, self.base.home.path
@@ -183,6 +183,7 @@ class Parts:
             self.reactor,
             self.clock,
             base.home.apps,
+            rescue,
             runtime=self.runtime,
             nodes=self.nodes,
             in_thread=deferToThread,
@@ -322,7 +323,7 @@ class Parts:
                 databases=self.databases,
                 certificate=self.certificates.app_certificate,
                 push_secret=self.secrets.push,
-                renew=self.renew,
+                renew=self.upgrade,
                 sites=self.sites,
             )
         )
@@ -374,6 +375,6 @@ class Parts:
             return tuple(worker.pid for worker in workers if worker.pid is not None)
         return ()
 
-    def renew(self) -> Deferred[None]:
+    def upgrade(self) -> Deferred[None]:
         """Replace the service with the installed version of ood."""
-        return self.renewal.renew()
+        return self.in_place.upgrade()

@@ -24,9 +24,9 @@ from ood.errors import OodError, StoreError
 from ood.interfaces import IStore
 from ood.model.document import Document, Settings
 from ood.net.systemd import SystemdNotifier
-from ood.procmon.system.process import RootProcess, kill_rest, wait_for
-from ood.renewal import Renewal
 from ood.store.file import WorkingDocument
+from ood.system.process import RootProcess, kill_rest, wait_for
+from ood.upgrade.inplace import InPlaceUpgrade
 
 if TYPE_CHECKING:
     from ood.cluster.features.clusterpart import ClusterPart
@@ -139,7 +139,7 @@ def make_service(parts: Parts) -> OodService:
         part.setServiceParent(service)  # type: ignore[no-untyped-call]
     if parts.cluster is not None:
         _connect(parts, parts.cluster, service, first)
-    parts.renewal = Renewal(
+    parts.in_place = InPlaceUpgrade(
         parts.clock,
         base.home,
         base.systemd,
@@ -154,7 +154,7 @@ def make_service(parts: Parts) -> OodService:
     async def replace_helper() -> bool:
         """Start a new helper, which must be a child of the current process image."""
         with suppress(OodError):
-            await parts.renew()
+            await parts.upgrade()
             return True
         return False
 

@@ -185,10 +185,10 @@ class Controller:
 
         return self._execute(name, "scale", here, instances=instances)
 
-    def notify(self, name: str, signal: str) -> Deferred[AppStatus]:
+    def send_signal(self, name: str, signal: str) -> Deferred[AppStatus]:
         async def here() -> None:
             check_has_workers(name, self._app(name))
-            await self.machines.notify(name, signal)
+            await self.machines.send_signal(name, signal)
 
         return self._execute(name, "signal", here, signal=signal)
 

@@ -24,6 +24,7 @@ from ood.control.machines import Machines
 from ood.control.origins import notes, on_release, remembered, with_written
 from ood.control.parts import Parts
 from ood.control.users import NEW
+from ood.deploy.releases.ownapi import API, ApiAddress
 from ood.detect.core.planning import DIRECTORY
 from ood.errors import (
     ConflictError,
@@ -38,7 +39,6 @@ from ood.model.document import App, Document
 from ood.model.logins import DATABASE
 from ood.model.release import Order, Release
 from ood.model.schema import check_app, check_settable
-from ood.procmon.releases.ownapi import API, ApiAddress
 
 SHARED_WITH_API = ("env", "user", "node")
 """Settings of a new site that also apply to its API."""

@@ -21,9 +21,9 @@ from ood.common.descriptors import content_of, file_with
 from ood.control.searching import INVALID_PATTERN, Search
 from ood.errors import Fault, InvalidError, OodError
 from ood.interfaces import IController
-from ood.procmon.system import accounts
-from ood.procmon.system.command import ResolvedCommand
-from ood.procmon.system.runner import Runner
+from ood.system import accounts
+from ood.system.command import ResolvedCommand
+from ood.system.runner import Runner
 
 PROGRAM = "ood.control.searching"
 START_SECONDS = 60

@@ -56,7 +56,7 @@ class Cluster(Protocol):
     async def ask(self, machine: str, request: RemoteRequest) -> Any: ...
     async def prepare(self, name: str, app: App, warn: Callable[[str], None]) -> Sequence[str]: ...
     async def settled(self, name: str, *, again: bool, now: bool) -> None: ...
-    async def notify(self, name: str, signal: str) -> None: ...
+    async def send_signal(self, name: str, signal: str) -> None: ...
     async def clear_cache(self, name: str, path: str) -> None: ...
     async def purge(self, name: str) -> None: ...
 
@@ -122,15 +122,15 @@ class Machines:
         if is_new:
             await self._store.update(lambda document: changed(document, name, node_choice=node))
 
-    async def notify(self, name: str, signal: str) -> None:
+    async def send_signal(self, name: str, signal: str) -> None:
         """Send a signal to the app's program in each worker.
 
         :raises ConflictError: there is none, or the signal would end it.
         """
         if self.cluster is None:
-            await self.notify_here(name, signal)
+            await self.send_signal_here(name, signal)
         else:
-            await self.cluster.notify(name, signal)
+            await self.cluster.send_signal(name, signal)
 
     async def clear_cache(self, name: str, path: str) -> None:
         """Like :meth:`~ood.interfaces.ICaches.clear`, on other machines."""
@@ -227,9 +227,9 @@ class Machines:
         if self._caches is not None and app.cache:  # a sleeping app announces no restart
             await self._caches.clear(name, "")
 
-    async def notify_here(self, name: str, signal: str) -> None:
-        """Like :meth:`notify`, for the workers of this machine."""
-        await self._apps.find(name).notify(Signals[signal])
+    async def send_signal_here(self, name: str, signal: str) -> None:
+        """Like :meth:`send_signal`, for the workers of this machine."""
+        await self._apps.find(name).send_signal(Signals[signal])
 
     def runs_here(self, app: App) -> bool:
         return self.cluster is None or self.cluster.runs_here(app)

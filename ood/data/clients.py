@@ -19,9 +19,9 @@ from ood.common.system import SYSTEM_ENVIRONMENT, SYSTEM_PATH
 from ood.common.waiting import Waiters
 from ood.errors import ConflictError, NotFoundError, OodError, WorkerError
 from ood.model.logins import ClientProgram, Login
-from ood.procmon.system import accounts
-from ood.procmon.system.command import ResolvedCommand
-from ood.procmon.system.process import RootProcess, spawn
+from ood.system import accounts
+from ood.system.command import ResolvedCommand
+from ood.system.process import RootProcess, spawn
 
 ERROR_BYTES_MAX = 4096
 """Bytes of stderr to keep: the first error is the one that matters."""

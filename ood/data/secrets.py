@@ -10,10 +10,10 @@ from shlex import quote
 import msgspec
 
 from ood.common.atomic import replace_file
+from ood.deploy.core.releases import GitSource, is_ssh, parse_source
+from ood.deploy.releases.deploykeys import key_path
 from ood.model.document import App
 from ood.model.pushes import PushSecret, derived_secret
-from ood.procmon.core.releases import GitSource, is_ssh, parse_source
-from ood.procmon.releases.deploykeys import key_path
 
 DIRECTORY = "secrets"
 """Their directory in a saved site."""

@@ -27,8 +27,8 @@ from ood.data.core.dumpfiles import (
     check_beginning,
     check_marked_utf8,
 )
-from ood.procmon.archives import formats
-from ood.procmon.archives.entry import ArchiveError, Entry
+from ood.deploy.archives import formats
+from ood.deploy.archives.entry import ArchiveError, Entry
 from ood.text.encoding import encoding_of
 
 PIECE_BYTES = 1 << 20

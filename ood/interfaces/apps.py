@@ -33,7 +33,7 @@ class IApp(Interface):
     def run_now() -> None:
         """Run a job now; does nothing for other types."""
 
-    def notify(signal: Signals) -> Awaitable[None]:
+    def send_signal(signal: Signals) -> Awaitable[None]:
         """Send a signal to each worker's program, bypassing any launchers.
 
         Fails with :class:`~ood.errors.ConflictError` if the signal would end it, because it has no

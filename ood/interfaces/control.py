@@ -157,7 +157,7 @@ class IController(Interface):
     def scale(name: str, instances: str) -> Deferred[AppStatus]:
         """Set the number of workers: ``N``, ``+N``, ``-N`` or ``max``."""
 
-    def notify(name: str, signal: str) -> Deferred[AppStatus]:
+    def send_signal(name: str, signal: str) -> Deferred[AppStatus]:
         """Send a signal, such as ``SIGUSR2``, to the app's program in each worker."""
 
     def clear_cache(name: str, path: str) -> Deferred[AppStatus]:

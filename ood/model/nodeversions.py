@@ -22,7 +22,7 @@ Version = tuple[int, int, int]
 SYSTEM = "system"
 """The machine's own Node."""
 SAFER = "!"
-"""Suffix that marks a security release in lists from ``ood.procmon.nodes.remote``."""
+"""Suffix that marks a security release in lists from ``ood.deploy.nodes.remote``."""
 RANGE_LENGTH_MAX = 256
 """Maximum length of a range; real ones are about twenty characters."""
 MAJOR_MAX = 10**6

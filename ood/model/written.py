@@ -4,6 +4,16 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+Version = tuple[int, int]
+"""Modification time in ns, and size. A link has a negative checksum of its target as its size."""
+UNWATCHED = frozenset({"node_modules", ".git"})
+"""Large directories that each release reinstalls; manifests don't list their files."""
+CODE = (
+    ".js", ".mjs", ".cjs", ".ts", ".mts", ".cts", ".jsx", ".tsx", ".vue", ".svelte", ".astro",
+    ".css", ".scss", ".html", ".ejs", ".pug", ".hbs", ".md", ".map", ".sh", ".patch",
+)  # fmt: skip
+"""Suffixes of source files; the next release's version replaces a modified one."""
+
 
 @dataclass(frozen=True)
 class Written:

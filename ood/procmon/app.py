@@ -203,9 +203,9 @@ class NodeApp(BaseApp):
 
     # -- commands
 
-    async def notify(self, signal: Signals) -> None:
+    async def send_signal(self, signal: Signals) -> None:
         """Send a signal to the program of each worker."""
-        self.launcher.notify(signal)
+        self.launcher.send_signal(signal)
 
     def retry(self) -> None:
         """Immediately start workers that are waiting for a restart or were left stopped.

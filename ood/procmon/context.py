@@ -17,10 +17,10 @@ from ood.interfaces import IEdge
 from ood.procmon.crashes.stacks import Stacks
 from ood.procmon.fdstore.store import FdStore
 from ood.procmon.logs import Logs
-from ood.procmon.system.command import NodeRuntime
-from ood.procmon.system.inheritance import InheritedWorkers
-from ood.procmon.system.machine import Machine, OomKills, machine
-from ood.procmon.system.resources import Resources, Versions
+from ood.procmon.upgrade import InheritedWorkers
+from ood.system.command import NodeRuntime
+from ood.system.machine import Machine, OomKills, machine
+from ood.system.resources import Resources, Versions
 from ood.traffic.traffic import Traffic
 
 

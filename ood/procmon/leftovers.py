@@ -16,9 +16,9 @@ from ood.common.cgroups import worker_group
 from ood.common.clock import Condition
 from ood.model.document import App
 from ood.procmon.context import MonitorContext
-from ood.procmon.system import processes
-from ood.procmon.system.inheritance import SavedWorker
-from ood.procmon.system.processtree import POLL_SECONDS, ProcessTree
+from ood.procmon.upgrade import SavedWorker
+from ood.system import processes
+from ood.system.processtree import POLL_SECONDS, ProcessTree
 
 FLAG = "busy"
 """File in the run directory that exists while workers may be running."""

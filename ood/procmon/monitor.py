@@ -31,7 +31,7 @@ from ood.procmon.leftovers import Leftovers
 from ood.procmon.rebalancer import Rebalancer
 from ood.procmon.scaler import Scaler
 from ood.procmon.sleeper import Sleeper
-from ood.procmon.system.inheritance import SavedWorker
+from ood.procmon.upgrade import SavedWorker
 from ood.procmon.watchdog import Watchdog
 
 Program = NodeApp | JobApp

@@ -13,10 +13,10 @@ from ood.procmon.baseapp import BaseApp
 from ood.procmon.endpoints.base import HandoffEndpoint
 from ood.procmon.endpoints.joined import JoinedEndpoint
 from ood.procmon.endpoints.port import PortEndpoint
-from ood.procmon.system.accounts import name_of
 from ood.procmon.workers.launcher import Launcher
 from ood.procmon.workers.slot import Slot
 from ood.procmon.workers.worker import Worker
+from ood.system.accounts import name_of
 from ood.traffic.traffic import RecentStats, recent_stats
 
 LOST_SESSIONS_MIN = 10

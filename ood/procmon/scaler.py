@@ -10,7 +10,7 @@ from ood.common.clock import Periodic
 from ood.procmon.app import NodeApp
 from ood.procmon.core.scaling import SAMPLE_SECONDS, AppLoad, Scaling
 from ood.procmon.endpoints.joined import JoinedEndpoint
-from ood.procmon.system.machine import WORKER_BYTES_MIN, Machine
+from ood.system.machine import WORKER_BYTES_MIN, Machine
 
 
 class Scaler(Periodic):

@@ -13,7 +13,7 @@ from ood.model.document import App
 from ood.procmon.baseapp import BaseApp
 from ood.procmon.core.watching import IN_A_ROW_MAX, Debounce, Ignored
 from ood.procmon.crashes.record import describe_seconds
-from ood.procmon.system.watchedtree import WatchedTree
+from ood.procmon.watchedtree import WatchedTree
 
 PROBLEMS_KEPT = 8
 """Maximum number of problems to show: if many directories can't be watched, the reason is usually

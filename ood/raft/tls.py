@@ -19,8 +19,8 @@ from service_identity.pyopenssl import extract_patterns
 from twisted.internet import ssl
 from twisted.internet.interfaces import IOpenSSLClientConnectionCreator
 
+from ood.certs.formats import read_certificates, read_key
 from ood.raft.errors import RaftError
-from ood.text.certificates import read_certificates, read_key
 
 
 @dataclass(frozen=True)

@@ -202,8 +202,10 @@ class MemoryController:
 
         return self._carry_out(work, "scale", name, instances)
 
-    def notify(self, name: str, signal: str) -> Deferred[AppStatus]:
+    def send_signal(self, name: str, signal: str) -> Deferred[AppStatus]:
         return self._carry_out(lambda: self._change(name), "signal", name, signal)
+
+    notify = send_signal  # its released name
 
     def clear_cache(self, name: str, path: str) -> Deferred[AppStatus]:
         return self._carry_out(lambda: self._change(name), "clear-cache", name, path)

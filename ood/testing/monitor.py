@@ -102,8 +102,10 @@ class MemoryApp:
     def run_now(self) -> None:
         """Do nothing: the app is always running."""
 
-    async def notify(self, signal: Signals) -> None:
+    async def send_signal(self, signal: Signals) -> None:
         """Accept any signal and do nothing."""
+
+    notify = send_signal  # its released name
 
     def restart(self, candidate: App | None = None) -> Deferred[None]:
         return self._monitor.restart(self._name, candidate)

@@ -25,7 +25,7 @@ from ood.cli.session import Invocation
 from ood.cli.systemd import AT_NEXT_START, WRITTEN, Installation, unit_text
 from ood.common.system import EDGE_USER, SYSTEM_PATH
 from ood.errors import OodError
-from ood.procmon.system.command import NodeRuntime
+from ood.system.command import NodeRuntime
 from tests.cli.support import CliCase
 
 SYSTEMCTL = """#!/bin/sh

@@ -16,19 +16,19 @@ from twisted.internet.task import Clock
 from zope.interface import implementer
 
 from ood.control.origins import on_release
+from ood.data.appdata.store import AppData
 from ood.data.contents.checking import DamagedError
 from ood.data.contents.sitedata import SiteData
 from ood.data.secrets import SiteSecrets
+from ood.deploy.releases.files import ReleaseFiles
 from ood.errors import UnavailableError
 from ood.interfaces import ICertificateCopies
 from ood.interfaces.data import IDatabaseEngine, IDatabases, IStagingEngine
 from ood.model.document import App, Document
 from ood.model.logins import Login
 from ood.model.release import Release
-from ood.procmon.appdata.store import AppData
-from ood.procmon.releases.files import ReleaseFiles
-from ood.procmon.system.accounts import find
 from ood.store.file import FileStore
+from ood.system.accounts import find
 from ood.testing.monitor import MemoryMonitor
 from ood.testing.releases import MemoryReleases
 

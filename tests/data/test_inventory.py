@@ -10,11 +10,11 @@ from msgspec.structs import replace
 
 from ood.data.core import gaps as gaps_module
 from ood.data.inventory import take_inventory
+from ood.deploy.releases.deploykeys import key_path
 from ood.errors import UnsafeError
 from ood.model.document import Settings
 from ood.model.logins import Login
 from ood.model.notify import NotifyTarget
-from ood.procmon.releases.deploykeys import key_path
 from tests.data.support import OLD, Machine
 from tests.data.test_sitedata import SiteDataCase
 

@@ -25,13 +25,13 @@ from ood.data.contents.recovery import RETRY_SECONDS
 from ood.data.contents.replacing import HELD
 from ood.data.contents.saved import SavedDirectory
 from ood.data.engines.redis import RedisEngine
+from ood.deploy.releases.steps import Progress
 from ood.errors import UnavailableError, UnsafeError
 from ood.interfaces.data import ISiteData
 from ood.model.apptypes import WORKER
 from ood.model.document import App
 from ood.model.release import Order
 from ood.model.rules import Route
-from ood.procmon.releases.steps import Progress
 from tests.data.support import NEW, OLD, LineDatabases, LineEngine, Machine
 
 

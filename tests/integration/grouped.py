@@ -18,7 +18,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import react
 
 from ood.common import cgroups
-from ood.procmon.system.processtree import ProcessTree
+from ood.system.processtree import ProcessTree
 from tests.support.ood import RunningOod, wait_until
 from tests.uml.guest import mount
 

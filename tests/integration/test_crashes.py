@@ -11,8 +11,8 @@ from typing import Any
 from twisted.internet.defer import Deferred, gatherResults
 
 from ood.errors import WorkerError
-from ood.procmon.system import processes
 from ood.procmon.workers.worker import Worker
+from ood.system import processes
 from tests.integration.workers import WorkersTestCase, run
 from tests.procmon.support import SERVER, Client, alive, in_thread, node_runtimes, until
 

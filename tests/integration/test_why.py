@@ -13,7 +13,7 @@ from typing import Any
 from ood.errors import WorkerError
 from ood.model.death import DeathReport
 from ood.procmon.crashes.history import CrashHistory
-from ood.procmon.system.machine import OomKills
+from ood.system.machine import OomKills
 from tests.integration.workers import WorkersTestCase, run
 from tests.procmon.support import Client, in_thread, node_runtimes, until
 from tests.support.cgroup import MemoryLimit

@@ -24,8 +24,8 @@ from ood.model.document import App, Document
 from ood.procmon.app import NodeApp
 from ood.procmon.context import MonitorContext
 from ood.procmon.endpoints.hosts import HostsByApp
-from ood.procmon.system.command import NodeRuntime
-from ood.procmon.system.machine import Machine as Room
+from ood.system.command import NodeRuntime
+from ood.system.machine import Machine as Room
 from ood.traffic.traffic import Traffic
 from tests.support.descriptors import all_closed
 from tests.support.monitor import NoStore

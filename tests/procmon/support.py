@@ -24,9 +24,9 @@ from ood.model.document import App, Document, Settings
 from ood.procmon.app import NodeApp
 from ood.procmon.logs import Logs
 from ood.procmon.monitor import ProcessMonitor
-from ood.procmon.system import processes
-from ood.procmon.system.command import NodeRuntime
-from ood.procmon.system.machine import OomKills
+from ood.system import processes
+from ood.system.command import NodeRuntime
+from ood.system.machine import OomKills
 from tests.support.apps import every_node
 from tests.support.monitor import make_context, make_monitor
 from tests.support.pooledge import PoolEdge

@@ -15,9 +15,9 @@ from twisted.internet.protocol import connectionDone
 from twisted.internet.testing import MemoryReactorClock, StringTransport
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.procmon.core import environment
 from ood.procmon.core.devtools import FRAMES_MAX, DevtoolsError, InspectorSession, listening
 from ood.procmon.crashes import stacks
+from ood.system import environment
 
 UPGRADED = b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: websocket\r\n\r\n"
 UUID = "0b6f88dd-36fc-4570-b223-df60fa02fd24"

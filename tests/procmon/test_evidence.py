@@ -19,9 +19,9 @@ from ood.procmon.crashes.evidence import CrashEvidence, take_report
 from ood.procmon.crashes.history import DEATHS_KEPT, CrashHistory
 from ood.procmon.crashes.record import Death
 from ood.procmon.crashes.tail import TAIL_LINES, Tail
-from ood.procmon.system import machine
-from ood.procmon.system.command import NodeRuntime
-from ood.procmon.system.machine import OomKills
+from ood.system import machine
+from ood.system.command import NodeRuntime
+from ood.system.machine import OomKills
 
 LEFT = b'{"requests":[["GET","/left",1]]}'
 

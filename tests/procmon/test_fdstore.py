@@ -16,16 +16,16 @@ from unittest.mock import patch
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.edge import helper
-from ood.edge.helper import start_helper
+from ood.edgesupervisor import helper
+from ood.edgesupervisor.helper import start_helper
 from ood.errors import StartupError
 from ood.model.document import App
 from ood.procmon.core.join import Stats
 from ood.procmon.fdstore import process
 from ood.procmon.fdstore.store import FdStore
-from ood.procmon.system import processes
-from ood.procmon.system.inheritance import UNKNOWN, SavedEndpoint, SavedWorker
+from ood.procmon.upgrade import UNKNOWN, SavedEndpoint, SavedWorker
 from ood.proxy.messages import Begin
+from ood.system import processes
 from tests.support.ood import PATIENCE_SECONDS
 
 OUTPUT = 1

@@ -9,10 +9,10 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.data.appdata.records import KeptPaths
+from ood.deploy.releases.files import ReleaseFiles
 from ood.errors import ReleaseError
 from ood.model.release import Release
-from ood.procmon.appdata.records import KeptPaths
-from ood.procmon.releases.files import ReleaseFiles
 
 
 @contextmanager

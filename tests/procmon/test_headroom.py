@@ -8,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.procmon.system import machine
-from ood.procmon.system.machine import (
+from ood.system import machine
+from ood.system.machine import (
     ONE_MORE,
     WORKER_BYTES_MIN,
     Headroom,

@@ -19,13 +19,13 @@ from ood.common.cgroups import WorkerGroup
 from ood.errors import WorkerError
 from ood.model.document import App
 from ood.net.connect import accepts
-from ood.procmon.core.environment import QUIET_INSPECTOR
 from ood.procmon.endpoints.extras import ExtraPorts
 from ood.procmon.endpoints.port import free_port
-from ood.procmon.system import accounts, command, processes
-from ood.procmon.system.command import NodeRuntime
 from ood.procmon.workers import launcher
 from ood.procmon.workers.launcher import mode
+from ood.system import accounts, command, processes
+from ood.system.command import NodeRuntime
+from ood.system.environment import QUIET_INSPECTOR
 from tests.procmon.machine import ContainerTestCase, Machine
 from tests.procmon.test_parts import TemporaryTestCase
 

@@ -15,10 +15,10 @@ from ood.errors import WorkerError
 from ood.interfaces import IApp, ILogs
 from ood.model.document import App, Document
 from ood.procmon.monitor import ProcessMonitor
-from ood.procmon.system.inheritance import InheritedWorkers, SavedWorker
+from ood.procmon.upgrade import InheritedWorkers, SavedWorker
 from tests.procmon.machine import MachineTestCase
 from tests.procmon.support import SERVER, MonitorTestCase, alive, until
-from tests.procmon.test_inheritance import SERVING
+from tests.procmon.test_upgrade import SERVING
 from tests.support.monitor import make_monitor
 from tests.support.ports import free_port
 

@@ -10,8 +10,8 @@ from twisted.internet.defer import Deferred
 from ood.errors import WorkerError
 from ood.procmon.rolling.restart import DRAIN_RESERVE_SECONDS
 from ood.procmon.rolling.trust import FIRST_PROBATION_SECONDS
-from ood.procmon.system.machine import WORKER_BYTES_MIN
-from ood.procmon.system.machine import Machine as Room
+from ood.system.machine import WORKER_BYTES_MIN
+from ood.system.machine import Machine as Room
 from tests.procmon.machine import Node
 from tests.procmon.test_rolling import RollTestCase
 

@@ -25,7 +25,7 @@ from ood.procmon.core.join import Hello, Hosts
 from ood.procmon.endpoints.hosts import HostsByApp
 from ood.procmon.endpoints.joined import JoinedEndpoint
 from ood.procmon.endpoints.joinlistener import REFUSAL_SECONDS, JoinListener, directory_name
-from ood.procmon.system import accounts
+from ood.system import accounts
 from ood.traffic.traffic import AppTraffic
 from tests.procmon.machine import Machine
 

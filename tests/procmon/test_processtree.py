@@ -9,7 +9,7 @@ import subprocess
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.procmon.system.processtree import ProcessTree
+from ood.system.processtree import ProcessTree
 
 
 class OthersTests(SynchronousTestCase):

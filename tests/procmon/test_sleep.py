@@ -15,7 +15,7 @@ from ood.procmon.app import NodeApp
 from ood.procmon.core.join import Work
 from ood.procmon.endpoints.hosts import HostsByApp
 from ood.procmon.sleeper import CHECK_SECONDS, QUIET_SECONDS, Sleeper
-from ood.procmon.system.machine import Machine
+from ood.system.machine import Machine
 from tests.procmon.machine import ContainerTestCase, Node
 from tests.procmon.support import MonitorTestCase, get, in_thread, until
 

@@ -24,15 +24,15 @@ class StartScriptTests(MonitorTestCase):
         async def scene() -> None:
             with self.assertRaisesRegex(ConflictError, "not running"):
                 self.converge(running=False)
-                await self.node_app.notify(signal.SIGUSR2)
+                await self.node_app.send_signal(signal.SIGUSR2)
             self.write("server.js", f"process.on('SIGUSR2', () => console.log('again')); {SERVER}")
             self.write("start.sh", LAUNCHER, 0o755)
             await self.run_app(running=True, interpreter="none", script="start.sh")
             pids = self.pids()
-            await self.node_app.notify(signal.SIGUSR2)
+            await self.node_app.send_signal(signal.SIGUSR2)
             await until(lambda: "again" in self.texts())
             with self.assertRaisesRegex(ConflictError, "no handler for SIGHUP"):
-                await self.node_app.notify(signal.SIGHUP)
+                await self.node_app.send_signal(signal.SIGHUP)
             self.assertEqual(self.pids(), pids)
 
         return Deferred.fromCoroutine(scene())

@@ -10,8 +10,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.net.fdchannel import FdChannel
 from ood.procmon.jobs.timetable import due
-from ood.procmon.system.resources import Usage
 from ood.procmon.watchdog import CHECK_SECONDS, Watchdog
+from ood.system.resources import Usage
 from tests.procmon.machine import FIRST_PID, ContainerTestCase
 
 NIGHT = datetime(2026, 3, 1, 3, 59, 30).astimezone()

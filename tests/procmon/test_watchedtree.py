@@ -13,9 +13,9 @@ from unittest import skipUnless
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.procmon import watchedtree
 from ood.procmon.core.watching import Ignored
-from ood.procmon.system import watchedtree
-from ood.procmon.system.watchedtree import WatchedTree
+from ood.procmon.watchedtree import WatchedTree
 from tests.support.readable import readable
 
 

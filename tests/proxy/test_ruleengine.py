@@ -18,8 +18,8 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.common.background import Background
-from ood.edge import sitefiles
-from ood.edge.sitefiles import SiteFilesWatch, read_pages
+from ood.edgesupervisor import sitefiles
+from ood.edgesupervisor.sitefiles import SiteFilesWatch, read_pages
 from ood.model import passwords
 from ood.model.document import App, Document, Settings
 from ood.model.passwords import make_hash

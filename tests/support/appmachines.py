@@ -22,7 +22,10 @@ from ood.cluster.features.parts import Cluster, Parts
 from ood.control.controller import Controller
 from ood.control.machines import Apps
 from ood.control.parts import Parts as ControlParts
+from ood.data.appdata.store import rescue
 from ood.data.databases import Databases
+from ood.deploy.releases.files import ReleaseFiles
+from ood.deploy.releases.store import ReleaseStore
 from ood.errors import WorkerError
 from ood.events import EventBus
 from ood.interfaces import IApp
@@ -32,8 +35,6 @@ from ood.model.document import App, Document
 from ood.model.release import Order
 from ood.model.status import AppStatus
 from ood.procmon.logs import Logs
-from ood.procmon.releases.files import ReleaseFiles
-from ood.procmon.releases.store import ReleaseStore
 from ood.store.file import FileStore
 from ood.testing.appdata import MemoryAppData
 from ood.testing.nodes import MemoryNodeVersions
@@ -82,7 +83,7 @@ class Program:
 
     def run_now(self) -> None: ...
 
-    async def notify(self, number: Signals) -> None:
+    async def send_signal(self, number: Signals) -> None:
         self.signals.append(number.name)
 
     def restart(self, candidate: App | None = None) -> Deferred[None]:
@@ -143,7 +144,7 @@ class AppMachine:
         self.programs = Programs()
         self.apps = Apps(dict.fromkeys((*PROGRAMS, PROXY), self.programs))
         self.files = ReleaseFiles(home / "apps")
-        self.releases = ReleaseStore(reactor, clock, home / "apps")
+        self.releases = ReleaseStore(reactor, clock, home / "apps", rescue)
         self.data = MemoryAppData()
         self.logs = Logs(home / "logs", clock, maybeDeferred)
         self.nodes = MemoryNodeVersions()

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Mapping
 from twisted.internet import reactor
 
 from ood.common.clock import MonotonicClock
-from ood.procmon.system.runner import Runner
+from ood.system.runner import Runner
 
 
 def run_command(

@@ -12,7 +12,7 @@ from twisted.internet.interfaces import IReactorTime
 from ood.procmon.context import MonitorContext
 from ood.procmon.logs import Logs
 from ood.procmon.monitor import ProcessMonitor
-from ood.procmon.system.command import NodeRuntime
+from ood.system.command import NodeRuntime
 from ood.traffic.traffic import Traffic
 
 

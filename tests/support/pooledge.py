@@ -9,8 +9,8 @@ from typing import Any
 
 from twisted.internet.interfaces import IReactorTime
 
-from ood.edge.sync import EdgeSync
-from ood.edge.workers import WorkerSync
+from ood.edgesupervisor.sync import EdgeSync
+from ood.edgesupervisor.workers import WorkerSync
 from ood.model.document import App
 from ood.procmon.endpoints.pool import EndpointPool
 from ood.proxy import messages as m

@@ -10,8 +10,8 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from ood.common.background import Background
-from ood.edge.ports import AppPorts
-from ood.edge.sitefiles import SiteFilesWatch
+from ood.edgesupervisor.ports import AppPorts
+from ood.edgesupervisor.sitefiles import SiteFilesWatch
 from ood.interfaces import ICertificates
 from ood.model.document import Document
 from ood.proxy.context import ProxyContext

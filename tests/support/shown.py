@@ -7,7 +7,7 @@ from datetime import datetime
 
 from ood.certs.part import CertificatesPart
 from ood.common.clock import wall_time
-from ood.edge.edges import served
+from ood.edgesupervisor.edges import served
 from ood.interfaces import Certificate
 from ood.proxy import messages as m
 from ood.proxy.certificates import EdgeCertificates

@@ -20,12 +20,12 @@ from ood.cli.asking import read_password
 from ood.cli.input import read_line, read_text
 from ood.cli.lb.options import read_json
 from ood.cli.pm2 import files as pm2file
+from ood.deploy.nodes.requirements import read_requirements
 from ood.detect.directory import Directory
 from ood.model.document import Settings
 from ood.model.schema.checks import read_document
 from ood.model.sitefile import read_site_file
-from ood.procmon.nodes.requirements import read_requirements
-from ood.procmon.system.command import package
+from ood.system.command import package
 
 ENCODINGS = ("utf-8", "utf-8-sig", "utf-16", "utf-16-le", "windows-1252")
 LINE_ENDS = {"Linux": "\n", "Windows": "\r\n", "an old Mac": "\r"}

@@ -156,7 +156,7 @@ class AppHandlers(AppCommands):
     async def signal_app(self, request: WebRequest, app: str) -> object:
         """Send a signal to the program of each worker, not to npm or shells above it."""
         signal = SIGNAL.read(request)["signal"]
-        status = await self._run(lambda: self._controller.notify(app, signal))
+        status = await self._run(lambda: self._controller.send_signal(app, signal))
         return {**msgspec.to_builtins(status), "changed": False}
 
     @operation("POST /apps/{app}/scale", "ChangedStatus", body=SCALE, errors=(409, 502))

@@ -45,7 +45,7 @@ from ood.model.hostnames import LOCAL_SUFFIXES
 from ood.model.release import placed
 from ood.model.schema.checks import read_document
 from ood.net.interfaces import addresses
-from ood.procmon.system.command import NodeRuntime, command, package
+from ood.system.command import NodeRuntime, command, package
 
 RESOLVE_SECONDS = 4.0
 """Timeout for resolving all names; an unresponsive resolver is reported as a finding."""

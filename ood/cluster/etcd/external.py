@@ -12,10 +12,10 @@ from twisted.internet import ssl
 from twisted.web.iweb import IPolicyForHTTPS
 from zope.interface import implementer
 
+from ood.certs.formats import read_certificates
 from ood.cluster.etcd.gateway import Login
 from ood.common.atomic import replace_file
 from ood.errors import Fault, InvalidError
-from ood.text.certificates import read_certificates
 
 AUTHORITY_FILE = "etcd-ca.pem"
 """Certificates of trusted CAs; without the file, the system's are trusted."""

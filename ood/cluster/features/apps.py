@@ -36,6 +36,7 @@ from ood.model.schema import check_app
 
 TOPIC = "apps"
 VERBS = ("prepare", "settle", "run", "hear", "notify", "clear_cache", "purge")
+"""Names on the wire, which older members know; ``notify`` sends a signal."""
 """Commands that a machine sends to another: see :meth:`.LocalApps.execute`."""
 PENDING = "later/"
 WORK_SECONDS_MAX = 3600.0
@@ -248,7 +249,7 @@ class ClusterApps(BackgroundService):
         times = [release.time for release in self._local.releases.listed(name)]
         return len(times) == 1 and times[0] > stamp(wall_time() - NEW)
 
-    async def notify(self, name: str, signal: str) -> None:
+    async def send_signal(self, name: str, signal: str) -> None:
         """Send a signal to an app's program on every responsive machine that runs it."""
 
         app = self._store.document.apps[name]

@@ -38,7 +38,7 @@ from ood.net.connect import LOOPBACK
 from ood.net.listen import port_is_free
 from ood.net.passing import Side, WaitingSide
 from ood.net.socketowners import connected_user
-from ood.procmon.system.accounts import find
+from ood.system.accounts import find
 
 KEYS = "databases/"
 TOPIC = "databases"

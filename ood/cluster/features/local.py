@@ -255,7 +255,7 @@ class LocalApps(BackgroundService):
             case "hear":
                 self._extend_trial(name, body["machine"])
             case "notify":
-                await self._machines.notify_here(name, body["signal"])
+                await self._machines.send_signal_here(name, body["signal"])
             case "clear_cache":
                 await self._caches.clear(name, body["path"])
             case "purge":

@@ -17,12 +17,12 @@ from ood.common.home import Home
 from ood.control.controller import Controller
 from ood.control.machines import Apps
 from ood.data.databases import Databases
-from ood.edge.edges import Edges
+from ood.deploy.nodes.versions import NodeVersions
+from ood.deploy.releases.store import ReleaseStore
+from ood.edgesupervisor.edges import Edges
 from ood.events import EventBus
 from ood.interfaces import IAppData, IHistory, IMembers, IShared, IStore
 from ood.procmon.logs import Logs
-from ood.procmon.nodes.versions import NodeVersions
-from ood.procmon.releases.store import ReleaseStore
 
 
 @dataclass(frozen=True)

@@ -21,19 +21,20 @@ from ood.api.problems import WebRequest
 from ood.api.router import Route, Router
 from ood.cluster.features.parts import Cluster, Parts
 from ood.common.background import BackgroundService
+from ood.data.appdata.store import rescue
+from ood.data.appdata.users import home_of
+from ood.data.core.usernames import PREFIX as OWN_USERS
+from ood.deploy.core.releases import newest_first, superfluous
+from ood.deploy.releases.archive import Packed, platform, sha256_of
+from ood.deploy.releases.copies import ReleaseCopies
+from ood.deploy.releases.files import PARTIAL
+from ood.deploy.releases.steps import Progress
 from ood.errors import NotFoundError, ReleaseError, UnavailableError
 from ood.model.document import App
 from ood.model.nodeversions import SYSTEM, NodeChoice
 from ood.model.release import Release
 from ood.model.written import Written
-from ood.procmon.appdata.users import home_of
-from ood.procmon.core.releases import newest_first, superfluous
-from ood.procmon.core.usernames import PREFIX as OWN_USERS
-from ood.procmon.releases.archive import Packed, platform, sha256_of
-from ood.procmon.releases.copies import ReleaseCopies
-from ood.procmon.releases.files import PARTIAL
-from ood.procmon.releases.steps import Progress
-from ood.procmon.system.accounts import find
+from ood.system.accounts import find
 
 KEYS = "releases/"
 TOPIC = "releases"
@@ -87,7 +88,9 @@ class SharedReleases(BackgroundService):
         self._running = running
         self._on_change = changed
         self._removed = removed
-        self._copies = ReleaseCopies(parts.reactor, parts.clock, parts.home.apps, deferToThread)
+        self._copies = ReleaseCopies(
+            parts.reactor, parts.clock, parts.home.apps, rescue, deferToThread
+        )
         self._copies.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
         self._files = self._copies.files
         self._random = random.Random()  # noqa: S311 - spreads the load

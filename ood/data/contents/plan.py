@@ -15,12 +15,17 @@ import msgspec
 from ood.common import userfiles
 from ood.common.background import InThread
 from ood.common.userfiles import remove_tree
+from ood.data.appdata.rebuilt import inherit
+from ood.data.appdata.release import PASSAGE_MODE
 from ood.data.contents.copying import TreeCopy
 from ood.data.contents.directories import opened
 from ood.data.contents.loads import Loads
 from ood.data.contents.saved import RECORDS, Owners, SavedDirectory, SavedSite, records
 from ood.data.core.gaps import is_within, references
+from ood.data.core.usernames import PREFIX, candidates
 from ood.data.inventory import CWD, DATA, RELEASE, site_trees
+from ood.deploy.releases.archive import digest_of, platform
+from ood.deploy.releases.files import ReleaseFiles
 from ood.errors import OodError
 from ood.interfaces import IAppData, INodeVersions, IReleases, IStore
 from ood.model.apptypes import PROXY
@@ -29,13 +34,8 @@ from ood.model.document import App, Document, free_port, to_plain
 from ood.model.nodeversions import SYSTEM
 from ood.model.release import Order, Release, data_directory
 from ood.model.schema.checks import parse_document
-from ood.procmon.appdata.rebuilt import inherit
-from ood.procmon.appdata.release import PASSAGE_MODE
-from ood.procmon.core.usernames import PREFIX, candidates
-from ood.procmon.core.written import UNWATCHED
-from ood.procmon.releases.archive import digest_of, platform
-from ood.procmon.releases.files import ReleaseFiles
-from ood.procmon.system.accounts import find
+from ood.model.written import UNWATCHED
+from ood.system.accounts import find
 
 REBUILDING = "rebuilding"
 """Directory with a copy of the saved release, and with the :data:`SOURCES` to rebuild it from."""

@@ -21,6 +21,8 @@ from msgspec.structs import replace
 
 from ood.common.background import to_the_end
 from ood.data import namedfiles
+from ood.data.appdata.release import ASIDE as SET_ASIDE
+from ood.data.appdata.store import rescue
 from ood.data.contents.claims import Claims, has_content
 from ood.data.contents.copies import Copies
 from ood.data.contents.directories import ReplaceableDirectory
@@ -37,9 +39,7 @@ from ood.errors import OodError, UnavailableError, UnsafeError
 from ood.model.copies import Gap, Occasion, Replaced, rollback_command
 from ood.model.document import App, to_plain
 from ood.model.logins import Login
-from ood.procmon.appdata.release import ASIDE as SET_ASIDE
-from ood.procmon.appdata.store import rescue
-from ood.procmon.system.accounts import find
+from ood.system.accounts import find
 
 ASIDE = "restored-files"
 """Directory of ood's home for named files that can't be put back in their place."""

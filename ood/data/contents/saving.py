@@ -34,6 +34,7 @@ from ood.data.contents.saved import (
 )
 from ood.data.inventory import CWD, RELEASE, Inventory, path_gap, take_inventory
 from ood.data.secrets import SiteSecrets
+from ood.deploy.releases.archive import has_programs, platform
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.interfaces import ICertificateCopies, IStore
 from ood.interfaces.data import IDatabaseEngine, IDatabases, IStagingEngine
@@ -41,8 +42,7 @@ from ood.model.copies import Gap
 from ood.model.document import App
 from ood.model.logins import Login
 from ood.model.release import data_directory
-from ood.procmon.releases.archive import has_programs, platform
-from ood.procmon.system.accounts import SystemUser, find
+from ood.system.accounts import SystemUser, find
 
 SPACE_CHECK_SECONDS = 0.25
 """Interval between checks of free space during a dump, which writes a few hundred MB/s."""

@@ -24,9 +24,9 @@ from ood.data.engines import postgresprogram
 from ood.data.engines.postgresloader import Load
 from ood.data.engines.postgresprogram import Answer, Job
 from ood.data.engines.postgresserver import Superuser, program
+from ood.deploy.archives.unpack import separate
 from ood.model.logins import ClientProgram, Login
-from ood.procmon.archives.unpack import separate
-from ood.procmon.system import accounts
+from ood.system import accounts
 
 DUMP, COMPANION = "postgres.dump", "postgres.json"
 KEEPALIVE_SECONDS = 60

@@ -25,6 +25,7 @@ from ood.procmon.core.advice import (
     typescript,
     variable,
 )
+from ood.text.phrases import UNSET_VARIABLE
 
 
 @dataclass(frozen=True)
@@ -59,13 +60,6 @@ def _error(
 ) -> KnownError:
     return KnownError(kind, re.compile(pattern), text, advice, anywhere)
 
-
-UNSET_VARIABLE = (
-    r"\b(?!ERR_)([A-Z][A-Z0-9]*_[A-Z0-9_]+) (?:is |was |must be |has to be |needs to be )?"
-    r"(?:not |un)?(?:required|set|defined|missing|provided|specified|empty)\b"
-    r"|[Mm]issing (?:required )?(?!ERR_)([A-Z][A-Z0-9]*_[A-Z0-9_]+)"
-)
-"""Phrases with which programs report an unset environment variable."""
 
 ERRORS: tuple[KnownError, ...] = (
     _error(

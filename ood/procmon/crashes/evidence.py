@@ -20,8 +20,8 @@ from ood.procmon.crashes.site import site_facts
 from ood.procmon.crashes.stacks import Stacks
 from ood.procmon.crashes.tail import Tail
 from ood.procmon.endpoints.joined import JoinedEndpoint
-from ood.procmon.system.command import NodeRuntime
-from ood.procmon.system.machine import OomKills
+from ood.system.command import NodeRuntime
+from ood.system.machine import OomKills
 
 FRESH_SECONDS = 5.0
 """Maximum time between a process's death and its worker's for the first to count as the cause."""

@@ -18,11 +18,11 @@ from ood.detect.inplace import is_server, is_worker
 from ood.errors import OodError
 from ood.model.document import App, to_plain
 from ood.model.nodeversions import Version, supported_lts
+from ood.model.written import CODE
 from ood.procmon.core.advice import SiteFacts
-from ood.procmon.core.written import CODE
-from ood.procmon.system.accounts import find, name_of
-from ood.procmon.system.command import OWN_PROGRAMS, package
-from ood.procmon.system.machine import total_bytes
+from ood.system.accounts import find, name_of
+from ood.system.command import OWN_PROGRAMS, package
+from ood.system.machine import total_bytes
 
 TYPESCRIPT_RUNNERS = ("tsx", "ts-node")
 SHELLS = frozenset({"sh", "bash", "dash", "ksh", "zsh"})

@@ -22,7 +22,7 @@ from twisted.python.failure import Failure
 from ood.common.clock import Condition
 from ood.model.death import RequestInFlight
 from ood.procmon.core.devtools import DevtoolsError, InspectorSession, listening
-from ood.procmon.system import processes
+from ood.system import processes
 
 TIMEOUT_SECONDS = 2.0
 """Timeout of each step, kept short because the worker's successor is waiting; 60 ms is typical."""

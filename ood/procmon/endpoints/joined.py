@@ -18,7 +18,7 @@ from ood.procmon.core import join
 from ood.procmon.endpoints.base import EndpointOwner, HandoffEndpoint
 from ood.procmon.endpoints.requeststats import ProcessRequestStats
 from ood.procmon.endpoints.servers import is_local
-from ood.procmon.system.inheritance import UNKNOWN, ListeningServer, SavedEndpoint
+from ood.procmon.upgrade import UNKNOWN, ListeningServer, SavedEndpoint
 from ood.traffic.traffic import AppTraffic
 
 RATE_STALE_SECONDS = 2.5

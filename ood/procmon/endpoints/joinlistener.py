@@ -25,7 +25,7 @@ from ood.net.closing import close_held, held
 from ood.net.fdchannel import FdChannel
 from ood.net.handoffmessages import MESSAGE_BYTES_MAX, InvalidMessageError
 from ood.procmon.core import join
-from ood.procmon.system.accounts import SystemUser
+from ood.system.accounts import SystemUser
 
 PATH_BYTES_MAX = 107
 """Longest path of a Unix socket: the kernel's ``sun_path`` without the terminating zero."""

@@ -21,7 +21,7 @@ from ood.net.listen import FIRST_UNPRIVILEGED_PORT
 from ood.net.messagecost import MessageCost, metered
 from ood.procmon.core import node_ipc
 from ood.procmon.endpoints.base import EndpointOwner, HandoffEndpoint
-from ood.procmon.system.inheritance import ListeningServer
+from ood.procmon.upgrade import ListeningServer
 
 KEYS_MAX = 64
 """Servers of one app to remember: as many as one process may have."""

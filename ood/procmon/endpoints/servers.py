@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from ood.procmon.system.inheritance import ListeningServer
+from ood.procmon.upgrade import ListeningServer
 
 SERVERS_MAX = 64
 """Maximum number of servers of one process: the protocol's ids end there."""

@@ -29,9 +29,9 @@ from ood.common.clock import MonotonicClock
 from ood.common.descriptors import content_of, file_with
 from ood.procmon.core.outputlines import Overflow
 from ood.procmon.fdstore import messages as m
-from ood.procmon.system import processes
-from ood.procmon.system.inheritance import SavedWorker
-from ood.procmon.system.processtree import ProcessTree
+from ood.procmon.upgrade import SavedWorker
+from ood.system import processes
+from ood.system.processtree import ProcessTree
 
 ORPHAN_SECONDS = 60.0
 """How long workers keep running without a service: systemd needs one or two seconds, people take

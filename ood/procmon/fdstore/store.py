@@ -17,7 +17,7 @@ from zope.interface import implementer
 
 from ood.common.descriptors import content_of, file_with
 from ood.procmon.fdstore import messages as m
-from ood.procmon.system.inheritance import Inheritance, SavedWorker
+from ood.procmon.upgrade import Inheritance, SavedWorker
 
 SOCKET = "store.sock"
 """Socket in the run directory on which the next service finds the store."""

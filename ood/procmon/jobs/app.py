@@ -118,8 +118,8 @@ class JobApp(BaseApp, WorkerOwner):
     def retry(self) -> None:
         """Do nothing: the job runs on its schedule."""
 
-    async def notify(self, signal: Signals) -> None:
-        self._launcher.notify(signal)
+    async def send_signal(self, signal: Signals) -> None:
+        self._launcher.send_signal(signal)
 
     def restart(self, candidate: App | None = None) -> Deferred[None]:
         """Use ``candidate`` for future runs; the current one continues."""

@@ -19,10 +19,10 @@ from ood.procmon.baseapp import needs_new_workers, with_runtime_settings
 from ood.procmon.core.restart import LOOP_SECONDS
 from ood.procmon.crashes.record import Death
 from ood.procmon.rolling.trust import FIRST_PROBATION_SECONDS
-from ood.procmon.system.machine import ONE_MORE, Headroom, headroom
 from ood.procmon.workers.launcher import Launcher
 from ood.procmon.workers.slot import Slot
 from ood.procmon.workers.worker import Worker, WorkerOwner
+from ood.system.machine import ONE_MORE, Headroom, headroom
 
 PROBATION_SECONDS_MAX = 10.0
 """Longest time that a new worker is watched, whatever minUptime is."""

@@ -14,7 +14,7 @@ from ood.procmon.endpoints.base import Endpoint, EndpointOwner
 from ood.procmon.endpoints.joined import JoinedEndpoint
 from ood.procmon.endpoints.node_ipc import ClusterEndpoint, Send
 from ood.procmon.endpoints.port import PortEndpoint
-from ood.procmon.system.inheritance import SavedEndpoint
+from ood.procmon.upgrade import SavedEndpoint
 
 
 class WorkerEndpoints:

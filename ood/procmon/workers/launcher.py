@@ -22,15 +22,15 @@ from ood.model.placeholders import INSTANCE, with_databases
 from ood.net.connect import LOOPBACK
 from ood.net.fdchannel import FdChannel
 from ood.procmon.baseapp import BaseApp
-from ood.procmon.core import environment, join
+from ood.procmon.core import join
 from ood.procmon.endpoints.joinlistener import JoinListener, directory_name
 from ood.procmon.endpoints.port import free_port
-from ood.procmon.system import processes
-from ood.procmon.system.accounts import find
-from ood.procmon.system.command import OWN_PROGRAMS, ResolvedCommand, command, package
-from ood.procmon.system.inheritance import SavedWorker
-from ood.procmon.system.process import AdoptedProcess, RootProcess, silent_input, spawn
+from ood.procmon.upgrade import SavedWorker
 from ood.procmon.workers.worker import Worker, WorkerOwner
+from ood.system import environment, processes
+from ood.system.accounts import find
+from ood.system.command import OWN_PROGRAMS, ResolvedCommand, command, package
+from ood.system.process import AdoptedProcess, RootProcess, silent_input, spawn
 
 LOOPBACK_PRELOAD = "loopback.cjs"
 """The module beside the guard for workers with a port of their own."""
@@ -281,7 +281,7 @@ class Launcher:
 
     # -- running workers
 
-    def notify(self, signum: Signals) -> None:
+    def send_signal(self, signum: Signals) -> None:
         """Send a signal to the app's own process in each worker.
 
         :raises ConflictError: there is no worker, or the signal would end one.
@@ -290,7 +290,7 @@ class Launcher:
         online = [worker for worker in self.workers if worker.state == "online"]
         if not online:
             raise ConflictError(f"{name} is not running", f"to start it: ood start {quote(name)}")
-        handled = [worker.tree.notify(signum) for worker in online]
+        handled = [worker.tree.send_signal(signum) for worker in online]
         if not all(handled):
             reason = f"{name} has no handler for {signum.name}, which would end it"
             raise ConflictError(reason, f"to restart it: ood restart {quote(name)}")

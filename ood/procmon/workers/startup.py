@@ -14,9 +14,9 @@ from ood.net.connect import accepts
 from ood.procmon.baseapp import BaseApp
 from ood.procmon.core.advice import ELSEWHERE, SILENT
 from ood.procmon.endpoints.port import PortEndpoint
-from ood.procmon.system.processes import listening_ports
-from ood.procmon.system.processtree import ProcessTree
 from ood.procmon.workers.endpoints import WorkerEndpoints
+from ood.system.processes import listening_ports
+from ood.system.processtree import ProcessTree
 
 PORT_POLL_SECONDS = 0.05
 """Interval between checks whether a port accepts connections; each takes microseconds."""

@@ -8,8 +8,8 @@ from collections.abc import Callable, Sequence
 from ood.procmon.baseapp import BaseApp
 from ood.procmon.endpoints.base import Endpoint
 from ood.procmon.endpoints.joined import JoinedEndpoint
-from ood.procmon.system.process import RootProcess
-from ood.procmon.system.processtree import ProcessTree
+from ood.system.process import RootProcess
+from ood.system.processtree import ProcessTree
 
 VISIT_SECONDS = 5.0
 """Maximum time between two requests of one visit. A longer one would delay every restart until

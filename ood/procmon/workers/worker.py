@@ -29,13 +29,13 @@ from ood.procmon.endpoints.base import HandoffEndpoint
 from ood.procmon.endpoints.joined import JoinedEndpoint
 from ood.procmon.endpoints.node_ipc import IpcChannel
 from ood.procmon.endpoints.port import PortEndpoint
-from ood.procmon.system.inheritance import SavedEndpoint, SavedWorker
-from ood.procmon.system.process import RootProcess
-from ood.procmon.system.processtree import ProcessTree
+from ood.procmon.upgrade import SavedEndpoint, SavedWorker
 from ood.procmon.workers.endpoints import WorkerEndpoints
 from ood.procmon.workers.output import WorkerOutput
 from ood.procmon.workers.startup import Startup
 from ood.procmon.workers.stopping import OUTPUT_FLUSH_SECONDS, drain, terminate
+from ood.system.process import RootProcess
+from ood.system.processtree import ProcessTree
 
 PROCESSES_MAX = 256
 """Maximum number of processes of one worker that can join: an app's own cluster has one for each

@@ -20,6 +20,7 @@ from service_identity.exceptions import CertificateError, VerificationError
 from service_identity.hazmat import DNS_ID, IPAddress_ID, verify_service_identity
 from twisted.internet.interfaces import IReactorTime
 
+from ood.certs.formats import read_certificates, read_key
 from ood.common.handshake import Steppable, WriteFirstError
 from ood.model.upstreams import Tls
 from ood.net.listen import RawSocket
@@ -28,7 +29,6 @@ from ood.proxy.opener import Opener
 from ood.proxy.tls.contexts import CONTEXTS_MAX, HTTP1, HTTP2, common_context, use_certificate
 from ood.proxy.tls.handshake import HandshakeQueue
 from ood.proxy.tls.socket import TlsSocket, as_raw, explain
-from ood.text.certificates import read_certificates, read_key
 
 CONTEXT_SECONDS = 43_200.0
 """Lifetime of a context with the system's CAs; changes to users' own files apply at once."""

@@ -10,12 +10,12 @@ from twisted.internet.defer import Deferred
 
 from ood.cluster.features.parts import Parts
 from ood.cluster.features.releases import Provisioner, SharedReleases
+from ood.deploy.core import releases as core
 from ood.errors import ConflictError, UnavailableError, WorkerError
 from ood.model.document import App
 from ood.model.release import Order, Step
 from ood.model.status import AppStatus
 from ood.model.written import Written
-from ood.procmon.core import releases as core
 from ood.testing.appdata import MemoryAppData
 from ood.testing.nodes import MemoryNodeVersions
 from tests.cluster.support import until
@@ -179,7 +179,7 @@ class PlaceTests(AppsCase):
         """A signal reaches the workers on all machines."""
         both = await self.begin("a", "b")
         await self.shop(both[0])
-        await both[1].controller.notify("shop", "SIGUSR2")
+        await both[1].controller.send_signal("shop", "SIGUSR2")
         self.assertEqual([one.program().signals for one in both], [["SIGUSR2"]] * 2)
 
     async def test_cache(self) -> None:

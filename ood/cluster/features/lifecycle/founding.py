@@ -77,7 +77,7 @@ from ood.model.document import App, Document
 from ood.model.merge import shared_part
 from ood.model.schema import parse_document
 from ood.net.listen import port_is_free
-from ood.succession import NewVersionError, check_next
+from ood.upgrade.execve import NewVersionError, check_next
 
 READY_SECONDS = 30.0
 """Time allowed for etcd to respond or catch up, which usually takes a second or two."""

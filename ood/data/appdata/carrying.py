@@ -1,0 +1,224 @@
+"""Brings written files from one release into another, and never overwrites the only copy of one."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterable
+from contextlib import ExitStack
+from pathlib import Path
+
+from ood.data.appdata.release import ReleaseTree, SiteFiles, below
+from ood.data.core.written import SQLITE_SIDECARS, belongs_to_release, database_of, is_link, is_same
+from ood.system.accounts import SystemUser
+from ood.system.usertree import BLOCKED, Tree
+
+CODE_WINS = "because the current release's own files take precedence"
+CONFLICT = "because the current release has other files there"
+DELETED = "because the site has deleted them"
+STATIC = "because a static site publishes only the files of its release"
+ABANDONED = "because the site's data was restored since they were written"
+REMOVED = "because only this removed release had them"
+REPLACED = "because only this release had them before it was restored"
+
+
+def carry(
+    paths: Iterable[str], source: ReleaseTree, target: ReleaseTree, *, started: bool
+) -> dict[str, str]:
+    """Hard-link written files into ``target``; return the new paths of those that it now has.
+
+    :param started: whether workers have run in ``target``, so that its files take precedence.
+    """
+    carried: dict[str, str] = {}
+    for path in sorted(paths):  # a database comes before its auxiliary files
+        database = database_of(path, source.files)
+        place = target.counterpart(path.rstrip("/"), source)
+        try:
+            if path.endswith("/"):
+                tree, inner = target.resolve(place)
+                tree.make_directory(inner)
+                continue
+            stranded = database is not None and database in source.handover.aside
+            if not stranded and _carry_file(path, source, place, target, started=started):
+                source.handover.carried[path] = source.files[path]
+                source.handover.aside.pop(path, None)
+                carried[path] = place
+                continue
+        except FileNotFoundError:  # the app has deleted it
+            continue
+        except OSError as error:
+            if error.errno not in BLOCKED:
+                raise
+        source.set_aside(path, CONFLICT)
+    return carried
+
+
+def _carry_file(
+    path: str, source: ReleaseTree, place: str, target: ReleaseTree, *, started: bool
+) -> bool:
+    tree, inner = target.resolve(place)
+    exists = tree.status(inner) is not None
+    if exists and tree.has_same(inner, source.tree, path):
+        return not _is_open_database(tree, inner) or _is_joined(tree, inner, source.tree, path)
+    if exists and not _make_way(path, source, place, target, started=started):
+        return False
+    text = source.tree.link_text(path)
+    if text is None:
+        tree.join(source.tree, path, inner, replace=exists)
+        return True
+    own = below(text, str(source.tree.path))  # such a link would break when the release is removed
+    tree.remove(inner)
+    tree.symlink(inner, text if own is None else str(target.tree.path / own))
+    return True
+
+
+def _make_way(
+    path: str, source: ReleaseTree, place: str, target: ReleaseTree, *, started: bool
+) -> bool:
+    """Whether the file at ``place`` can be replaced; it is set aside first if it has to be kept."""
+    tree, inner = target.resolve(place)
+    present = tree.version(inner)
+    if present is None or (started and _is_open_database(tree, inner)):
+        return False
+    if tree is target.tree and is_same(place, target.shipped.get(place), present):
+        return not belongs_to_release(place, source.files[path])
+    handover = source.handover
+    if any(
+        is_same(path, bases.get(path), present) for bases in (handover.carried, handover.linked)
+    ):
+        return True
+    if started or tree is not target.tree:
+        return False
+    target.site.set_aside(tree, inner, CONFLICT)
+    return True
+
+
+def _is_open_database(tree: Tree, path: str) -> bool:
+    return any(tree.is_real(path + end) for end in SQLITE_SIDECARS)
+
+
+def _is_joined(first: Tree, first_path: str, second: Tree, second_path: str) -> bool:
+    statuses = first.status(first_path), second.status(second_path)
+    return (
+        statuses[0] is not None
+        and statuses[1] is not None
+        and (os.path.samestat(statuses[0], statuses[1]))
+    )
+
+
+def follow_renames(release: ReleaseTree) -> None:
+    """Move the shared paths whose links the app has renamed to their new names.
+
+    Otherwise the next file with the old name would replace them, as when a journal is rotated.
+    """
+    data = release.site.data
+    keys = {
+        release.tree.relative(place, data.path / release.key(place)): release.key(place)
+        for place in release.handover.linked
+        if release.linked_key(place) is None
+    }
+    moved = set()
+    for tree in (release.tree, data) if keys else ():
+        for path in (path for path, version in tree.files().items() if is_link(version)):
+            key = keys.get(tree.link_text(path) or "")
+            if key is None or _is_open_database(data, key):
+                continue
+            if tree is data and (path == key or below(path, key)):  # as after an interrupted move
+                continue
+            if data.is_directory(key):
+                tree.remove(path)
+                tree.take(data, key, path)
+            elif data.is_real(key):
+                tree.join(data, key, path, replace=True)
+                moved.add(key)
+    for key in moved:
+        data.remove(key)
+
+
+def forget_deleted(release: ReleaseTree) -> list[str]:
+    """Set aside the shared files whose links the app has deleted; return the paths of the links."""
+    site, linked = release.site, release.handover.linked
+    missing = [path for path in linked if release.tree.status(path) is None]
+    links = (path for path, version in release.files.items() if is_link(version))
+    renamed = set(map(release.link_target, links)) if missing else set()
+    deleted = []
+    for path in missing:
+        key = release.key(path)
+        del linked[path]
+        is_file = site.data.is_real(key) and not site.data.is_directory(key)
+        if is_file and key not in renamed and release.resolve(path)[0] is release.tree:
+            site.set_aside(site.data, key, DELETED, move=True)
+            deleted.append(path)
+    return deleted
+
+
+def gather(
+    source: ReleaseTree, target: ReleaseTree, *, replaced: bool, static: bool, ended: bool
+) -> None:
+    """Bring what the workers of ``source`` have written into the current release.
+
+    :param replaced: whether ``source`` was current. What a failed release has deleted stays.
+    :param ended: whether those workers have all ended.
+    """
+    site, changes = source.site, source.changes
+    unsettled = {path for path in changes.files if not source.is_settled(path)}
+    if not ended:
+        unsettled -= changes.unfinished
+    for path in sorted(unsettled if static else unsettled & changes.aside):
+        source.set_aside(path, STATIC if static else CODE_WINS)
+    if not static:
+        carry(unsettled - changes.aside, source, target, started=True)
+    if replaced and not static:
+        _repeat_deletions(source, target)
+    for directory in source.caches:
+        if any(below(path, directory) for path in source.files.keys() - source.shipped):
+            site.tell("left behind, because CACHEDIR.TAG marks them as caches", directory)
+    for directory in changes.packages:
+        site.tell("left behind, because each release installs its own packages", directory)
+    source.save()
+
+
+def _repeat_deletions(source: ReleaseTree, target: ReleaseTree) -> None:
+    """Take out of ``target`` what the app has deleted in ``source`` since it was passed on."""
+    for path in forget_deleted(source):
+        for place in target.places(source.key(path)):
+            if target.linked_key(place):
+                target.tree.remove(place)
+    for path in source.handover.carried.keys() - source.files.keys():
+        version, place = source.handover.carried.pop(path), target.counterpart(path, source)
+        is_gone = source.resolve(path)[0] is source.tree and place not in target.shipped
+        if is_gone and is_same(place, version, target.tree.version(place)):
+            source.site.set_aside(target.tree, place, DELETED, move=True)
+
+
+def rescue(home: Path, name: str, saved: Path | None = None) -> None:
+    """Set aside the written files that only a release has, which is about to be removed.
+
+    :param home: the directory ``apps/APP``.
+    :param saved: a copy of the release that takes its place.
+    """
+    if not (home / "releases" / name).is_dir():
+        return
+    owner = (home / "releases" / name).stat()
+    account = SystemUser("", "", owner.st_uid, owner.st_gid, frozenset({owner.st_gid}), other=True)
+    with SiteFiles.opened(home, account) as site, ExitStack() as stack:
+        release = site.release(name)
+        copies = [] if saved is None else [stack.enter_context(Tree(saved, account))]
+        if not release.is_complete:  # no worker has ever run in it
+            return
+        release.adopt(None)
+        others = [
+            site.release(path.name).tree
+            for path in (home / "releases").iterdir()
+            if path.name != name and path.is_dir()
+        ]
+        try:
+            for path in sorted(release.changes.files):
+                elsewhere = (_is_joined(release.tree, path, other, path) for other in others)
+                returns = (copy.has_same(path, release.tree, path) for copy in copies)
+                if not release.is_settled(path) and not any(elsewhere) and not any(returns):
+                    release.set_aside(path, REPLACED if copies else REMOVED)
+        except OSError as error:
+            site.tell(f"not removed, because its files can't be saved ({error.strerror})", name)
+            raise
+        finally:
+            release.save()

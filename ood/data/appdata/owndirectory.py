@@ -1,0 +1,127 @@
+"""What a site has written in its own directory (``cwd``), once it runs releases.
+
+No manifest tells code from data there. So ood copies only what it knows to be data, names the rest,
+and changes nothing in that directory. All of it is done with the rights of the site's user.
+"""
+
+from __future__ import annotations
+
+import filecmp
+import os
+import shutil
+import stat
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from ood.common.userfiles import acting_as
+from ood.data.appdata.release import ReleaseTree, SiteFiles
+from ood.data.core.written import LOCKS, MANIFESTS, PLACEHOLDERS, SQLITE_SIDECARS, database_of
+from ood.detect.core.running import cache_test
+from ood.model.written import CODE, UNWATCHED
+
+
+def copy_shared(site: SiteFiles, cwd: str, shared: Iterable[str]) -> None:
+    """Copy the shared paths that no release has used yet, or what has changed in them since."""
+    for key in (path.rstrip("/") for path in shared):
+        if key not in site.pending.copied and site.data.status(key) is not None:
+            continue
+        with acting_as(site.account.identity):
+            exists = os.path.exists(Path(cwd, key))
+        if not exists:
+            continue
+        if key not in site.pending.copied:
+            site.pending.copied.append(key)
+            site.save()
+        with acting_as(site.account.identity):
+            source, target = Path(cwd, key), site.data.path / key
+            for end in ("",) if source.is_dir() else (*SQLITE_SIDECARS, ""):
+                _mirror(Path(os.path.realpath(source) + end), Path(f"{target}{end}"))
+
+
+def _mirror(source: Path, target: Path) -> None:
+    """Make ``target`` the same as ``source``, which may be changing."""
+    with suppress(FileNotFoundError):  # it was removed meanwhile
+        if target.is_dir() and not target.is_symlink():
+            if source.is_symlink() or not source.is_dir():
+                shutil.rmtree(target)
+        elif source.is_symlink() or not source.is_file() or target.is_symlink():
+            target.unlink(missing_ok=True)
+        if source.is_symlink():
+            target.symlink_to(os.readlink(source))
+        elif source.is_dir():
+            target.mkdir(parents=True, exist_ok=True)
+            for name in {*os.listdir(source), *os.listdir(target)}:
+                _mirror(source / name, target / name)
+            target.chmod(source.stat().st_mode | stat.S_IRWXU)
+        elif source.is_file() and not (target.exists() and _is_older(source, target)):
+            _copy(source, target)
+
+
+def _is_older(source: Path, copy: Path) -> bool:
+    """Whether a file hasn't changed since a second before it was copied."""
+    original, copied = source.stat(), copy.stat()
+    return _version(original) == _version(copied) and original.st_ctime < copied.st_ctime - 1
+
+
+def catch_up(release: ReleaseTree, cwd: str, since_ns: int | None) -> None:
+    """Copy the files that the site has written during the deployment, and name other missing ones.
+
+    :param since_ns: when the deployment began; None if the site didn't run in ``cwd`` then.
+    """
+    site, is_cache, shipped = release.site, cache_test(release.shipped), release.shipped
+    with acting_as(site.account.identity):
+        files = dict(_files(cwd))
+        databases = {database_of(path, files) for path in files}
+        for path, status in files.items():
+            if is_cache(path) or path.endswith(LOCKS) or database_of(path, files):
+                continue
+            place = release.places(path)[0]
+            source, target = Path(cwd, path), release.tree.path / place
+            exists = os.path.lexists(target)
+            is_code = _is_source(path) and (exists or os.path.dirname(place) in release.held)
+            if is_code and release.resolve(place)[0] is release.tree:  # a shared file is data
+                continue
+            with suppress(OSError):  # it is named below
+                if exists and (since_ns is None or _is_copy(source, status, target)):
+                    continue
+                is_late = since_ns is not None and status.st_mtime_ns >= since_ns
+                is_free = not exists or shipped.get(place) == _version(target.lstat())
+                if is_late and is_free and path not in databases:
+                    _copy(source, target)
+                    continue
+            site.tell(
+                f"the release lacks these files, or has other versions; they stay in {cwd}", path
+            )
+
+
+def _files(cwd: str) -> Iterator[tuple[str, os.stat_result]]:
+    for directory, inner, names in os.walk(cwd):
+        inner[:] = [name for name in inner if name not in UNWATCHED]
+        for path in (Path(directory, name) for name in names):
+            with suppress(OSError):
+                if path.is_file():
+                    yield os.path.relpath(path, cwd), path.stat()
+
+
+def _is_source(path: str) -> bool:
+    return path.endswith(CODE) or os.path.basename(path) in MANIFESTS | PLACEHOLDERS
+
+
+def _version(status: os.stat_result) -> tuple[int, int]:
+    return status.st_mtime_ns, status.st_size
+
+
+def _is_copy(source: Path, status: os.stat_result, target: Path) -> bool:
+    """Whether ``target`` has all that ``source`` has, including a database's pending writes."""
+    log = Path(f"{source}-wal")
+    if log.exists() and log.stat().st_size:
+        return False
+    return _version(status) == _version(target.stat()) or filecmp.cmp(source, target)
+
+
+def _copy(source: Path, target: Path) -> None:
+    target.parent.mkdir(parents=True, exist_ok=True)
+    partial = target.with_name(".ood.tmp")
+    shutil.copy2(source, partial)
+    partial.replace(target)

@@ -1,0 +1,61 @@
+"""Gives a release that was rebuilt from a saved one what the site had written there."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from datetime import datetime
+from pathlib import Path
+
+from ood.data.appdata import records
+from ood.data.appdata.release import ReleaseTree, SiteFiles
+from ood.data.core.written import is_link
+from ood.system.accounts import SystemUser
+from ood.system.usertree import Tree
+
+
+def inherit(home: Path, account: SystemUser, copy: Path, kept: Path, release: str) -> None:
+    """Put the written files and the links to shared paths into ``release``, as data.
+
+    :param home: the directory ``apps/APP``.
+    :param copy: the saved release, under its own name in a directory beside ``releases``.
+    :param kept: the directory with its saved records.
+    """
+    with SiteFiles.opened(home, account) as site, Tree(copy, account) as tree:
+        _place_records(home, copy, kept)
+        old, new = ReleaseTree(site, tree, ""), site.release(release)
+        if new.has_manifest:
+            return
+        changes = old.changes
+        shipped = {
+            path: version for path, version in new.files.items() if path not in changes.files
+        }
+        for path in changes.files & old.shipped.keys():
+            shipped[path] = (0, 0)  # the build took the changed file for a source
+        for path in sorted(changes.files - changes.aside):
+            if path.endswith("/"):
+                new.tree.make_directory(path.rstrip("/"))
+            else:
+                new.tree.join(tree, path, path, replace=True)
+        for path, version in tree.files().items():
+            if is_link(version) and (key := old.linked_key(path)):
+                new.tree.remove(path)
+                new.tree.symlink(path, new.tree.relative(path, home / "data" / key))
+        new.write_manifest(shipped)
+
+
+def _place_records(home: Path, copy: Path, kept: Path) -> None:
+    """Put the saved records where those of a release at ``copy`` are looked for."""
+    record = copy.with_name(f"{copy.name}.json")
+    shutil.copyfile(kept / "release.json", record)
+    # Without a manifest, files are told apart by the time at which the release was complete.
+    time = (records.read(record, dict[str, object]) or {}).get("time")
+    if time:
+        complete = datetime.fromisoformat(str(time).replace("Z", "+00:00")).timestamp()
+        os.utime(record, (complete, complete))
+    manifest = records.read(kept / "manifest.json", dict[str, object])
+    if manifest is not None:
+        records.write(home / "manifests" / record.name, manifest)
+    records.KeptPaths(home / "beside.json").with_new(
+        records.read(kept / "beside.json", list[str]) or ()
+    )

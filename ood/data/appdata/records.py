@@ -1,0 +1,162 @@
+"""ood's records about what an app writes, below ``apps/APP/``.
+
+==============================  ==============================================================
+``manifests/RELEASE.json``      the files of a complete release; what differs was written later
+``manifests/RELEASE.handover``  what the release has passed on or received, see :class:`Handover`
+``beside.json``                 the paths that ood shares because the app wrote to them
+``pending.json``                what is left to do after a switch, see :class:`Pending`
+==============================  ==============================================================
+
+They are read and written with :mod:`json`, because msgspec refuses names that aren't UTF-8.
+"""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from collections.abc import Iterable
+from pathlib import Path
+from typing import TypeVar
+
+import msgspec
+
+from ood.common.atomic import replace_file
+from ood.data.core.written import Files, held_directories, is_link, parents
+from ood.model.written import UNWATCHED, Version
+
+T = TypeVar("T")
+
+INSTALLED = "/"
+"""Key in a manifest for the time of the newest installed file: older ones aren't listed."""
+UP = "../"
+"""Prefix of files outside the app's directory in manifests without :data:`INSTALLED`, whose other
+paths are relative to that directory. The prefix alone is an entry if such files are covered.
+"""
+
+
+class Handover(msgspec.Struct):
+    """Versions of a release's written files, by path, when they were last dealt with.
+
+    :ivar carried: files that another release has too.
+    :ivar aside: files that were set aside.
+    :ivar linked: links into the data directory, with the version of a target that is a file.
+    """
+
+    carried: dict[str, Version] = {}
+    aside: dict[str, Version] = {}
+    linked: dict[str, Version | None] = {}
+
+
+class Pending(msgspec.Struct):
+    """:ivar releases: the app's directory in each release whose workers may have written more.
+    :ivar replaced: the one of them that was current.
+    :ivar copied: shared paths that were copied from ``cwd``, and that no release has used yet.
+    :ivar notes: what the admin hasn't been told yet.
+    """
+
+    releases: dict[str, str] = {}
+    replaced: str | None = None
+    copied: list[str] = []
+    notes: list[str] = []
+
+
+def read(file: Path, kind: type[T]) -> T | None:
+    try:
+        return msgspec.convert(json.loads(file.read_bytes()), kind)  # noqa: TID251 - ood's own record
+    except (FileNotFoundError, ValueError, msgspec.ValidationError):
+        return None
+
+
+def write(file: Path, record: object) -> None:
+    file.parent.mkdir(exist_ok=True, mode=0o700)
+    replace_file(file, json.dumps(record, default=msgspec.structs.asdict).encode())
+
+
+class KeptPaths:
+    """The paths that an app has written to, relative to the root of its releases.
+
+    :param file: where they are recorded.
+    """
+
+    def __init__(self, file: Path) -> None:
+        self._file = file
+
+    def with_new(self, paths: Iterable[str]) -> tuple[str, ...]:
+        """Record additional paths; return all recorded paths."""
+        recorded = tuple(read(self._file, list[str]) or ())
+        kept = tuple(dict.fromkeys((*recorded, *paths)))
+        if kept != recorded:
+            write(self._file, kept)
+        return kept
+
+
+def is_installed(path: str) -> bool:
+    return not UNWATCHED.isdisjoint(path.split("/")[:-1])
+
+
+def manifest_of(files: Files, now_ns: int) -> Files:
+    """Return the manifest of a release with these files."""
+    times = (time for path, (time, _) in files.items() if is_installed(path) and time <= now_ns)
+    newest = max(times, default=0)
+    listed = {
+        path: version
+        for path, version in files.items()
+        if not is_installed(path) or version[0] > newest
+    }
+    held = held_directories(listed)
+    listed |= {path: files[path] for path in files if not _is_implied(path, held)}
+    return {**listed, INSTALLED: (newest, 0)}
+
+
+def shipped_files(manifest: Files, now: Files) -> Files:
+    """Return the files that a release shipped, including the installed ones that are unchanged."""
+    listed = {path: version for path, version in manifest.items() if path != INSTALLED}
+    held, newest = held_directories(listed), manifest[INSTALLED][0]
+    installed = {
+        path: version
+        for path, version in now.items()
+        if (version[0] <= newest or is_link(version)) and _is_implied(path, held)
+    }
+    return {**installed, **listed}
+
+
+def _is_implied(path: str, held: set[str]) -> bool:
+    """Whether ``path`` is installed in one of the release's own directories."""
+    if not is_installed(path):
+        return False
+    *_, top = (above for above in parents(path) if above.rpartition("/")[2] in UNWATCHED)
+    return top.rpartition("/")[0] in held
+
+
+def upgraded(manifest: Files | None, now: Files, complete_ns: int) -> Files:
+    """Return a manifest for a release that has none, or one in the earlier format.
+
+    What that doesn't cover was shipped if it is older than the release's record.
+    """
+    manifest = manifest or {}
+    inside = {path: version for path, version in manifest.items() if not path.startswith(UP)}
+    prefix = _prefix(inside, now)
+
+    def is_covered(path: str) -> bool:
+        if not manifest or path.endswith("/") or is_link(now[path]):
+            return False
+        return UP in manifest or path.startswith(prefix)
+
+    older = (path for path in now if now[path][0] <= complete_ns and not is_installed(path))
+    return {
+        **{path: now[path] for path in older if not is_covered(path)},
+        **{path.removeprefix(UP): manifest[path] for path in manifest.keys() - inside - {UP}},
+        **{prefix + path: version for path, version in inside.items()},
+        INSTALLED: (complete_ns, 0),
+    }
+
+
+def _prefix(inside: Files, now: Files) -> str:
+    """Return the directory, with a slash, in which most of the files ``inside`` are found."""
+    found: Counter[str] = Counter()
+    for path, version in now.items():
+        if not is_installed(path):
+            for prefix in ("", *(f"{above}/" for above in parents(path))):
+                if inside.get(path.removeprefix(prefix)) == version:
+                    found[prefix] += 1
+    return max(found, key=found.__getitem__, default="")

@@ -1,0 +1,323 @@
+"""An app's data directory and releases, opened in order to move written files between them."""
+
+from __future__ import annotations
+
+import os
+import posixpath
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from functools import cached_property
+from pathlib import Path
+
+from ood.common.clock import wall_time
+from ood.data.appdata import records
+from ood.data.appdata.records import INSTALLED, Handover, Pending, is_installed
+from ood.data.core.written import (
+    LOCKS,
+    Changes,
+    Files,
+    belongs_to_release,
+    held_directories,
+    is_link,
+    outermost,
+    parents,
+    written,
+)
+from ood.detect.core.running import working_directory
+from ood.model.document import App
+from ood.model.release import Release
+from ood.model.written import CODE, Version
+from ood.system.accounts import SystemUser
+from ood.system.usertree import DIRECTORY_MODE, Tree, change_owner
+
+BESIDE = ".beside"
+"""Directory in the data directory for what an app writes outside its own directory."""
+ASIDE = ".set-aside"
+"""Directory in the data directory for written files that have no place in the current release."""
+CACHE_TAG = "CACHEDIR.TAG"
+CACHE_SIGNATURE = b"Signature: 8a477f597d28d172789f06886806bc55"
+NAMED_MAX = 8
+"""Paths to name in one note; more would bury the rest of the output."""
+PASSAGE_MODE = 0o711
+"""Mode of the parent directories: the app's user can traverse but not list them."""
+
+_PROCESS_ID = re.compile(rb"\d{0,7}\s?")
+"""Content of a lock file that means nothing once its process has ended."""
+
+
+def prepare(home: Path, account: SystemUser) -> None:
+    """Create the data directory of the app in ``home``."""
+    for passage in (home.parent, home):
+        passage.mkdir(exist_ok=True)
+        passage.chmod(PASSAGE_MODE)
+    with suppress(FileExistsError):
+        (home / "data").mkdir(mode=DIRECTORY_MODE)
+    if os.geteuid() == 0:
+        change_owner(home / "data", account.uid, account.gid)
+
+
+def named(paths: Iterable[str]) -> str:
+    """Return a short, printable list of paths."""
+    first = sorted(set(paths))
+    text = ", ".join(path if path.isprintable() else ascii(path) for path in first[:NAMED_MAX])
+    return text + (f" and {len(first) - NAMED_MAX} more" if len(first) > NAMED_MAX else "")
+
+
+class SiteFiles:
+    """The files of one app.
+
+    :ivar home: the directory ``apps/APP``.
+    """
+
+    def __init__(self, home: Path, account: SystemUser, stack: ExitStack) -> None:
+        self.home = home
+        self.account = account
+        self.pending = records.read(home / "pending.json", Pending) or Pending()
+        self._stack = stack
+        self._told: dict[str, list[str]] = defaultdict(list)
+
+    @classmethod
+    @contextmanager
+    def opened(cls, home: Path, account: SystemUser) -> Iterator[SiteFiles]:
+        """Yield the app's files; what is to be told is recorded even if the block fails."""
+        with ExitStack() as stack:
+            site = cls(home, account, stack)
+            try:
+                yield site
+            finally:
+                if site._told:
+                    site.save()
+
+    def save(self) -> None:
+        self.pending.notes = self.take_notes()
+        records.write(self.home / "pending.json", self.pending)
+
+    def take_notes(self) -> list[str]:
+        told = (f"{text}: {named(paths)}" for text, paths in self._told.items())
+        notes = list(dict.fromkeys((*self.pending.notes, *told)))
+        self.pending.notes, self._told = [], defaultdict(list)
+        return notes
+
+    def tell(self, text: str, path: str) -> None:
+        self._told[text].append(path)
+
+    @cached_property
+    def data(self) -> Tree:
+        if not (self.home / "data").exists():
+            prepare(self.home, self.account)
+        return self._stack.enter_context(Tree(self.home / "data", self.account))
+
+    def has(self, release: str | None) -> bool:
+        """Whether the files of a release are on this machine; a new machine has none."""
+        return release is not None and (self.home / "releases" / release).is_dir()
+
+    def note_replaced(self, before: App) -> None:
+        """Remember that the release of ``before`` is being replaced."""
+        assert before.release is not None
+        self.pending.releases[before.release] = before.directory
+        self.pending.replaced = before.release
+
+    def forget_removed(self) -> None:
+        """Delete the records of releases that are gone."""
+        for record in self.home.glob("manifests/*"):
+            if not self.has(record.stem):
+                record.unlink()
+
+    def release(self, name: str, directory: str = "") -> ReleaseTree:
+        tree = self._stack.enter_context(Tree(self.home / "releases" / name, self.account))
+        return ReleaseTree(self, tree, directory)
+
+    def set_aside(self, tree: Tree, path: str, why: str, *, move: bool = False) -> None:
+        """Keep a file where no release uses it, and tell the admin.
+
+        :param why: describes such files.
+        :param move: whether it disappears from ``tree``; a directory has to.
+        """
+        place = f"{ASIDE}/{tree.path.name}"
+        with suppress(FileNotFoundError):  # the app has deleted it
+            to = f"{place}/{path}"
+            if move or not self.data.has_same(to, tree, path):
+                (self.data.take if move else self.data.join)(tree, path, self.data.unused(to))
+            self.tell(f"set aside in {self.data.path / place}, {why}", path)
+
+
+class ReleaseTree:
+    """A release, as it was when first looked at.
+
+    A *key* is the path of a shared file in the data directory. Its *places* are the paths in the
+    release that lead to it.
+
+    :ivar directory: the app's directory in the release.
+    """
+
+    def __init__(self, site: SiteFiles, tree: Tree, directory: str) -> None:
+        self.site = site
+        self.tree = tree
+        self.name = tree.path.name
+        self.directory = directory
+        self._record = tree.path.with_name(f"{self.name}.json")
+        self._manifest = site.home / "manifests" / f"{self.name}.json"
+        self._handover = self._manifest.with_suffix(".handover")
+        self.handover = records.read(self._handover, Handover) or Handover()
+        self.has_handover = self._handover.exists()
+
+    def save(self) -> None:
+        records.write(self._handover, self.handover)
+
+    # -- what it shipped
+
+    @cached_property
+    def record(self) -> Release | None:
+        return records.read(self._record, Release)
+
+    @property
+    def is_complete(self) -> bool:
+        return self._record.exists() or self._manifest.exists()
+
+    @property
+    def was_a_directory(self) -> bool:
+        """Whether it is a site's own directory, code and data, that a restore made a release."""
+        record = self.record
+        if record is None or record.digest or record.found or record.notes:
+            return False
+        return INSTALLED not in (records.read(self._manifest, dict[str, Version]) or {})
+
+    @property
+    def has_manifest(self) -> bool:
+        return self._manifest.exists()
+
+    def write_manifest(self, shipped: Files) -> None:
+        now_ns = int(wall_time().timestamp() * 1e9)
+        records.write(self._manifest, records.manifest_of(shipped, now_ns))
+
+    def adopt(self, successor: ReleaseTree | None) -> None:
+        """Tell code from data in a former directory: data is what its ``successor`` lacks."""
+        if not self.was_a_directory:
+            return
+        shipped = {path: version for path, version in self.files.items() if is_installed(path)}
+        if successor is not None:
+            shipped |= self._shipped_like(successor, self.files.keys() - shipped)
+        self.write_manifest(shipped)
+
+    def _shipped_like(self, successor: ReleaseTree, paths: Iterable[str]) -> Files:
+        shipped = {}
+        for path in paths:
+            is_code = path.endswith(CODE) and posixpath.dirname(path) in successor.held
+            if path.endswith("/") or not (is_code or path in successor.shipped):
+                continue
+            same = self.tree.has_same(path, successor.tree, path)
+            shipped[path] = self.files[path] if same else (0, 0)  # as if the site had changed it
+            if not same and not belongs_to_release(path, self.files[path]):
+                self.site.tell("kept in place of the new release's, as they may be data", path)
+        return shipped
+
+    @cached_property
+    def shipped(self) -> Files:
+        manifest: Files | None = records.read(self._manifest, dict[str, Version])
+        if manifest is None or INSTALLED not in manifest:
+            complete = self._record if self._record.exists() else self._manifest
+            manifest = records.upgraded(manifest, self.files, complete.stat().st_mtime_ns)
+        return records.shipped_files(manifest, self.files)
+
+    @cached_property
+    def held(self) -> set[str]:
+        """The directories in which it shipped files."""
+        return held_directories(self.shipped)
+
+    # -- what the app wrote
+
+    @cached_property
+    def _entries(self) -> Files:
+        return self.tree.files()
+
+    @cached_property
+    def links(self) -> dict[str, str]:
+        """The keys of ood's links into the data directory, by place."""
+        places = (path for path, version in self._entries.items() if is_link(version))
+        return {place: key for place in places if (key := self.linked_key(place))}
+
+    @cached_property
+    def files(self) -> Files:
+        """All its files, except for those links."""
+        return {path: version for path, version in self._entries.items() if path not in self.links}
+
+    @cached_property
+    def caches(self) -> list[str]:
+        """The directories that are tagged as caches."""
+        tags = (path for path in self.files if path.endswith(f"/{CACHE_TAG}"))
+        tagged = (
+            tag for tag in tags if self.tree.head(tag, len(CACHE_SIGNATURE)) == CACHE_SIGNATURE
+        )
+        roots = {self.workplace, self.directory, *parents(self.workplace)}
+        return list(outermost({posixpath.dirname(tag) for tag in tagged} - roots))
+
+    @cached_property
+    def changes(self) -> Changes:
+        tops = {"", self.directory, self.workplace}
+        return written(self.shipped, self.files, caches=self.caches, tops=tops)
+
+    def is_settled(self, path: str) -> bool:
+        """Whether this version of a written file has been passed on or set aside."""
+        return self.files[path] in (self.handover.carried.get(path), self.handover.aside.get(path))
+
+    def set_aside(self, path: str, why: str) -> None:
+        is_process_id = path.endswith(LOCKS) and _PROCESS_ID.fullmatch(self.tree.head(path, 32))
+        if not path.endswith("/") and not is_process_id:
+            self.site.set_aside(self.tree, path, why)
+            self.handover.aside[path] = self.files[path]
+
+    # -- keys and places
+
+    @cached_property
+    def workplace(self) -> str:
+        """The directory in which the server really runs."""
+        return working_directory(self.shipped, self.directory)
+
+    def key(self, path: str) -> str:
+        for top in (self.workplace, self.directory):
+            if (inner := below(path, top)) is not None:
+                return inner
+        return f"{BESIDE}/{path}"
+
+    def places(self, key: str) -> tuple[str, ...]:
+        """Return the places of ``key``, the one that the server uses first."""
+        if (beside := below(key, BESIDE)) is not None:
+            return (beside,)
+        own = posixpath.join(self.directory, key)
+        if self.workplace == self.directory or below(own, self.workplace) is not None:
+            return (own,)
+        return posixpath.join(self.workplace, key), own
+
+    def counterpart(self, path: str, source: ReleaseTree) -> str:
+        """Return the path in this release for ``path`` in the release ``source``."""
+        if (self.workplace, self.directory) == (source.workplace, source.directory):
+            return path
+        return self.places(source.key(path))[0]
+
+    def link_target(self, path: str) -> str | None:
+        """Return the key that the link ``path`` leads to; None for any other file or link."""
+        text = self.tree.link_text(path)
+        if text is None:
+            return None
+        target = os.path.normpath(self.tree.path / posixpath.dirname(path) / text)
+        return below(target, os.path.normpath(self.site.home / "data"))
+
+    def linked_key(self, path: str) -> str | None:
+        """Like :meth:`link_target`, for ood's own links: they are named like their target."""
+        key = self.link_target(path)
+        return key if key and f"/{path}".endswith(f"/{key.removeprefix(f'{BESIDE}/')}") else None
+
+    def resolve(self, path: str) -> tuple[Tree, str]:
+        """Return the tree and path where the app really finds ``path``."""
+        for place in (path, *parents(path)):
+            if key := self.linked_key(place):
+                return self.site.data, key + path.removeprefix(place)
+        return self.tree, path
+
+
+def below(path: str, directory: str) -> str | None:
+    """Return ``path`` relative to ``directory``; None if it is elsewhere."""
+    prefix = f"{directory}/" if directory else ""
+    return path.removeprefix(prefix) if path.startswith(prefix) else None

@@ -1,0 +1,205 @@
+"""Moves shared paths to an app's data directory, and links them into its releases.
+
+A path that the admin or a framework's table has *declared* is linked as a whole, in place of what
+the release ships there. One that ood has *found* written never hides a release's own files.
+"""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Collection, Iterable, Iterator
+
+from ood.data.appdata.carrying import ABANDONED, CODE_WINS, CONFLICT, carry, forget_deleted
+from ood.data.appdata.records import KeptPaths
+from ood.data.appdata.release import BESIDE, ReleaseTree, below
+from ood.data.core.written import (
+    SQLITE_SIDECARS,
+    belongs_to_release,
+    database_of,
+    is_below,
+    outermost,
+    parents,
+)
+from ood.model.written import CODE, Version
+
+
+def set_aside_abandoned(release: ReleaseTree, current: ReleaseTree) -> None:
+    """Take out of an earlier release the data that a restore has left behind in it."""
+    for path in sorted(release.changes.data - release.shipped.keys()):
+        if path.endswith("/") or release.is_settled(path):
+            continue
+        tree, inner = current.resolve(current.counterpart(path, release))
+        if not tree.has_same(inner, release.tree, path):
+            release.site.set_aside(release.tree, path, ABANDONED, move=True)
+
+
+class Sharing:
+    """Gives a release the data of the one before it, whose workers are still running.
+
+    A path that was taken out of the setting ``shared`` counts as found, so the app keeps its data.
+
+    :param shared: the setting ``shared``; ``earlier`` is its value for the old release.
+    """
+
+    def __init__(
+        self,
+        old: ReleaseTree | None,
+        new: ReleaseTree,
+        shared: Collection[str],
+        earlier: Collection[str],
+    ) -> None:
+        self._site, self._data = new.site, new.site.data
+        self._old, self._new = old, new
+        self._earlier = {path.rstrip("/") for path in earlier}
+        kept = KeptPaths(new.site.home / "beside.json")
+        self._earlier |= {key for key in map(new.key, kept.with_new(())) if below(key, BESIDE)}
+        self._found = set(map(new.key, kept.with_new(self._newly_found())))
+        listed = {path.rstrip("/") for path in shared}
+        others = {key for key in self._found if below(key, BESIDE)}
+        if old is not None:
+            used = {*old.links.values(), *map(old.key, old.changes.shared)}
+            others |= self._found & {above for key in used for above in parents(key)}
+            others |= {key for key in used if not is_below(key, listed | others)} - listed
+        self._found |= others - listed
+        self._paths = outermost((*shared, *sorted(others - listed)))
+
+    def _newly_found(self) -> Iterator[str]:
+        old, new = self._old, self._new
+        if old is None:
+            return
+        for key in map(old.key, old.changes.shared):
+            if key not in self._earlier and not is_below(key, self._earlier):
+                yield new.places(key)[-1]
+        # Earlier versions didn't record which paths they had found.
+        code = {above for path in new.shipped if path.endswith(CODE) for above in parents(path)}
+        for key in self._earlier:
+            place = new.places(key)[-1]
+            if place in code and place in new.held and old.places(key)[-1] not in old.held:
+                yield place
+
+    def run(self, along: Iterable[str]) -> None:
+        """:param along: paths in the old release to carry, besides all other data that it has."""
+        old, new = self._old, self._new
+        if old is not None:
+            forget_deleted(old)
+            for key in (path.rstrip("/") for path in self._paths):
+                for place in reversed(
+                    old.places(key)
+                ):  # the server's own file comes last, and wins
+                    self._absorb(old, place, key, found=key in self._found)
+            old.handover.carried, old.handover.aside = {}, {}
+            old.save()
+            self._drop_passed_on()
+        self._link({place: key for path in self._paths for place, key in self._links(path)})
+        if old is not None:
+            paths = old.changes.data | (set(along) & old.files.keys())
+            left = (path for path in paths if old.resolve(path.rstrip("/"))[0] is old.tree)
+            for path, place in carry(left, old, new, started=False).items():
+                new.handover.carried[place] = new.tree.version(place) or old.files[path]
+            old.save()
+        new.save()
+
+    # -- from the old release to the data directory
+
+    def _absorb(self, old: ReleaseTree, place: str, key: str, *, found: bool) -> None:
+        data = self._data
+        if data.link_text(key) == old.tree.relative(place, data.path / key):
+            data.remove(key)  # left by an interrupted move
+        if not old.tree.is_real(place) or data.link_text(key) is not None:
+            if old.linked_key(place):
+                old.handover.linked[place] = data.version(key)
+            return
+        if old.tree.is_directory(place):
+            if data.is_directory(key) or (found and place in old.held):
+                for name in old.tree.names(place):
+                    self._absorb(old, f"{place}/{name}", f"{key}/{name}", found=found)
+                return
+        elif not self._is_wanted(old, place, key, found=found):
+            return
+        self._vacate(key, None if old.tree.is_directory(place) else old.handover.linked.get(place))
+        sidecars = [end for end in SQLITE_SIDECARS if old.tree.is_real(place + end)]
+        for end in sidecars:  # first, so that the database is never without them
+            data.join(old.tree, place + end, key + end)
+        data.take_linked(old.tree, place, key)
+        for end in sidecars:
+            old.tree.remove(place + end)
+        old.handover.linked[place] = data.version(key)
+
+    def _is_wanted(self, old: ReleaseTree, place: str, key: str, *, found: bool) -> bool:
+        """Whether a file in the old release is to become the shared one."""
+        if place in old.changes.data:
+            return True
+        is_written = old.shipped.get(place) != old.tree.version(place)
+        return not found and (is_written or not self._data.is_real(key))
+
+    def _vacate(self, key: str, superseded: Version | None) -> None:
+        """Free ``key`` in the data directory.
+
+        :param superseded: a version to drop, because the app renamed a newer one over its link.
+        """
+        data = self._data
+        blocking = (above for above in parents(key) if not data.is_directory(above))
+        for path in (*blocking, *(key + end for end in SQLITE_SIDECARS), key):
+            if path == key and superseded is not None and data.version(key) == superseded:
+                data.remove(key)
+            elif data.is_real(path):
+                self._site.set_aside(data, path, CONFLICT, move=True)
+
+    # -- from the data directory to the new release
+
+    def _drop_passed_on(self) -> None:
+        """Remove what a release had when it was last current: the app may have deleted it since."""
+        new = self._new
+        for path, version in new.handover.carried.items():
+            if path not in new.shipped and new.tree.version(path) == version:
+                new.tree.remove(path)
+        for path in new.handover.linked:
+            if (key := new.linked_key(path)) and self._data.status(key) is None:
+                new.tree.remove(path)
+
+    def _links(self, path: str) -> Iterator[tuple[str, str]]:
+        """Yield the places and keys of the links for a shared path."""
+        key, places = path.rstrip("/"), self._new.places(path.rstrip("/"))
+        if key in self._found:
+            for place in places if self._data.status(key) is not None else ():
+                yield from self._links_among_shipped(place, key)
+            return
+        if self._data.status(key) is None:
+            seed = next(filter(self._new.tree.is_real, places), None)
+            if seed is not None:
+                for end in ("", *SQLITE_SIDECARS):
+                    if self._new.tree.is_real(seed + end):
+                        self._data.take(self._new.tree, seed + end, key + end)
+            elif path != key or "." not in posixpath.basename(key).lstrip("."):
+                self._data.make_directory(key)  # the app creates a file itself, through the link
+        yield from ((place, key) for place in places)
+
+    def _links_among_shipped(self, place: str, key: str) -> Iterator[tuple[str, str]]:
+        new, shipped = self._new, self._new.shipped
+        if place in new.held and new.tree.is_directory(place) and self._data.is_directory(key):
+            names = self._data.names(key)
+            for name in names:
+                if database_of(name, names) is None:
+                    yield from self._links_among_shipped(f"{place}/{name}", f"{key}/{name}")
+        elif new.linked_key(place) is None and (
+            place in new.held
+            or is_below(place, shipped)
+            or (place in shipped and belongs_to_release(place, shipped[place]))
+        ):
+            self._site.tell(f"unused in {self._data.path}, {CODE_WINS}", key)
+        else:
+            yield place, key
+
+    def _link(self, links: dict[str, str]) -> None:
+        new = self._new
+        for path in sorted(new.changes.files):  # only a release that has run before has any
+            is_hidden = path in links or is_below(path, links)
+            if is_hidden and not new.is_settled(path) and new.tree.version(path) is not None:
+                new.set_aside(path, CONFLICT)
+        new.handover.carried, new.handover.linked = {}, {}
+        for place, key in links.items():
+            if new.resolve(place) != (self._data, key):
+                new.tree.remove(place)
+                new.tree.symlink(place, new.tree.relative(place, self._data.path / key))
+            if new.linked_key(place):
+                new.handover.linked[place] = self._data.version(key)

@@ -1,0 +1,199 @@
+"""An app's user, and the data that outlives its releases.
+
+``apps/APP/data/`` is the app's home, and belongs to its user. Written files get from one release to
+the next in three steps, so that it doesn't matter when a worker writes:
+
+1. :meth:`AppData.share` passes on what is there before the new workers start.
+2. :meth:`AppData.gather` passes on the rest, until the workers of the other release have ended.
+3. :func:`rescue` sets aside what only a release has, before it is removed.
+"""
+
+from __future__ import annotations
+
+import os
+import posixpath
+from collections.abc import Iterable, Sequence
+from contextlib import AbstractContextManager, suppress
+from pathlib import Path
+from typing import Any
+
+from twisted.application.service import Service
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IReactorProcess, IReactorTime
+from zope.interface import implementer
+
+from ood.common.background import InThread, Pending, deferred
+from ood.data.appdata import carrying, owndirectory
+from ood.data.appdata.gathering import Gatherer
+from ood.data.appdata.release import BESIDE, ReleaseTree, SiteFiles, below, prepare
+from ood.data.appdata.sharing import Sharing, set_aside_abandoned
+from ood.data.appdata.users import SystemUsers, home_of
+from ood.data.core.usernames import PREFIX
+from ood.data.core.written import outermost
+from ood.errors import ReleaseError, WorkerError
+from ood.interfaces import IAppData
+from ood.model.document import App
+from ood.model.release import data_directory
+from ood.model.written import Written
+from ood.system.accounts import find
+from ood.system.runner import Runner
+from ood.system.usertree import change_owner
+
+
+@implementer(IAppData)
+class AppData(Service):
+    """Manages each app's data directory and system user.
+
+    :param apps: the directory with all apps' files.
+    :param in_thread: runs blocking functions.
+    """
+
+    def __init__(
+        self, reactor: IReactorProcess, clock: IReactorTime, apps: Path, in_thread: InThread
+    ) -> None:
+        self._apps = apps
+        self._in_thread = in_thread
+        self._users = SystemUsers(Runner(reactor, clock), clock, in_thread)
+        self._pending = Pending()
+        self._gatherer = Gatherer(apps, clock, self._do)
+
+    def stopService(self) -> Deferred[None]:
+        _ = super().stopService()  # type: ignore[no-untyped-call]
+        stopped = Deferred.fromCoroutine(self._gatherer.stop())
+        return stopped.addCallback(lambda _: self._pending.ended())
+
+    # -- IAppData
+
+    def make_user(self, name: str, user: str | None = None) -> Deferred[str]:
+        home = data_directory(str(self._apps), name)
+        return self._pending.wait_for(Deferred.fromCoroutine(self._users.make(name, home, user)))
+
+    def remove_user(self, name: str, user: str) -> Deferred[None]:
+        home = data_directory(str(self._apps), name)
+        return self._pending.wait_for(Deferred.fromCoroutine(self._users.remove(user, home)))
+
+    def settle(self, name: str, app: App) -> Deferred[None]:
+        return self._pending.wait_for(Deferred.fromCoroutine(self._settle(name, app)))
+
+    async def _settle(self, name: str, app: App) -> None:
+        if os.geteuid() != 0:
+            return
+        if app.user and app.user.startswith(PREFIX) and home_of(app.user) is None:
+            _ = await self.make_user(name, app.user)
+        with suppress(WorkerError):  # the app's start reports a missing user
+            account = find(app.user, app.group)
+            _ = await self._do(lambda: self._give(name, account.uid, account.gid))
+
+    async def lend(self, name: str, app: App) -> int | None:
+        if os.geteuid() != 0:
+            return None
+        try:
+            account = find(app.user, app.group)
+        except WorkerError:  # the restart reports a missing user
+            return None
+        found: int | None = await self._do(lambda: self._give(name, account.uid))
+        return found
+
+    async def take_back(self, name: str, user: int) -> None:
+        _ = await self._do(lambda: self._give(name, user))
+
+    @deferred
+    async def prepare(self, name: str, app: App) -> None:
+        await self._gatherer.pause(name)  # a restore is about to replace the files
+        await self._do(lambda: prepare(self._apps / name, find(app.user, app.group)))
+
+    def written(self, name: str, app: App) -> Deferred[Written]:
+        return self._do(lambda: self._written(name, app))
+
+    @deferred
+    async def share(self, name: str, app: App, before: App | None, along: Iterable[str]) -> None:
+        await self._gatherer.pause(name)
+        await self._do(lambda: self._share(name, app, before, along))
+
+    @deferred
+    async def gather(self, name: str, app: App, before: App | None = None) -> Sequence[str]:
+        return await self._gatherer.gather(name, app, before)
+
+    def _do(self, work: Any) -> Deferred[Any]:
+        return self._pending.wait_for(self._in_thread(_explained, work))
+
+    # -- in a thread
+
+    def _data(self, name: str) -> Path:
+        return Path(data_directory(str(self._apps), name))
+
+    def _give(self, name: str, uid: int, gid: int | None = None) -> int | None:
+        """Change the owner of the app's data and releases; return the previous one if different.
+
+        :param gid: the new group; None keeps the old one.
+        """
+        kept = (self._data(name), *(self._apps / name / "releases").glob("*/"))
+        before = [change_owner(directory, uid, gid) for directory in kept if directory.is_dir()]
+        return next((owner for owner in before if owner != uid), None)
+
+    def _opened(self, name: str, app: App) -> AbstractContextManager[SiteFiles]:
+        return SiteFiles.opened(self._apps / name, find(app.user, app.group))
+
+    def _written(self, name: str, app: App) -> Written:
+        with self._opened(name, app) as site:
+            if app.release is None or not site.has(app.release):
+                return Written()
+            release = site.release(app.release, app.directory)
+            keys = (release.key(path) for path in release.changes.shared)
+            along = (below(path, app.directory) for path in release.changes.along)
+            return Written(
+                tuple(sorted({key for key in keys if not below(key, BESIDE)})),
+                tuple(filter(None, along)),
+            )
+
+    def _share(self, name: str, app: App, before: App | None, along: Iterable[str]) -> None:
+        assert app.release is not None, "only releases share data"
+        prepare(self._apps / name, find(app.user, app.group))
+        with self._opened(name, app) as site:
+            new = site.release(app.release, app.directory)
+            if not new.has_manifest and not new.was_a_directory:
+                new.write_manifest(new.files)
+            old = None if before is None else _predecessor(site, before, new)
+            if old is not None and new.has_handover and new.name not in site.pending.releases:
+                set_aside_abandoned(new, old)
+            if before is not None:
+                if before.release is None and before.cwd and before.is_program:
+                    owndirectory.copy_shared(site, before.cwd, outermost(app.shared))
+                site.pending.releases[new.name] = new.directory
+                site.save()
+            carried = (posixpath.join(old.directory, path) for path in along) if old else ()
+            Sharing(old, new, app.shared, () if before is None else before.shared).run(carried)
+
+
+def _predecessor(site: SiteFiles, before: App, new: ReleaseTree) -> ReleaseTree | None:
+    """Return the release that has the app's latest data, even if it runs in ``cwd`` now."""
+    if before.release is not None:
+        site.note_replaced(before)
+    name = site.pending.replaced
+    if name is None or name == new.name or not site.has(name):
+        return None
+    carrying.follow_renames(site.release(name, site.pending.releases[name]))
+    old = site.release(name, site.pending.releases[name])
+    old.adopt(new)
+    return old
+
+
+def rescue(apps: Path, name: str, release: str, saved: Path | None = None) -> None:
+    """Set aside what an app wrote into a release, and is nowhere else. This blocks.
+
+    :param saved: a copy of the release that takes its place.
+    :raises ReleaseError: that failed, so the release must stay.
+    """
+    _explained(lambda: carrying.rescue(apps / name, release, saved))
+
+
+def _explained(work: Any) -> Any:
+    """Run ``work``, translating disk errors into messages for the user."""
+    try:
+        return work()
+    except OSError as error:
+        where = f"{error.filename}: " if error.filename else ""
+        reason = f"can't keep the app's data: {where}{error.strerror or error}"
+        raise ReleaseError(
+            reason, "check whether the disk is full, or a directory was replaced with a link"
+        ) from None

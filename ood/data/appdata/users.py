@@ -1,0 +1,131 @@
+"""System users for apps, created as root, each with its app's data directory as home."""
+
+from __future__ import annotations
+
+import grp
+import os
+import pwd
+import shutil
+import signal
+from contextlib import suppress
+from shlex import quote
+
+from twisted.internet.defer import DeferredLock
+from twisted.internet.interfaces import IReactorTime
+
+from ood.common.background import InThread
+from ood.common.clock import Condition
+from ood.common.system import OUTSIDE, SYSTEM_ENVIRONMENT, SYSTEM_PATH
+from ood.data.appdata import userids
+from ood.data.core import usernames
+from ood.errors import WorkerError
+from ood.system import processes
+from ood.system.accounts import find
+from ood.system.command import ResolvedCommand
+from ood.system.processtree import KILLED_SECONDS, POLL_SECONDS
+from ood.system.runner import Runner
+
+COMMAND_SECONDS_MAX = 60.0
+"""Timeout of a command: it may wait for another one that changes the same files."""
+SHELLS = ("/usr/sbin/nologin", "/sbin/nologin", "/bin/false")
+"""Shells that refuse log-ins; the first that exists is used."""
+
+
+def home_of(name: str) -> str | None:
+    try:
+        return pwd.getpwnam(name).pw_dir
+    except KeyError:
+        return None
+
+
+class SystemUsers:
+    """Creates and removes the users of apps."""
+
+    def __init__(self, runner: Runner, clock: IReactorTime, in_thread: InThread) -> None:
+        self._runner = runner
+        self._clock = clock
+        self._in_thread = in_thread
+        self._lock = DeferredLock()
+
+    async def make(self, app: str, home: str, wanted: str | None = None) -> str:
+        """Return the name of the app's user, created if necessary.
+
+        :param home: a home that no other user has.
+        :param wanted: the user name; None picks a suitable unused one.
+        :raises WorkerError: it can't be created.
+        """
+        async with self._lock:
+            if wanted is None:
+                name, exists = usernames.choose(app, home, home_of)
+            else:
+                name, exists = wanted, home_of(wanted) is not None
+            if not exists:
+                await self._create(name, home, app)
+            return name
+
+    async def _create(self, name: str, home: str, app: str) -> None:
+        fault, busybox = f"can't create the user {name}", _is_busybox()
+        try:
+            number = await self._in_thread(userids.reserve, userids.usable_ids(busybox=busybox))
+        except OSError as error:
+            raise WorkerError(f"{fault}: {userids.RECORD}: {error.strerror}", _hint(app)) from None
+        if number is None:
+            raise WorkerError(f"{fault}: there is no unused user ID", _hint(app))
+        shell = next((shell for shell in SHELLS if os.path.exists(shell)), SHELLS[-1])
+        await self._remove_group(name)  # left by an interrupted attempt
+        try:
+            for command in usernames.create_commands(
+                name, number, home, shell, f"{app} (ood)", busybox=busybox
+            ):
+                await self._do(command, fault, _hint(app))
+        except WorkerError:
+            with suppress(WorkerError):
+                await self._remove_group(name)
+            raise
+
+    async def remove(self, name: str, home: str) -> None:
+        """Remove the app's user, unless its home shows that it wasn't created for the app."""
+        if os.geteuid() != 0 or not name.startswith(usernames.PREFIX) or home_of(name) != home:
+            return
+        uid = find(name, None).uid
+
+        def ended() -> bool:
+            remaining = userids.own_processes(uid)
+            processes.send_signal(remaining, signal.SIGKILL)
+            return not remaining
+
+        deadline = self._clock.seconds() + KILLED_SECONDS
+        await Condition(self._clock).until(ended, deadline, POLL_SECONDS)
+        async with self._lock:
+            command = usernames.remove_command(name, busybox=_is_busybox())
+            await self._do(command, f"can't remove the user {name}")
+            await self._remove_group(name)
+
+    async def _remove_group(self, name: str) -> None:
+        """Remove the group ``name``, if it exists and ood created it."""
+        try:
+            gid = grp.getgrnam(name).gr_gid
+        except KeyError:
+            return
+        if gid in userids.recorded():
+            command = usernames.remove_group_command(name, busybox=_is_busybox())
+            await self._do(command, f"can't remove the group {name}")
+
+    async def _do(self, command: tuple[str, ...], fault: str, hint: str = "") -> None:
+        argv = command if os.access("/etc", os.W_OK) else (*OUTSIDE, *command)
+        program = shutil.which(argv[0], path=SYSTEM_PATH)
+        if program is None:
+            raise WorkerError(f"{fault}: there is no program {argv[0]}", hint)
+        resolved = ResolvedCommand((program, *argv[1:]), "/", find(None, None))
+        outcome = await self._runner.run(resolved, SYSTEM_ENVIRONMENT, seconds=COMMAND_SECONDS_MAX)
+        if outcome.fault:
+            raise WorkerError(f"{fault}: {command[0]} {outcome.fault}", hint, outcome.lines)
+
+
+def _hint(app: str) -> str:
+    return f"use an existing one: ood init {quote(app)} SOURCE --user USER"
+
+
+def _is_busybox() -> bool:
+    """Whether busybox provides the only user management tools on this machine."""
+    return shutil.which("useradd", path=SYSTEM_PATH) is None

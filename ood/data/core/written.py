@@ -1,0 +1,225 @@
+"""Sorts the files that an app wrote into its release by how they outlive it.
+
+Everything that differs from what the release shipped is the app's data, except for known caches.
+Names only decide how a file is kept, never whether it is.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+
+from ood.detect.core.running import cache_test
+from ood.model.written import CODE, Version, Written
+
+Files = Mapping[str, Version]
+"""Files, links and empty directories by path in the release; directories end with a slash."""
+
+SIBLINGS_MAX = 32
+"""Maximum number of new entries in an existing directory to share individually. A larger number
+suggests pictures and the like rather than settings or databases, so they are hard-linked.
+"""
+
+OUTPUT = frozenset({".next", ".nuxt", ".output", ".svelte-kit", "build", "dist", "out"})
+"""Usual directories of build output, which mustn't hide that of the next release."""
+LOCKS = (".pid", ".lock")
+"""Suffixes of files that would keep the next process from starting."""
+UNFINISHED = (".tmp", ".swp", "~")
+"""Suffixes of files that a running process is about to rename or remove."""
+SCRIPTS = (".js", ".mjs", ".cjs")
+MANIFESTS = frozenset(
+    {
+        "package.json", "package-lock.json", "npm-shrinkwrap.json", "pnpm-lock.yaml", "yarn.lock",
+        "bun.lock", "tsconfig.json", "ood.json",
+    }
+)  # fmt: skip
+"""Other files that count as sources."""
+PLACEHOLDERS = frozenset(
+    {".gitkeep", ".keep", ".gitignore", ".placeholder", "README", "README.md", "README.txt"}
+)
+"""Files that only keep a directory in a repository."""
+DATABASES = (".db", ".sqlite", ".sqlite3")
+SQLITE_SIDECARS = ("-wal", "-shm", "-journal")
+"""Suffixes of SQLite's auxiliary files, which belong with their database."""
+
+_PACKAGE_MANIFEST = re.compile(
+    r"(?P<package>(?P<owner>(?:[^/]+/)*?)node_modules/(?:\.pnpm/|@[^/]+/)?[^/]+)"
+    r"/(?:node_modules/.*/)?package\.json"
+)
+_NOT_TEXT = re.compile(r"[\x00-\x1f\x7f\ud800-\udfff]")
+"""Control characters, and bytes that aren't UTF-8: the setting ``shared`` can't hold them."""
+
+
+@dataclass(frozen=True)
+class Changes(Written):
+    """All that an app has written.
+
+    :ivar data: the files that the next release needs, whether ``shared`` or ``along``.
+    :ivar unfinished: files that it gets if they are still there when the workers have ended.
+    :ivar aside: files that it mustn't get, because they would hide its code or block it.
+    :ivar packages: directories of packages that the app has installed; each release does so again.
+    """
+
+    data: frozenset[str] = frozenset()
+    unfinished: frozenset[str] = frozenset()
+    aside: frozenset[str] = frozenset()
+    packages: tuple[str, ...] = ()
+
+    @property
+    def files(self) -> frozenset[str]:
+        return self.data | self.unfinished | self.aside
+
+
+def written(
+    before: Files, now: Files, *, caches: Collection[str] = (), tops: Collection[str] = ("",)
+) -> Changes:
+    """Compare a release's files with those that it shipped.
+
+    :param caches: directories that are tagged as caches.
+    :param tops: the app's working directories, whose entries are shared however many there are.
+    """
+    is_cache = cache_test(before)
+    changed = {path for path in now if not is_same(path, before.get(path), now[path])}
+    changed |= {database for path in changed if (database := database_of(path, now))}
+    held = held_directories(before)
+    packages = _installed_packages(changed, before) - held
+    left = {*caches, *packages}
+    changed = {path for path in changed if not is_cache(path) and not is_below(path, left)}
+    built = _built_directories(changed, held)
+    aside = {
+        path
+        for path in changed
+        if (path in before and belongs_to_release(path, now[path]))
+        or (posixpath.dirname(path) in built and path.endswith(CODE))
+        or path.rstrip("/").endswith(LOCKS)
+        or _changes_installation(path, held)
+    }
+    unfinished = {path for path in changed - aside if path.endswith(UNFINISHED)}
+    data = changed - aside - unfinished
+    new = {_outermost_new(path, held) for path in data}
+    output = {top for top in new if posixpath.basename(top) in OUTPUT}  # a later build may go there
+    shared = _to_share(data, before, now, held | built | output, tops)
+    along = (path for path in data if path not in shared and not is_below(path, shared))
+    return Changes(
+        shared=tuple(sorted(shared)),
+        along=tuple(sorted(along)),
+        data=frozenset(data),
+        unfinished=frozenset(unfinished),
+        aside=frozenset(aside),
+        packages=tuple(sorted(packages)),
+    )
+
+
+def _to_share(
+    data: Collection[str], before: Files, now: Files, held: Collection[str], tops: Collection[str]
+) -> set[str]:
+    """Return the files, and the directories without shipped files, to move to the data directory.
+
+    A database is always moved: with hard links, each release would have its own auxiliary files.
+    """
+    siblings: dict[str, set[str]] = defaultdict(set)
+    shared = set()
+    for path in data:
+        if path.endswith("/") or is_link(now[path]):
+            continue
+        database = database_of(path, now)
+        entry = database or path
+        entry = entry if entry in before else _outermost_new(entry, held)
+        if database or path in before or path.endswith(DATABASES):
+            shared.add(entry)
+        elif not entry.endswith(SQLITE_SIDECARS):
+            siblings[posixpath.dirname(entry)].add(entry)
+    for directory, entries in siblings.items():
+        if directory in tops or len(entries) <= SIBLINGS_MAX:
+            shared |= entries
+    return {entry for entry in shared if not _NOT_TEXT.search(entry)}
+
+
+def is_link(version: Version) -> bool:
+    return version[1] < 0
+
+
+def is_same(path: str, first: Version | None, second: Version | None) -> bool:
+    """Whether both exist and are equal; only the times of regular files count."""
+    if first is None or second is None:
+        return False
+    return first[1] == second[1] if path.endswith("/") or is_link(first) else first == second
+
+
+def belongs_to_release(path: str, version: Version) -> bool:
+    """Whether a release's own file at ``path`` takes precedence over one that the app wrote."""
+    *directories, name = path.rpartition("/standalone/")[2].split("/")
+    is_output = not OUTPUT.isdisjoint(directories) and not name.endswith(DATABASES)
+    return is_output or is_link(version) or name.endswith(CODE) or name in MANIFESTS
+
+
+def database_of(path: str, files: Collection[str]) -> str | None:
+    """Return the database in ``files`` whose auxiliary file ``path`` is."""
+    database = path.rpartition("-")[0]
+    return database if path.endswith(SQLITE_SIDECARS) and database in files else None
+
+
+def _changes_installation(path: str, held: Collection[str]) -> bool:
+    """Whether ``path`` is in the release's repository, or is code in one of its packages."""
+    tops = {posixpath.basename(above) for above in parents(path) if above in held}
+    is_code = path.endswith(CODE) or posixpath.basename(path) in MANIFESTS
+    return ".git" in tops or (
+        "node_modules" in tops and is_code and posixpath.dirname(path) in held
+    )
+
+
+def _installed_packages(changed: Iterable[str], before: Files) -> set[str]:
+    """Return the packages with a new manifest in the ``node_modules`` of a shipped package."""
+    found = filter(None, map(_PACKAGE_MANIFEST.fullmatch, changed))
+    return {match["package"] for match in found if f"{match['owner']}package.json" in before}
+
+
+def _built_directories(changed: Iterable[str], held: Collection[str]) -> set[str]:
+    """Return the directories with scripts that the app has built, as its start command may do."""
+    found: set[str] = set()
+    for path in changed:
+        top = _outermost_new(path, held)
+        if path.endswith(SCRIPTS) and posixpath.basename(top) in OUTPUT:
+            found.update(above for above in parents(path) if above not in held)
+    return found
+
+
+def held_directories(shipped: Iterable[str]) -> set[str]:
+    """Return the directories with shipped files, including the top as an empty string."""
+    found = {""}
+    for path in shipped:
+        if not path.endswith("/") and posixpath.basename(path) not in PLACEHOLDERS:
+            for above in parents(path):
+                if above in found:
+                    break
+                found.add(above)
+    return found
+
+
+def _outermost_new(path: str, held: Collection[str]) -> str:
+    """Return the topmost directory of ``path`` that had no files before, or else ``path``."""
+    found = path
+    for above in parents(path):
+        if above in held:
+            break
+        found = above
+    return found
+
+
+def parents(path: str) -> Iterator[str]:
+    """Yield the directories above ``path``, from the inside out, without the top."""
+    while path := path.rpartition("/")[0]:
+        yield path
+
+
+def is_below(path: str, directories: Collection[str]) -> bool:
+    return any(above in directories for above in parents(path))
+
+
+def outermost(paths: Collection[str]) -> tuple[str, ...]:
+    """Return the ``paths`` that aren't nested in another one."""
+    plain = {path.rstrip("/") for path in paths}
+    return tuple(dict.fromkeys(path for path in paths if not is_below(path.rstrip("/"), plain)))

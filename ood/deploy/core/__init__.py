@@ -1,0 +1,1 @@
+"""Names, commands and explanations of deployments, without I/O."""

@@ -1,0 +1,179 @@
+"""Explains from its output why a deployment command failed."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections import deque
+from collections.abc import Iterable
+
+from ood.text.phrases import UNSET_VARIABLE
+
+LINES_KEPT = 20
+"""Last lines to include in an error."""
+
+DISK_FULL = ("the disk is full", "free some space, then deploy again")
+"""The reason, and what to do about it."""
+NO_COMPILER = "it contains native code to be compiled, and this machine has no compiler"
+_REASONS = (
+    (r"ENOSPC|No space left on device", *DISK_FULL),
+    (r"EDQUOT|[Dd]isk quota exceeded", "the user's disk quota is exceeded", "raise it"),
+    (r"[Ff]ailed to replace env in config|[Ee]nvironment variable not found"
+     r"|[Mm]issing (?:required )?env|[Ee]nvironment variables? (?:is|are) (?:not|missing|required)"
+     r"|environment variables are not defined|[Ii]nvalid environment variables"
+     rf"|{UNSET_VARIABLE}",
+     "it requires an environment variable that is not set: NAME",
+     "repeat the command with it: ood init ... --env NAME=VALUE, or --env-file FILE; for an app "
+     "that exists: ood config -a APP -s env.NAME VALUE"),
+    (r"npm (error|ERR!) code E40[13]|ERR_PNPM_FETCH_40[13]|YN0041"
+     r"|Request failed \\?\"40[13]|: authentication required",
+     "a registry denies access to one of its packages",
+     "put a line such as //registry.example/:_authToken=${NPM_TOKEN} into the site's .npmrc, and "
+     "repeat the command with the token: ood init ... --env NPM_TOKEN=VALUE"),
+    # Checked before network errors: packages are compiled if no binary could be downloaded.
+    (r"gyp ERR! .*(?:not found: make|any Python installation)"
+     r"|make: (?:g\+\+|c\+\+|gcc|cc): No such",
+     NO_COMPILER,
+     "install one, then repeat the command: apt install build-essential python3"),
+    (r"because ensurepip is not",
+     "it creates a Python virtual environment, and this machine lacks the venv module",
+     "install it, then repeat the command: apt install python3-venv"),
+    (r"is not a member of .?v8::|error: [^\n]*\bv8::",
+     "one of its native modules doesn't support this version of Node",
+     "choose an older one, and repeat the command: ood init ... --node OLDER, or for an app that "
+     "exists: ood config -a APP -s node OLDER"),
+    (r"invalid mode: 'rU'|No module named '?distutils",
+     "it contains old native code that this machine's Python is too new to compile",
+     "its prebuilt binary comes from a server named in the output, which may be unreachable; "
+     "newer versions of the package need no such tools"),
+    (r'The engine "node" is incompatible|npm (error|ERR!) code EBADENGINE'
+     r"|ERR_PNPM_UNSUPPORTED_ENGINE",
+     "one of its packages requires another version of Node",
+     "repeat the command with a matching one: ood init ... --node VERSION, or for an app that "
+     "exists: ood config -a APP -s node VERSION"),
+    (r"npm (error|ERR!) code ERESOLVE",
+     "its packages require conflicting versions of another package",
+     "another version of the app may not have this conflict: ood init ... --ref TAG"),
+    (r"dubious ownership", "the repository belongs to another user",
+     "as the app's user: git config --global --add safe.directory PATH"),
+    (r"couldn't find remote ref|not our ref|unadvertised object",
+     "the repository has no such branch, tag or commit", "a commit requires its full ID"),
+    (r"Permission denied \(publickey|could not read Username|Authentication failed"
+     r"|terminal prompts disabled",
+     "the app's user has no access to the repository", "give that user a key or a token"),
+    (r"Host key verification failed",
+     "the server's SSH key has changed",
+     "if this is expected, remove the old one as described above, then deploy again"),
+    (r"Could not resolve host|EAI_AGAIN|ENOTFOUND|Connection refused|ECONNREFUSED"
+     r"|Couldn't connect to server|Connection timed out|ETIMEDOUT|ESOCKETTIMEDOUT"
+     r"|Network is unreachable",
+     "the server can't be reached", "check the network connection, and the firewall's rules"),
+    (r"does not appear to be a git repository|[Rr]epository .* not found"
+     r"|is this a git repository",
+     "the git repository doesn't exist", "check the URL"),
+    (r"npm (error|ERR!) code (E404|ETARGET)|ERR_PNPM_(FETCH_404|NO_MATCHING_VERSION)"
+     r"|Couldn't find (any versions for|package) ",
+     "a package, or this version of it, is not in the registry",
+     "its name is in the lines above; another version of the app may not need it"),
+    # If the app's user can't enter a directory in PATH, the error is "permission denied".
+    (r"(?m)^(?:/bin/)?(?:ba|da)?sh: (?:line )?(?:\d+: )?"
+     r"(?:\S+: (?:command )?not found|[\w-]+: Permission denied)$",
+     "it runs a program that is not in package.json",
+     "add its package to devDependencies (for tsc, this is typescript), and deploy again"),
+    (r"Could not resolve \"\.{1,2}/|Can't resolve '\.{1,2}/|Cannot find module '\.{1,2}/",
+     "a file that its sources load is missing, or its name differs in case",
+     "add or rename that file in the sources: on Linux, Page.js and page.js are two files"),
+    (r"EACCES|Permission denied", "the app's user doesn't have permission", "see the lines above"),
+    (r"npm (error|ERR!) code EUSAGE|ERR_PNPM_OUTDATED_LOCKFILE|error Your lockfile needs to be",
+     "package.json and the lock file don't match",
+     "remove the lock file from the sources, or replace it with an up-to-date one"),
+)  # fmt: skip
+
+_HOST = re.compile(
+    r"(?:ENOTFOUND|EAI_AGAIN|resolve host(?::|name)|onnect to"
+    r"|(?:ECONNREFUSED|ETIMEDOUT) for https?://) *"
+    r"([a-z0-9-]+(?:\.[a-z0-9-]+)+)"
+)
+"""The server that couldn't be reached, for example because of a firewall."""
+_NODE = re.compile(r'(?:Expected version:?|Required: \{.*"node":) *"?([^"\n}]+)')
+"""The versions of Node that a package requires."""
+_IN_USE = re.compile(r"node -v v(\d+)|using node@(\d+)")
+"""The major version of Node for which node-gyp compiles."""
+OLDER_USUAL = 20
+"""The version to suggest if that is unknown."""
+_VARIABLE = re.compile(r"(?<![\w/])[A-Z][A-Z0-9]*_[A-Z0-9_]+(?!\w)")
+"""The name of an environment variable in a sentence."""
+_ERROR = re.compile(r"npm (error|ERR!)|fatal:|error[: ]|\w+Error: ")
+"""Beginning of lines with errors."""
+_THROWN = re.compile(r"\s*(?:Uncaught )?(\w*Error(?: \[\w+\])?: \S.{,200})")
+"""An exception as Node writes it."""
+_STACK = re.compile(r"\s+at \S")
+STACK_LINES_KEPT = 3
+"""Lines to keep of each stack trace; a full trace would hide the error above it."""
+_USAGE_BEGINS = re.compile(r"npm (error|ERR!) Usage:")
+_USAGE_ENDS = re.compile(r'npm (error|ERR!) (Run "npm help|A complete log)')
+
+
+class CommandErrors:
+    """Collects the parts of a command's output that explain a failure.
+
+    The reason may be far above the last line: npm ends with a page of options.
+    """
+
+    def __init__(self) -> None:
+        self._last: deque[str] = deque(maxlen=LINES_KEPT)
+        self._explanatory: dict[int, str] = {}
+        self._usage = False
+        self._stack = 0
+
+    def take(self, line: str) -> None:
+        self._usage = self._usage or _USAGE_BEGINS.match(line) is not None
+        if self._usage:
+            self._usage = _USAGE_ENDS.match(line) is None
+            return
+        self._stack = self._stack + 1 if _STACK.match(line) else 0
+        if self._stack > STACK_LINES_KEPT:
+            return
+        self._last.append(line)
+        if _ERROR.match(line):
+            reason = _reason((line,))
+            if reason is not None:
+                self._explanatory.setdefault(reason, line)
+
+    @property
+    def lines(self) -> tuple[str, ...]:
+        """The lines with the reason, followed by the last ones."""
+        first = min(self._explanatory, default=None)
+        if _reason(self._last) is not None or first is None:
+            return tuple(self._last)
+        return (self._explanatory[first], *self._last)
+
+    def explain(self) -> tuple[str, str]:
+        """Return why the command failed, and what to do about it."""
+        found = _reason(self._last)
+        found = min(self._explanatory, default=None) if found is None else found
+        if found is None:
+            thrown = next(filter(None, map(_THROWN.match, reversed(self._last))), None)
+            return thrown[1] if thrown else "", "see the lines above"
+        _, reason, hint = _REASONS[found]
+        text = "\n".join(self.lines)
+        if host := _HOST.search(text):
+            reason = reason.replace("the server", host[1])
+        if "NAME" in reason:
+            names = [name for name in _VARIABLE.findall(text) if not name.startswith("ERR_")]
+            reason = reason.replace("NAME", names[0]) if names else reason.removesuffix(": NAME")
+            hint = hint.replace("NAME", names[0]) if names else hint
+        if "OLDER" in hint:
+            used = _IN_USE.search(text)
+            older = (int(used[1] or used[2]) - 1) // 2 * 2 if used else OLDER_USUAL
+            hint = hint.replace("OLDER", str(older))
+        if node := _NODE.search(text):
+            hint = hint.replace("VERSION", shlex.quote(node[1].strip()))
+        return reason, hint
+
+
+def _reason(lines: Iterable[str]) -> int | None:
+    """Return the index of the first reason in ``lines``."""
+    text = "\n".join(lines)
+    found = (number for number, (pattern, _, _) in enumerate(_REASONS) if re.search(pattern, text))
+    return next(found, None)

@@ -1,0 +1,289 @@
+"""Names and sources of releases, and the commands that fetch and build them.
+
+Pure functions; ``ood.deploy.releases`` runs the commands.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta, timezone
+from urllib.parse import unquote
+
+from ood.model.names import RELEASE
+
+RELEASES_KEPT = 5
+"""Releases to keep, including the current one: enough to go back a working day."""
+
+_MOMENT = "%Y%m%d-%H%M%S"
+_LAST = 0xFFFF
+_GIT_URL = re.compile(r"(?:(?:https?|ssh|git|file)://|git\+|[\w.-]+@[\w.-]+:)")
+_ARCHIVE_URL = re.compile(
+    r"https://[^?#]*(?:\.(?:zip|t[a-z]z\d?|tzst|tar(?:\.\w+)?)|/(?:tarball|zipball|archive)/[^?#]*)"
+    r"(?:[?#].*)?",
+    re.IGNORECASE,
+)
+"""URLs under which forges and others offer archives, not repositories."""
+_NPM = "npm:"
+_PACKAGE = re.compile(r"((?:@[a-z0-9~-][a-z0-9._~-]*/)?[a-z0-9~-][a-z0-9._~-]*)(?:@([\w.+^~-]+))?")
+_HTTP_LOGIN = re.compile(r"(https?://)([^/]*)@([^/@]*)")
+_GIT_HELPER = """!f() {
+    test -z "$OOD_GIT_PASSWORD" || printf 'password=%s\\n' "$OOD_GIT_PASSWORD"
+}; f"""
+"""Passes a password to git; in a URL it would show up in the process list."""
+_REF = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/@+-]{0,199}")
+
+
+def release_id(moment: datetime, nonce: int, names: Collection[str]) -> str:
+    """Return the name for a release made at ``moment``.
+
+    Names sort by age, even for releases of the same second, or if the clock was set back.
+
+    :param nonce: a random number, which makes names of different machines distinct.
+    :param names: existing names.
+    """
+    made = f"{moment:{_MOMENT}}-{nonce & _LAST:04x}"
+    newest = next(iter(newest_first(names)), "")
+    return made if made > newest else _after(newest)
+
+
+def _after(name: str) -> str:
+    stem, _, number = name.rpartition("-")
+    if int(number, 16) < _LAST:
+        return f"{stem}-{int(number, 16) + 1:04x}"
+    moment = datetime.strptime(stem, _MOMENT) + timedelta(seconds=1)
+    return f"{moment:{_MOMENT}}-0000"
+
+
+def began_ns(name: str) -> int:
+    """Return the time at which the build of a release began, in ns since the epoch."""
+    moment = datetime.strptime(name.rpartition("-")[0], _MOMENT).replace(tzinfo=timezone.utc)
+    return int(moment.timestamp()) * 10**9
+
+
+def is_release_id(text: str) -> bool:
+    try:
+        RELEASE.parse(text)
+    except ValueError:
+        return False
+    return True
+
+
+def newest_first(names: Collection[str]) -> list[str]:
+    """Return the ``names`` that are release names, newest first."""
+    return sorted(filter(is_release_id, names), reverse=True)
+
+
+def superfluous(names: Collection[str], current: str | None) -> list[str]:
+    """Return the releases to remove: all but the newest ones and the current one."""
+    others = [name for name in newest_first(names) if name != current]
+    return others[RELEASES_KEPT - (current is not None) :]
+
+
+@dataclass(frozen=True)
+class DirectorySource:
+    """Sources in a local directory."""
+
+    path: str
+
+
+@dataclass(frozen=True)
+class GitSource:
+    """Sources in a git repository.
+
+    :ivar ref: branch, tag or commit; None is the repository's default branch.
+    """
+
+    url: str
+    ref: str | None
+
+
+@dataclass(frozen=True)
+class ArchiveSource:
+    """Sources in an archive.
+
+    :ivar path: path of a file, or an ``https://`` URL.
+    :ivar certain: whether it can't be anything else: a URL may also be a git repository's.
+    """
+
+    path: str
+    certain: bool = True
+
+
+_HTTPS_REPOSITORY = re.compile(r"https://(?:[^/@]*@)?([^/:@]+)/(.+?)(?:\.git)?/?")
+
+
+@dataclass(frozen=True)
+class NpmSource:
+    """An app that is published as an npm package.
+
+    :ivar version: a version or a tag; empty means the latest.
+    """
+
+    name: str
+    version: str
+
+
+Source = DirectorySource | GitSource | ArchiveSource | NpmSource
+
+
+class RefError(ValueError):
+    """The source is valid, but the requested ref or version is not."""
+
+
+def parse_source(text: str, ref: str | None) -> Source:
+    """Parse a source: a git URL, an archive, or a path.
+
+    A path is a git repository if there is a ref, or if its name ends with ``.git``. Whether another
+    path is a directory or an archive is checked later.
+
+    :raises ValueError: it is invalid; the message says why.
+    """
+    if ref is not None and not _REF.fullmatch(ref):
+        raise RefError(f"{ref} is not a valid branch, tag or commit")
+    if any(ord(character) < 32 for character in text):
+        raise ValueError("the source contains a control character")
+    if text.startswith(_NPM):
+        return _package(text.removeprefix(_NPM), ref)
+    if text.startswith("https://") and ref is None and not text.endswith(".git"):
+        return ArchiveSource(text, certain=_ARCHIVE_URL.fullmatch(text) is not None)
+    if _GIT_URL.match(text):
+        return GitSource(text.removeprefix("git+"), ref)
+    if not text.startswith("/"):
+        problem = f"{text} is not an absolute path, a git URL or npm:NAME"
+        raise ValueError(problem)
+    if ref is not None or text.endswith(".git"):
+        return GitSource(text, ref)
+    return DirectorySource(text)
+
+
+def _package(text: str, ref: str | None) -> NpmSource:
+    found = _PACKAGE.fullmatch(text)
+    if found is None:
+        raise ValueError(f"{text} is not a valid npm package name")
+    if ref is not None and found[2]:
+        raise ValueError(f"the version is given twice: {found[2]} and {ref}")
+    return NpmSource(found[1], found[2] or ref or "")
+
+
+def package_of(source: NpmSource) -> dict[str, object]:
+    """Return the package.json of a release whose app is an npm package."""
+    return {
+        "name": "ood-app",  # otherwise lock files contain the directory name, and always differ
+        "private": True,
+        "dependencies": {source.name: source.version or "latest"},
+        "ood": {"app": source.name},
+    }
+
+
+def is_ssh(url: str) -> bool:
+    """Whether git accesses a repository over SSH."""
+    return url.startswith("ssh://") or not ("://" in url or url.startswith("/"))
+
+
+def ssh_address(url: str) -> str:
+    """Return a forge's SSH address for an HTTPS one; empty for other servers."""
+    found = _HTTPS_REPOSITORY.fullmatch(url)
+    return "" if found is None else f"git@{found[1]}:{found[2]}.git"
+
+
+def git_environment(url: str) -> dict[str, str]:
+    """Return variables that pass the login in ``url`` to git.
+
+    This keeps it out of the list of processes and the repository's configuration.
+    """
+    found = _HTTP_LOGIN.match(url)
+    if found is None:
+        return {}
+    user, _, password = map(unquote, found[2].partition(":"))
+    section = f"credential.{found[1]}{found[3]}"
+    return {
+        "GIT_CONFIG_COUNT": "2",
+        "GIT_CONFIG_KEY_0": f"{section}.username",  # the user's own helpers get the name, too
+        "GIT_CONFIG_VALUE_0": user,
+        "GIT_CONFIG_KEY_1": f"{section}.helper",
+        "GIT_CONFIG_VALUE_1": _GIT_HELPER,
+        "OOD_GIT_PASSWORD": password,
+    }
+
+
+def local_git_settings(url: str, home: str, user_home: str) -> Sequence[tuple[str, ...]]:
+    """Return the commands that write git's settings for a local repository.
+
+    It usually belongs to another user than the app's, and git then refuses it without these
+    settings.
+
+    :param home: HOME of git: its child processes inherit little else.
+    :param user_home: home of the app's user.
+    """
+    if not url.startswith(("/", "file://")):
+        return ()
+    git = ("git", "config", "--file", f"{home}/.gitconfig")
+    return (
+        (*git, "include.path", f"{user_home}/.gitconfig"),
+        (*git, "safe.directory", "*"),
+        (*git, "protocol.file.allow", "always"),
+    )
+
+
+def fetch_commands(source: DirectorySource | GitSource, target: str) -> Sequence[tuple[str, ...]]:
+    """Return the commands that fetch ``source`` into the empty directory ``target``."""
+    match source:
+        case DirectorySource(path=path):
+            return (("cp", "-a", "--no-preserve=ownership", "--", f"{path}/.", target),)
+        case GitSource(url=url, ref=ref):
+            git = ("git", "-C", target)
+            modules = ("submodule", "-q", "update", "--init", "--recursive", "--depth", "1")
+            # Submodules with relative URLs and large files (LFS) need the remote origin.
+            return (
+                (*git, "init", "-q"),
+                (*git, "remote", "add", "--", "origin", _HTTP_LOGIN.sub(r"\1\3", url, count=1)),
+                (*git, "fetch", "-q", "--depth", "1", "origin", ref or "HEAD"),
+                (*git, "-c", "advice.detachedHead=false", "checkout", "-q", "FETCH_HEAD"),
+                (*git, *modules),
+            )
+
+
+_AT_RUN_TIME = re.compile(
+    r"""(?<!\S)(?:(?:--require|-r|--import|--(?:experimental-)?loader)(?:=|\s+)(?:"[^"]*"|\S+)"""
+    r"""|--inspect\S*)\s*"""
+)
+"""Node's options that load modules which aren't installed yet, or that are for debugging."""
+
+
+def build_environment(worker: Mapping[str, str], cache: str) -> dict[str, str]:
+    """Return the environment for the commands that build a release.
+
+    It is the worker's, which may have a token for a private registry, without variables that only
+    make sense in a worker. Nothing prompts for input.
+
+    :param cache: directory for downloads, because not every user has a home.
+    """
+    dropped = {"PORT", "NODE_APP_INSTANCE", "NODE_OPTIONS", "LANGUAGE", "LC_MESSAGES"}
+    options = _AT_RUN_TIME.sub("", worker.get("NODE_OPTIONS", "")).strip()
+    silent = {
+        "CI": "1",
+        "LC_MESSAGES": "C",  # failures are recognized by git's English messages
+        "GIT_TERMINAL_PROMPT": "0",
+        "GIT_SSH_COMMAND": "ssh -oBatchMode=yes",
+        "XDG_CACHE_HOME": cache,
+        "YARN_CACHE_FOLDER": f"{cache}/yarn",
+        "npm_config_cache": f"{cache}/npm",
+        "YARN_GLOBAL_FOLDER": f"{cache}/yarn-berry",  # yarn 2 and later
+        "YARN_ENABLE_TELEMETRY": "0",
+        "YARN_HTTP_TIMEOUT": "300000",  # ms, as npm; Yarn 1 has an option for it
+        "YARN_NODE_LINKER": "node-modules",  # without it only yarn itself finds installed packages
+        "NEXT_TELEMETRY_DISABLED": "1",
+        "ASTRO_TELEMETRY_DISABLED": "1",
+        "NUXT_TELEMETRY_DISABLED": "1",
+        "GATSBY_TELEMETRY_DISABLED": "1",
+        "NG_CLI_ANALYTICS": "false",
+        "STRAPI_TELEMETRY_DISABLED": "true",
+        "DO_NOT_TRACK": "1",
+        "HUSKY": "0",  # git's hooks for developers, which fail without a repository
+        "CYPRESS_INSTALL_BINARY": "0",  # half a gigabyte that only tests need
+    }
+    if options:  # such as a larger heap
+        silent["NODE_OPTIONS"] = options
+    return {**silent, **{key: value for key, value in worker.items() if key not in dropped}}

@@ -1,0 +1,108 @@
+"""Downloads Node.js from nodejs.org, a mirror or an npm registry."""
+
+from __future__ import annotations
+
+import json
+import platform
+import re
+from collections.abc import Mapping
+from pathlib import Path
+
+from ood.common import userfiles
+from ood.deploy.archives.unpack import downloader_environment, separate
+from ood.errors import UnavailableError
+from ood.model.nodeversions import SAFER, Version, format_version, parse_version
+from ood.system.accounts import nobody
+from ood.system.runner import Runner
+
+NODEJS_ORG = "https://nodejs.org/dist"
+MIRROR_VARIABLE = "NVM_NODEJS_ORG_MIRROR"
+"""The environment variable by which nvm and others find a mirror."""
+NPM_REGISTRY = "https://registry.npmjs.org"
+LIST_SECONDS_MAX = 60.0
+"""Timeout for the lists of versions: one megabyte from each server."""
+DOWNLOAD_SECONDS_MAX = 900.0
+"""Timeout for downloading 50 MB, which needs 60 kB/s."""
+NPMRC_BYTES_MAX = 1 << 16
+
+_PROGRAM = "ood.deploy.nodes.remote"
+_MACHINES = {"x86_64": "x64", "aarch64": "arm64"}
+"""Architecture names in Node releases, keyed by the kernel's names."""
+_REGISTRY = re.compile(r"^\s*registry\s*=\s*(\S+)", re.MULTILINE)
+
+
+def npm_registry(inherited: Mapping[str, str]) -> str:
+    """Return the npm registry that is configured on this machine."""
+    for name, url in inherited.items():
+        if name.lower() == "npm_config_registry" and url:
+            return url
+    for path in (f"{inherited.get('HOME', '/root')}/.npmrc", "/etc/npmrc", "/usr/etc/npmrc"):
+        try:
+            text = userfiles.read_file(path, NPMRC_BYTES_MAX)
+        except OSError:
+            continue
+        if found := _REGISTRY.search(text.decode("utf-8", "replace")):
+            return found[1]
+    return NPM_REGISTRY
+
+
+class NodeReleases:
+    """Accesses nodejs.org, or else the npm registry.
+
+    :param inherited: the service's environment.
+    :ivar mirror: URL of a mirror of nodejs.org, if one is configured.
+    """
+
+    def __init__(self, runner: Runner, inherited: Mapping[str, str]) -> None:
+        self._runner = runner
+        self._inherited = inherited
+        self.mirror = ""
+
+    async def versions(self, scratch: Path) -> dict[Version, bool]:
+        """Return the versions for this platform, and whether each fixes vulnerabilities.
+
+        :param scratch: a directory for downloads.
+        :raises UnavailableError: no server answers.
+        """
+        found: dict[Version, bool] = {}
+        for line in await self._run(scratch, LIST_SECONDS_MAX):
+            version = parse_version(line)
+            if version is not None:
+                found[version] = line.endswith(SAFER)
+        return found
+
+    async def download(self, version: Version, scratch: Path) -> Path:
+        """Download a version into ``scratch``; return its directory.
+
+        :raises UnavailableError: that failed.
+        """
+        await self._run(scratch, DOWNLOAD_SECONDS_MAX, format_version(version))
+        return scratch / "node"
+
+    async def _run(self, scratch: Path, seconds: float, version: str = "") -> list[str]:
+        machine = _MACHINES.get(platform.machine())
+        if machine is None or platform.libc_ver()[0] != "glibc":
+            raise UnavailableError("nodejs.org has no Node for this platform")
+        target = scratch / "node"
+        target.mkdir()
+        account = nobody(scratch, target)
+        request = {
+            "mirror": self.mirror or self._inherited.get(MIRROR_VARIABLE) or NODEJS_ORG,
+            "registry": npm_registry(self._inherited),
+            "kind": f"linux-{machine}",
+            "scratch": str(scratch),
+            "target": str(target),
+            "version": version,
+        }
+        lines: list[str] = []
+        done = await self._runner.run(
+            separate(_PROGRAM, account),
+            downloader_environment(self._inherited),
+            seconds=seconds,
+            on_line=lines.append,
+            stdin=json.dumps(request).encode(),
+        )
+        if done.fault:
+            why = lines[-1] if lines else done.fault
+            raise UnavailableError(f"can't download Node: {why}", "check the network connection")
+        return lines

@@ -1,0 +1,195 @@
+"""Computes the digests of releases, and packs them into archives for other machines.
+
+A release is packed before it first runs, so that it contains nothing that the app writes. Copies
+are never repacked, so that the SHA-256 detects incomplete ones.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import stat
+from pathlib import Path
+
+import msgspec
+
+from ood.common.background import InThread
+from ood.common.system import SYSTEM_ENVIRONMENT
+from ood.deploy.releases.files import PARTIAL
+from ood.errors import ReleaseError
+from ood.model.written import UNWATCHED
+from ood.system.accounts import SystemUser
+from ood.system.command import ResolvedCommand
+from ood.system.runner import Runner
+
+SECONDS_MAX = 1800.0
+"""Timeout of packing and unpacking: a GB in 100,000 files on a slow disk."""
+PIECE_BYTES = 1 << 20
+"""Size of the chunks to read."""
+ELF = b"\x7fELF"
+"""First bytes of programs and libraries for a specific platform."""
+LIBRARIES = (".node", ".so")
+"""Suffixes of libraries; they need not be executable."""
+
+_PACK = (
+    "tar",
+    "--create",
+    "--use-compress-program=gzip -1",
+    "--format=posix",  # times to the nanosecond, which ETags depend on
+    "--pax-option=delete=atime,delete=ctime",
+    "--force-local",  # a colon in a name doesn't mean a remote host
+)
+_UNPACK = ("tar", "--extract", "--gzip", "--no-same-owner", "--same-permissions", "--file=-")
+_CHANGED = "exited with status 1"
+"""tar's error if files have changed meanwhile, as those of a running app do."""
+FILE_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
+
+
+class Packed(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """The archive of a release.
+
+    :ivar sha256: of the whole file.
+    :ivar size: its length in bytes.
+    :ivar platform: platform of its programs, as returned by :func:`platform`; empty means any.
+    """
+
+    sha256: str
+    size: int
+    platform: str = ""
+
+
+def platform() -> str:
+    """Return the platform of native programs: processor and C library."""
+    try:
+        libc = "glibc" if os.confstr("CS_GNU_LIBC_VERSION") else "musl"
+    except (ValueError, OSError):
+        libc = "musl"
+    return f"{os.uname().machine}, {libc}"
+
+
+def sha256_of(path: Path) -> str:
+    """Return the SHA-256 of a file; blocks on the disk."""
+    found = hashlib.sha256()
+    with path.open("rb") as file:
+        while piece := file.read(PIECE_BYTES):
+            found.update(piece)
+    return found.hexdigest()
+
+
+def digest_of(directory: Path) -> str:
+    """Return the digest of all names, contents and modes below ``directory``, to detect changes.
+
+    Installed packages and git's own files are ignored. Blocks on the disk.
+    """
+    whole = hashlib.sha256()
+    for parent, inner, names, handle in os.fwalk(directory):
+        inner[:] = sorted(name for name in inner if name not in UNWATCHED)
+        for name in sorted((*names, *inner)):
+            path = os.path.relpath(os.path.join(parent, name), directory)
+            whole.update(os.fsencode(path) + b"\0" + _digest_entry(name, handle))
+    return whole.hexdigest()
+
+
+def _digest_entry(name: str, handle: int) -> bytes:
+    """Return the digest's input for one entry of an open directory."""
+    mode = os.stat(name, dir_fd=handle, follow_symlinks=False).st_mode
+    if stat.S_ISLNK(mode):
+        return b"link\0" + os.fsencode(os.readlink(name, dir_fd=handle)) + b"\0"
+    if not stat.S_ISREG(mode):
+        return b"other\0"
+    content = hashlib.sha256()
+    with open(os.open(name, FILE_FLAGS, dir_fd=handle), "rb") as file:
+        while piece := file.read(PIECE_BYTES):
+            content.update(piece)
+    return (b"program" if mode & 0o100 else b"file") + content.digest()
+
+
+def has_programs(directory: Path) -> bool:
+    """Whether a release has programs or libraries for a specific platform.
+
+    Blocks on the disk.
+    """
+    for _, _, names, handle in os.fwalk(directory):
+        if any(_is_program(name, handle) for name in names):
+            return True
+    return False
+
+
+def _is_program(name: str, handle: int) -> bool:
+    """Whether a file of an open directory is a program or a library."""
+    try:
+        if not name.endswith(LIBRARIES) and ".so." not in name:
+            mode = os.stat(name, dir_fd=handle, follow_symlinks=False).st_mode
+            if not mode & 0o111:
+                return False
+        descriptor = os.open(name, FILE_FLAGS, dir_fd=handle)
+    except OSError:
+        return False  # a link, a socket, or deleted
+    try:
+        return os.read(descriptor, len(ELF)) == ELF
+    except OSError:
+        return False
+    finally:
+        os.close(descriptor)
+
+
+async def pack(
+    runner: Runner, directory: Path, path: Path, account: SystemUser, in_thread: InThread
+) -> Packed:
+    """Make the archive ``path`` of the release in ``directory``.
+
+    :param account: user who reads the files.
+    :raises ReleaseError: that failed; no archive is left.
+    """
+    part = path.with_name(path.name + PARTIAL)
+    try:
+        part.touch(0o600)  # whoever opened it before a chmod could go on reading
+        with part.open("w+b") as file:
+            _lend(file.fileno(), account)
+            arguments = (f"--file={part}", f"--directory={directory}", ".")
+            command = ResolvedCommand((*_PACK, *arguments), "/", account)
+            await _run(runner, command, None, f"packing {directory.name}", allowed=_CHANGED)
+            os.fchown(file.fileno(), os.geteuid(), os.getegid())
+            os.fsync(file.fileno())
+        programs = await in_thread(has_programs, directory)
+        sha256 = await in_thread(sha256_of, part)
+        size = part.stat().st_size
+        part.rename(path)
+    except OSError as error:
+        reason = f"can't write {error.filename or path}: {error.strerror}"
+        raise ReleaseError(reason, "is the disk full?") from None
+    finally:
+        part.unlink(missing_ok=True)
+    return Packed(sha256=sha256, size=size, platform=platform() if programs else "")
+
+
+def _lend(descriptor: int, account: SystemUser) -> None:
+    """Let only ``account`` write to a file."""
+    os.fchmod(descriptor, 0o600)
+    if account.other:
+        os.fchown(descriptor, account.uid, account.gid)
+
+
+async def unpack(runner: Runner, path: Path, directory: Path, account: SystemUser) -> None:
+    """Fill the empty ``directory``, which belongs to the account.
+
+    :raises ReleaseError: the archive is incomplete.
+    """
+    with path.open("rb") as file:
+        command = ResolvedCommand((*_UNPACK, f"--directory={directory}"), "/", account)
+        await _run(runner, command, file.fileno(), f"unpacking {directory.name}")
+        settle = ResolvedCommand(("sync", "-f", str(directory)), "/", account)
+        await _run(runner, settle, None, "writing to the disk")
+
+
+async def _run(
+    runner: Runner, command: ResolvedCommand, stdin: int | None, doing: str, *, allowed: str = ""
+) -> None:
+    """Run a command.
+
+    :param allowed: another exit status that isn't a failure.
+    :raises ReleaseError: it failed.
+    """
+    done = await runner.run(command, SYSTEM_ENVIRONMENT, seconds=SECONDS_MAX, stdin=stdin)
+    if done.fault not in {"", allowed}:
+        raise ReleaseError(f"{doing} failed: {command.argv[0]} {done.fault}", "", done.lines)

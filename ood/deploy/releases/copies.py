@@ -1,0 +1,87 @@
+"""Copies releases to and from other machines, as archives."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from pathlib import Path
+
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IReactorProcess, IReactorTime
+
+from ood.common import userfiles
+from ood.common.background import InThread, TaskService, to_the_end
+from ood.deploy.releases import archive
+from ood.deploy.releases.files import ReleaseFiles, Rescue, remove_tree
+from ood.errors import OodError
+from ood.model.document import App
+from ood.model.release import Release
+from ood.system.accounts import find
+from ood.system.runner import Runner
+
+
+class ReleaseCopies(TaskService):
+    """Packs releases into archives, and unpacks them.
+
+    :param apps: directory with all apps' files.
+    :param rescue: called before a release is removed.
+    :param in_thread: runs functions that block on the disk.
+    """
+
+    def __init__(
+        self,
+        reactor: IReactorProcess,
+        clock: IReactorTime,
+        apps: Path,
+        rescue: Rescue,
+        in_thread: InThread,
+    ) -> None:
+        super().__init__()
+        self.files = ReleaseFiles(apps)
+        self._runner = Runner(reactor, clock)
+        self._rescue = rescue
+        self._in_thread = in_thread
+
+    def pack(self, name: str, release: str) -> Deferred[archive.Packed]:
+        """Create the archive of a complete release.
+
+        Fails with :class:`~ood.errors.ReleaseError`; no archive is left then.
+        """
+        return self.tracked(lambda: self._pack(name, release))
+
+    def unpack(self, name: str, app: App, record: Release) -> Deferred[None]:
+        """Create a complete release from its archive, or none.
+
+        It belongs to the user of ``app``. Fails with :class:`~ood.errors.OodError`.
+        """
+        return self.tracked(lambda: self._unpack(name, app, record))
+
+    def remove(self, name: str, release: str) -> Deferred[None]:
+        """Remove a release and its archive from this machine."""
+        return self.tracked(lambda: self._remove(name, release))
+
+    def purge(self, name: str) -> Deferred[None]:
+        """Remove everything of an app from this machine."""
+        return self.tracked(lambda: remove_tree(self._runner, self.files.apps / name))
+
+    async def _remove(self, name: str, release: str) -> None:
+        await self._in_thread(self._rescue, self.files.apps, name, release)
+        await self.files.remove(self._runner, name, release)
+
+    async def _pack(self, name: str, release: str) -> archive.Packed:
+        directory, path = self.files.directory(name, release), self.files.archive(name, release)
+        owner = userfiles.status(directory)  # the app may have another user now
+        account = find(str(owner.st_uid), str(owner.st_gid))
+        return await archive.pack(self._runner, directory, path, account, self._in_thread)
+
+    async def _unpack(self, name: str, app: App, record: Release) -> None:
+        account = find(app.user, app.group)
+        await remove_tree(self._runner, self.files.directory(name, record.name))
+        target = self.files.make(name, record.name, account)
+        try:
+            path = self.files.archive(name, record.name)
+            await archive.unpack(self._runner, path, target, account)
+            self.files.write(name, record)
+        except BaseException:
+            with suppress(OodError):  # it has no record, so it never runs
+                await to_the_end(remove_tree(self._runner, target))
+            raise

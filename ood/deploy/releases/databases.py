@@ -1,0 +1,165 @@
+"""Provides databases and secrets for a release before it is built, because migrations run then."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+import secrets
+from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import dataclass, field
+from shlex import quote
+
+from ood.deploy.releases.steps import Steps
+from ood.detect.core import appjson
+from ood.detect.core.databases import REDIS, SiteDatabases, advice, question
+from ood.detect.core.project import Project
+from ood.detect.core.variables import addresses_in
+from ood.errors import QuestionError
+from ood.interfaces.data import IDatabases
+from ood.model.document import App
+from ood.model.logins import ASK, DATABASE, NONE
+from ood.model.placeholders import DATA, URL, with_databases
+from ood.model.release import Order
+
+USUAL_REDIS = (
+    "it expects Redis at 127.0.0.1:6379. To install one there, shared by all programs on this "
+    "machine: apt install redis-server"
+)
+MONGODB = "mongodb"
+"""URL scheme prefix of MongoDB databases."""
+
+
+def no_mongodb(name: str, variable: str) -> str:
+    """Return advice on setting up MongoDB, which ood can't provide.
+
+    :param variable: the variable for the database address; empty if unknown.
+    """
+    url = f"{MONGODB}://127.0.0.1/{re.sub(r'[^a-z0-9]+', '-', name.lower())}"
+    setting = f"ood config -a {quote(name)} -s {quote(f'env.{variable}')} {quote(url)}"
+    address = f"its address: {setting}" if variable else "the variable with its address"
+    return (
+        "it needs MongoDB, which Debian doesn't ship: install the vendor's packages, or use a "
+        f"server elsewhere, and set {address}"
+    )
+
+
+@dataclass(frozen=True)
+class Provided:
+    """:ivar env: the release's variables for databases, with placeholders, and for secrets.
+    :ivar migrates: whether one of the databases needs migrations.
+    :ivar migrates_at_start: whether the site's own SQLite, if any, is migrated by its start.
+    :ivar notes: what was done, and what the user has to do.
+    :ivar missing: engines of missing databases that the release needs.
+    """
+
+    env: Mapping[str, str] = field(default_factory=dict)
+    notes: tuple[str, ...] = ()
+    missing: tuple[str, ...] = ()
+    migrates: bool = False
+    migrates_at_start: bool = False
+
+
+DESCRIPTION_LENGTH_MAX = 120
+"""Characters of a developer's description to show."""
+MKDIR_SECONDS_MAX = 60.0
+SECRET_BYTES = 32
+"""Size of a generated secret, matching the keys that are derived from it."""
+
+
+async def provide_variables(
+    app: App,
+    before: Mapping[str, str],
+    project: Project,
+    steps: Steps,
+    filled: Callable[[Mapping[str, str]], Mapping[str, str]],
+) -> Provided:
+    """Give a new site its secrets, default values, address and data directories.
+
+    A site that already has a release keeps its values.
+
+    :param before: variables of the current release.
+    :param filled: replaces the placeholders in variables.
+    """
+    site, kept, is_new = SiteDatabases(project), {**before, **app.env}, app.release is None
+    usual = site.usual_values()
+    wanted = {**usual, **dict.fromkeys(addresses_in(project), URL)}
+    data_paths = site.data_paths() if app.source is not None else {}
+    wanted |= {name: DATA + path for name, path in data_paths.items()}
+    file = site.variable_of_file() if app.source is not None else ""
+    wanted |= {file: FILE} if file else {}
+    random = {*site.secrets(), *appjson.generated_secrets(project)}
+    wanted |= {name: secrets.token_hex(SECRET_BYTES) for name in sorted(random)}
+    env = {name: kept.get(name, text) for name, text in wanted.items() if is_new or name in kept}
+    new = [name for name in env if name not in kept and name != file and name not in data_paths]
+    moved = {name: env[name] for name in data_paths if name in env and name not in kept}
+    taken = [f"{name}={env[name]}" for name in new if env[name] == usual.get(name)]
+    own = [name for name in new if env[name] != usual.get(name)]
+    notes = [f"generated values for {', '.join(own)}"] if own else []
+    notes += [f"uses defaults from its example .env: {', '.join(taken)}"] if taken else []
+    if moved:
+        notes.append(f"keeps its data in its data directory: {', '.join(moved)}")
+        directories = map(_directory_of, filled(moved).values())
+        await steps.run(("mkdir", "-p", "--", *directories), MKDIR_SECONDS_MAX)
+    if is_new:
+        notes += _missing_variables(project, {*env, *app.env, *site.own_variables}, steps)
+    steps.context = steps.context.with_variables(filled(env))
+    return Provided(env, tuple(notes), migrates=env.get(file) == FILE)
+
+
+def _directory_of(path: str) -> str:
+    """Return ``path`` if it names a directory, otherwise its parent."""
+    return posixpath.dirname(path) if posixpath.splitext(path)[1] else path
+
+
+def _missing_variables(project: Project, defined: Collection[str], steps: Steps) -> Iterator[str]:
+    """Yield instructions for setting the variables that only the user can supply."""
+    for name, description in appjson.needed_variables(project):
+        if name not in defined:
+            app = steps.context.env["OOD_APP"]
+            setting = f"ood config -a {quote(app)} -s {quote(f'env.{name}')} VALUE"
+            yield f"it needs {name} ({description[:DESCRIPTION_LENGTH_MAX]}): {setting}"
+
+
+FILE = f"file:{DATA}/site.db"
+"""URL of Prisma's database when it is file-based."""
+
+
+async def provide(
+    name: str, app: App, order: Order, project: Project, steps: Steps, *, databases: IDatabases
+) -> Provided:
+    """Create the databases of a release, and pass the logins to its commands.
+
+    :raises QuestionError: the user can be asked whether to create one.
+    """
+    site, wanted = SiteDatabases(project), order.answers.get(DATABASE, "")
+    existing = databases.engines(name)
+    new = [engine for engine in wanted.split(",") if engine not in {"", ASK, NONE, *existing}]
+    notes: list[str] = []
+    missing: tuple[str, ...] = ()
+    if wanted in {"", ASK} and app.release is None:
+        needs = site.needs(app.env)
+        missing = tuple(engine for engine in needs.engines if engine not in existing)
+        if missing and wanted == ASK:
+            asked = question(missing)
+            raise QuestionError(asked.text, asked.option, asked.choices)
+        notes += [advice(name, engine) for engine in missing]
+        notes += [USUAL_REDIS] if needs.usual_redis else []
+        if needs.mongodb and not any(value.startswith(MONGODB) for value in app.env.values()):
+            notes.append(no_mongodb(name, site.variable_of_mongodb()))
+    for engine in new:
+        title = databases.engine(engine).title
+        steps.begin(f"creating its database in {title}")
+        login = await databases.provide(name, engine)
+        numbered = login.database.isdecimal()  # a server of its own, with numbered databases
+        named = title if numbered else f"the database {login.database} in {title}"
+        notes.append(f"has {named}, which no other site can use")
+        notes += databases.remarks(name, login)
+        if engine == REDIS and site.needs(()).usual_redis:
+            notes.append(USUAL_REDIS)
+    env: dict[str, str] = {}
+    for engine in (*existing, *new):
+        env.update(site.variables(engine))
+    own = {key: value for key, value in env.items() if key not in app.env}
+    resolved = with_databases(own, databases.placeholders(name))
+    steps.context = steps.context.with_variables(resolved)
+    return Provided(env, tuple(notes), missing, migrates=bool(env))

@@ -1,0 +1,105 @@
+"""Keys for private repositories: created and shown when a repository refuses access.
+
+Each repository has its own, as forges require: ``keys/ID`` and ``keys/ID.pub`` in ood's home. The
+app's user can only read it while sources are fetched.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import shlex
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from ood.common import userfiles
+from ood.deploy.core.releases import is_ssh, ssh_address
+from ood.deploy.releases.steps import Steps
+from ood.errors import ReleaseError, without_logins
+from ood.system.accounts import find
+from ood.system.usertree import Tree
+
+KEY_SECONDS_MAX = 30.0
+"""Timeout for creating a key."""
+OWN_KEYS = ("~/.ssh/id_ed25519", "~/.ssh/id_ecdsa", "~/.ssh/id_rsa")
+"""Keys of the app's user, which ssh ignores once another one is specified."""
+LENT = "deploy-key"
+"""Name of the key in the cache of the app's user."""
+REFUSALS = ("Permission denied (publickey", "Permission denied, please try again")
+ASKS_NAME = ("could not read Username", "terminal prompts disabled", "Authentication failed")
+
+
+def key_path(directory: Path, url: str) -> Path:
+    """Return the path of the private key for a repository."""
+    return directory / hashlib.sha256(without_logins(url).encode()).hexdigest()[:16]
+
+
+class DeployKey:
+    """The key for one repository.
+
+    :param directory: holds all keys; only ood's user can read it.
+    """
+
+    def __init__(self, directory: Path, url: str, steps: Steps) -> None:
+        self._path = key_path(directory, url)
+        self._url = url
+        self._steps = steps
+
+    @contextmanager
+    def lent(self) -> Iterator[dict[str, str]]:
+        """Lend the key to the app's user within the block; yield variables that make git use it.
+
+        A new server is trusted, and its host key must not change afterwards.
+        """
+        if not is_ssh(self._url):
+            yield {}
+            return
+        context = self._steps.context
+        hosts = f'UserKnownHostsFile="{context.cache}/known_hosts" ~/.ssh/known_hosts'
+        options = ["-oStrictHostKeyChecking=accept-new", f"-o{hosts}"]
+        lent = Path(context.cache, LENT)
+        _remove(lent)
+        if self._path.exists():
+            with Tree(lent.parent, context.account) as tree:
+                tree.write(LENT, self._path.read_bytes(), mode=0o600)
+            options += [f"-i{key}" for key in (str(lent), *OWN_KEYS)]
+        ssh = context.env.get("GIT_SSH_COMMAND", "ssh")
+        try:
+            yield {"GIT_SSH_COMMAND": f"{ssh} {shlex.join(options)}"}
+        finally:
+            _remove(lent)
+
+    async def explained(self, error: ReleaseError) -> ReleaseError:
+        """Return the error that says why the repository can't be read, and what to do."""
+        output = "\n".join(error.log)
+        shown = without_logins(self._url)
+        if is_ssh(self._url) and any(phrase in output for phrase in REFUSALS):
+            key = await self._public()
+            hint = (
+                "add the key above to the repository's deploy keys (read access is enough), "
+                "then run this command again"
+            )
+            return ReleaseError(f"{shown} is private, and ood has no access yet", hint, (key,))
+        address = ssh_address(self._url)
+        if address and any(phrase in output for phrase in ASKS_NAME):
+            hint = f"use {address} instead: ood then creates a key for it"
+            return ReleaseError(f"{shown} is private or doesn't exist", hint)
+        return error
+
+    async def _public(self) -> str:
+        """Return the public key, created if necessary."""
+        public = self._path.with_name(f"{self._path.name}.pub")
+        if not public.exists():
+            self._path.parent.mkdir(mode=0o700, exist_ok=True)
+            name = f"ood@{os.uname().nodename}"
+            make = ("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", name)
+            command = (*make, "-f", str(self._path))
+            own = find(None, None)
+            await self._steps.run(command, KEY_SECONDS_MAX, directory="/", account=own)
+        return public.read_text("ascii").strip()
+
+
+def _remove(lent: Path) -> None:
+    with suppress(FileNotFoundError), userfiles.entry(lent, follow=False) as (parent, name):
+        os.unlink(name, dir_fd=parent)

@@ -1,0 +1,166 @@
+"""The layout of releases and their records, under ``apps/`` in ood's home.
+
+==========================================  =============================================
+``apps/APP/releases/NAME/``                 a release; it belongs to the app's user
+``apps/APP/releases/NAME.json``             written when it is complete: where it is from
+``apps/APP/releases/NAME.tar.gz``           in a cluster: what other machines get
+==========================================  =============================================
+
+A release without ``.json`` is unfinished or half removed, and is never run.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable
+from pathlib import Path
+
+import msgspec
+
+from ood.common.atomic import remedy, replace_file
+from ood.common.system import SYSTEM_ENVIRONMENT
+from ood.errors import ReleaseError
+from ood.model.release import Release, data_directory, release_directory
+from ood.system.accounts import SystemUser, describe, find, obstacle
+from ood.system.command import ResolvedCommand
+from ood.system.runner import Runner
+
+RELEASE_MODE = 0o750
+"""Mode of a release: it may contain secrets, so only its user and group can read it."""
+PASSAGE_MODE = 0o711
+"""Mode of a release's parent directories: its user can traverse but not list them."""
+REMOVE_SECONDS_MAX = 600.0
+"""Timeout for removing a release: node_modules can have 100,000 files."""
+PACKED = ".tar.gz"
+"""Suffix of a release's archive."""
+PARTIAL = ".part"
+"""Suffix of an incomplete archive."""
+
+Rescue = Callable[[Path, str, str], None]
+"""``rescue(apps, name, release)``: sets aside what an app wrote into a release. It blocks, and
+raises :class:`~ood.errors.ReleaseError` if the release must stay.
+"""
+
+
+class ReleaseFiles:
+    """The files of all releases.
+
+    :param apps: the directory with all apps' files.
+    """
+
+    def __init__(self, apps: Path) -> None:
+        self.apps = apps
+
+    def directory(self, name: str, release: str) -> Path:
+        return Path(release_directory(str(self.apps), name, release))
+
+    def archive(self, name: str, release: str) -> Path:
+        """Return the path of a release's archive, if it has one."""
+        return self.apps / name / "releases" / f"{release}{PACKED}"
+
+    def entries(self, name: str) -> list[str]:
+        """Return the names of everything in an app's releases directory."""
+        try:
+            return os.listdir(self.apps / name / "releases")
+        except (FileNotFoundError, NotADirectoryError):
+            return []
+
+    def owner(self, name: str) -> str:
+        """Return the user who owns an app's data; empty if it has none."""
+        try:
+            return Path(data_directory(str(self.apps), name)).owner()
+        except (OSError, KeyError):
+            return ""
+
+    # -- records
+
+    def _record(self, name: str, release: str) -> Path:
+        return self.apps / name / "releases" / f"{release}.json"
+
+    def read(self, name: str, release: str) -> Release | None:
+        """Return the record of a release; None if it is incomplete."""
+        try:
+            found = msgspec.json.decode(self._record(name, release).read_bytes(), type=Release)  # noqa: TID251 - ood's own record
+        except (OSError, msgspec.DecodeError):
+            return None
+        return found if found.name == release else None
+
+    def write(self, name: str, record: Release) -> None:
+        """Record that a release is complete.
+
+        :raises ReleaseError: that failed.
+        """
+        path = self._record(name, record.name)
+        try:
+            replace_file(path, msgspec.json.encode(record) + b"\n")
+        except OSError as error:
+            reason = f"can't write {path}: {error.strerror}"
+            raise ReleaseError(reason, "is the disk full?") from None
+
+    # -- making and removing
+
+    def make_passages(self, name: str) -> None:
+        """Create the parent directories of an app's releases.
+
+        :raises OSError: that failed.
+        """
+        for passage in (self.apps, self.apps / name, self.apps / name / "releases"):
+            passage.mkdir(exist_ok=True)
+            passage.chmod(PASSAGE_MODE)
+
+    def make(self, name: str, release: str, account: SystemUser) -> Path:
+        """Create the directory of a release, owned by ``account``.
+
+        :raises ReleaseError: that failed, or the account can't reach it.
+        """
+        target = self.directory(name, release)
+        try:
+            self.make_passages(name)
+            make_owned_directory(target, RELEASE_MODE, account)
+        except OSError as error:
+            reason = f"can't create {error.filename or target}: {error.strerror}"
+            raise ReleaseError(reason, remedy(error, "is the disk read-only?")) from None
+        blocker = obstacle(account, target, os.X_OK)
+        if blocker is not None:
+            target.rmdir()
+            reason = f"user {account.name} can't access {blocker} ({describe(blocker)})"
+            raise ReleaseError(
+                reason, "use a home directory that it can access, such as /var/lib/ood"
+            )
+        return target
+
+    async def remove(self, runner: Runner, name: str, release: str) -> None:
+        """Remove all files of a release.
+
+        :raises ReleaseError: something is left.
+        """
+        archive = self.archive(name, release)
+        partial = archive.with_name(archive.name + PARTIAL)
+        try:
+            for path in (self._record(name, release), archive, partial):
+                path.unlink(missing_ok=True)
+        except OSError as error:
+            reason = f"release {release} can't be removed: {error.strerror}"
+            raise ReleaseError(reason, "is the disk read-only?") from None
+        await remove_tree(runner, self.directory(name, release))
+
+
+async def remove_tree(runner: Runner, path: Path) -> None:
+    """Remove a tree of an app's user; rm doesn't follow symbolic links.
+
+    :raises ReleaseError: something is left.
+    """
+    if not path.exists():
+        return
+    command = ResolvedCommand(("rm", "-rf", "--", str(path)), "/", find(None, None))
+    outcome = await runner.run(command, SYSTEM_ENVIRONMENT, seconds=REMOVE_SECONDS_MAX)
+    if outcome.fault:
+        raise ReleaseError(f"{path} is not removed: rm {outcome.fault}", "", outcome.lines)
+
+
+def make_owned_directory(directory: Path, mode: int, account: SystemUser) -> None:
+    """Create a directory that belongs to ``account``."""
+    directory.mkdir(exist_ok=True, mode=0o700)
+    if account.other:
+        os.chown(directory, account.uid, account.gid, follow_symlinks=False)
+    directory.chmod(mode)

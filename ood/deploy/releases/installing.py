@@ -1,0 +1,246 @@
+"""Installs packages and builds sites, and works around common faults in projects."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+
+from ood.deploy.releases.managers import command_of, compile_with_python_3
+from ood.deploy.releases.steps import Steps
+from ood.detect.core.managers import LOCK_FILES, without_lock
+from ood.detect.core.plan import Build, Plan
+from ood.detect.core.project import Project
+from ood.detect.directory import Directory
+from ood.errors import ReleaseError
+from ood.system.command import OWN_PROGRAMS, NodeRuntime, runnable
+
+BUILD_ENV = {"npm_config_include": "dev"}
+"""For build scripts that install another package of the project, which needs its development
+dependencies.
+"""
+YARN_BUILD_ENV = {"NPM_CONFIG_PRODUCTION": "false"}
+"""The same for Yarn 1.  Later versions refuse YARN_PRODUCTION, and npm warns about this one."""
+HEADERS = "include/node/node_version.h"
+"""Path of Node's headers."""
+CONFLICT = "code ERESOLVE"
+"""npm's error for packages that want conflicting versions of another one.
+
+Other package managers only warn, and most developers disable the check.
+"""
+_OUTDATED = re.compile(
+    r"npm (?:error|ERR!) code EUSAGE|ERR_PNPM_\w*(?:OUTDATED_LOCKFILE|LOCKFILE_CONFIG_MISMATCH)"
+    r"|Your lockfile needs to be updated|YN0028|lockfile is frozen"
+)
+_ABSENT = re.compile(r"npm (?:error|ERR!) code E(?:TARGET|404)")
+_TYPES = re.compile(r"error TS\d+:")
+_PYTHON = re.compile(r"invalid mode: 'rU'|python: (?:not found|Permission denied)")
+_OPENSSL = re.compile(r"ERR_OSSL_EVP_UNSUPPORTED|digital envelope routines::unsupported")
+OLD_OPENSSL = "--openssl-legacy-provider"
+"""Node's option that enables old algorithms of OpenSSL, which webpack 4 needs."""
+LENIENT = {"npm_config_legacy_peer_deps": "true"}
+
+
+async def install(steps: Steps, argv: tuple[str, ...], step: str, *, directory: str = "") -> None:
+    """Run an install command; if it fails on a dependency conflict, retry without that check.
+
+    :param step: the step to report.
+    :raises ReleaseError: it failed for another reason.
+    """
+    steps.begin(step)
+    try:
+        await steps.run(argv, directory=directory)
+    except ReleaseError as error:
+        if not any(CONFLICT in line for line in error.log):
+            raise
+        # Later commands would refuse them, too.
+        steps.context = steps.context.with_variables(LENIENT)
+        steps.begin(f"{step}, ignoring conflicts between packages")
+        await steps.run(argv, directory=directory)
+
+
+def is_outdated(error: ReleaseError) -> bool:
+    """Whether an installation failed because the lock file doesn't match package.json."""
+    return any(_OUTDATED.search(line) for line in error.log)
+
+
+def has_type_errors(error: ReleaseError) -> bool:
+    """Whether a build failed because TypeScript found errors."""
+    return any(_TYPES.search(line) for line in error.log)
+
+
+def lacks_old_python(error: ReleaseError) -> bool:
+    """Whether native code failed to compile because the tools require an older Python."""
+    return any(_PYTHON.search(line) for line in error.log)
+
+
+def lacks_package(error: ReleaseError) -> bool:
+    """Whether an installation failed because npm's registry doesn't have a package."""
+    return any(_ABSENT.search(line) for line in error.log)
+
+
+def lacks_old_openssl(error: ReleaseError) -> bool:
+    """Whether a build failed because of an algorithm that OpenSSL 3 has disabled."""
+    return any(_OPENSSL.search(line) for line in error.log)
+
+
+class Installation:
+    """Installs and builds one project.
+
+    :param choose: returns the plan for the sources without an outdated lock file.
+    :param builds: returns the build commands of a plan.
+    :ivar files: the sources, without an outdated lock file.
+    :ivar warnings: for the user.
+    :ivar type_errors: the error of a build that may have succeeded despite type errors.
+    """
+
+    def __init__(
+        self,
+        steps: Steps,
+        runtime: NodeRuntime,
+        files: Directory,
+        choose: Callable[[Directory], Plan],
+        builds: Callable[[Plan], Sequence[Build]],
+    ) -> None:
+        self._steps = steps
+        self._runtime = runtime
+        self.files = files
+        self._plan = choose
+        self._builds = builds
+        self._manager = ""
+        self._prune_command: tuple[str, ...] = ()
+        self.warnings: tuple[str, ...] = ()
+        self.type_errors: ReleaseError | None = None
+
+    async def run(self, plan: Plan) -> Plan:
+        """Install and build; return the plan that was used."""
+        assert plan.manager is not None
+        build = self._builds(plan)
+        self._use_node()
+        manager = await command_of(plan.manager, plan.base, self._steps, self._runtime)
+        self._manager = manager[-1]
+        whole = bool(build) or plan.whole
+        name = plan.manager.name
+        step = f"installing dependencies ({name}, by {plan.manager.because})"
+        command = (*manager, *(plan.everything if whole else plan.production))
+        brought = self.files.has_directory(os.path.join(plan.base, "node_modules"))
+        prune = plan.prune
+        resumed = await self._resume(plan, command, step)
+        try:
+            if not resumed:
+                await self._run_install(command, step, plan.base)
+        except ReleaseError as error:
+            if not is_outdated(error):
+                raise
+            lock = Project(self.files, plan.base).path(plan.manager.because)
+            files = self.files.without(lock)
+            other = self._plan(files)
+            if other.manager is not None and other.manager.because in LOCK_FILES:
+                self.files = files
+                self._warn(f"{lock} doesn't match package.json: using {other.manager.because}")
+                return await self.run(other)
+            self._warn(f"{lock} doesn't match package.json: installing without it")
+            command, prune = without_lock(plan.manager, command), without_lock(plan.manager, prune)
+            await self._run_install(command, step, plan.base)
+        self._steps.installed.managers[plan.base] = name
+        if brought and not resumed and name == "npm" and "ci" not in command:
+            self._steps.begin("building native modules for this Node")
+            await self._steps.run((*manager, "rebuild"), directory=plan.base)
+        for build_step in build:
+            await self._build(build_step, plan, manager, {**self._build_env(name), **plan.env})
+        if whole and prune:
+            self._prune_command = (*manager, *prune)
+        return plan
+
+    async def _resume(self, plan: Plan, command: tuple[str, ...], step: str) -> bool:
+        """Resume the previous attempt's installation; return whether that succeeded."""
+        assert plan.manager is not None
+        if self._steps.resumed.get(plan.base) != plan.manager.name:
+            return False
+        if plan.manager.name == "npm":  # "npm ci" would start by removing them
+            command = without_lock(plan.manager, command)
+        try:
+            await self._run_install(command, f"{step}, resuming the last attempt", plan.base)
+        except ReleaseError:
+            rest = os.path.join(plan.base, "node_modules")
+            await self._steps.run(("rm", "-rf", "--", rest))
+            return False
+        return True
+
+    async def _run_install(self, command: tuple[str, ...], step: str, directory: str) -> None:
+        try:
+            await install(self._steps, command, step, directory=directory)
+        except ReleaseError as error:
+            if lacks_old_python(error):
+                await compile_with_python_3(self._steps, self._runtime)
+            elif lacks_package(error) and {"install", "--omit=dev"} <= {*command}:
+                # Without a lock file, npm also resolves the tools that it doesn't install.
+                npm = command[: command.index("install")]
+                forget = (*npm, "pkg", "delete", "devDependencies")
+                await self._steps.run(forget, directory=directory)
+            else:
+                raise
+            await install(self._steps, command, step, directory=directory)
+
+    async def _build(
+        self, build: Build, plan: Plan, manager: tuple[str, ...], env: Mapping[str, str]
+    ) -> None:
+        """Run a build command; type errors alone don't fail it."""
+        assert plan.manager is not None
+        directory = build.directory
+        where = f" in {directory or 'its root'}" if directory != plan.directory else ""
+        self._steps.begin(f"building ({plan.manager.name} {' '.join(build.arguments)}{where})")
+        command = (*manager, *build.arguments)
+        try:
+            await self._steps.run(command, directory=directory, env=env)
+        except ReleaseError as error:
+            options = self._steps.context.env.get("NODE_OPTIONS", "")
+            if lacks_old_openssl(error) and OLD_OPENSSL not in options:
+                variables = {"NODE_OPTIONS": f"{options} {OLD_OPENSSL}".lstrip()}
+                self._steps.context = self._steps.context.with_variables(variables)
+                await self._build(build, plan, manager, env)
+                return
+            if not has_type_errors(error):
+                raise
+            self._warn("its TypeScript has type errors: building without that check")
+            if not build.unchecked:
+                self.type_errors = error  # the compiler may have written all files nevertheless
+                return
+            command = (*manager, *build.unchecked)
+            await self._steps.run(command, directory=directory, env=env)
+
+    def _warn(self, text: str) -> None:
+        self.warnings = (*self.warnings, text)
+        self._steps.begin(text)
+
+    def _build_env(self, manager: str) -> Mapping[str, str]:
+        directories = self.files.names("")
+        yarn = manager == "yarn" or any(self.files.has(f"{name}/yarn.lock") for name in directories)
+        return {**BUILD_ENV, **YARN_BUILD_ENV} if yarn else BUILD_ENV
+
+    def _use_node(self) -> None:
+        """Let the commands use the Node that will run the app, and its headers if available.
+
+        Native modules are compiled with the headers; without them each one downloads its own.
+        """
+        node = runnable(self._steps.context.account, self._runtime.node(), "node")
+        context = self._steps.context.with_program_directories(os.path.dirname(node))
+        prefix = Path(node).resolve().parent.parent
+        if (prefix / HEADERS).exists():
+            context = context.with_variables({"npm_config_nodedir": str(prefix)})
+        self._steps.context = context
+
+    async def prune(self, plan: Plan) -> None:
+        """Remove build dependencies, if there are any."""
+        if self._prune_command:
+            self._steps.begin("removing build dependencies")
+            await self._steps.run(self._prune_command, directory=plan.base)
+            await self.link_manager(plan)  # pnpm removes it from packages of a workspace
+
+    async def link_manager(self, plan: Plan) -> None:
+        """Let release commands and servers find a package manager that ood has downloaded."""
+        if self._manager.startswith(f"{self._steps.context.cache}/"):
+            await self._steps.run(("mkdir", "-p", OWN_PROGRAMS), directory=plan.directory)
+            link = ("ln", "-sf", "--", self._manager, OWN_PROGRAMS)
+            await self._steps.run(link, directory=plan.directory)

@@ -1,0 +1,125 @@
+"""Finds package managers on the machine, or downloads them with npm."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Collection, Mapping
+from pathlib import Path
+
+from ood.common import userfiles
+from ood.common.system import SYSTEM_ENVIRONMENT, SYSTEM_PATH
+from ood.deploy.releases.steps import Steps
+from ood.detect.core.plan import PackageManager
+from ood.system.command import NodeRuntime, package
+
+FETCH_SECONDS_MAX = 300.0
+"""Timeout for downloading a package manager: several megabytes."""
+VERSION_SECONDS_MAX = 30.0
+NPM_KNOWS_INCLUDE = 7
+"""The first version of npm with ``--include=dev``; older ones need another setting."""
+NPM_SKIPS_SCRIPTS = 12
+"""The first version of npm that doesn't run all install scripts."""
+NODE_GYP = PackageManager("node-gyp", "8")
+"""The last version that runs on Node 10 to 15."""
+MODERN_YARN = "@yarnpkg/cli-dist"
+"""The npm package of yarn 2 and later."""
+
+
+def on_machine(path: str | None) -> Collection[str]:
+    """Return the package managers, and programs like Node, that are installed in ``path``."""
+    return {name for name in ("pnpm", "yarn", "bun", "deno") if shutil.which(name, path=path)}
+
+
+async def command_of(
+    manager: PackageManager, base: str, steps: Steps, runtime: NodeRuntime
+) -> tuple[str, ...]:
+    """Return the command that runs the required version of a package manager.
+
+    If it isn't installed, npm downloads it into the app's cache.
+
+    :param base: directory where packages are installed, relative to the release.
+    :raises OodError: it is not available.
+    """
+    if manager.all_scripts:
+        steps.context = steps.context.with_variables(_allowing_scripts(manager, runtime))
+    if manager.name == "npm":
+        if _npm_major(runtime) < NPM_KNOWS_INCLUDE:
+            steps.context = steps.context.with_variables({"npm_config_production": "false"})
+        return runtime.npm()
+    if manager.name == "pnpm":
+        store = f"{steps.context.cache}/pnpm"
+        names = ("npm_config_store_dir", "pnpm_config_store_dir")  # the latter since pnpm 11
+        steps.context = steps.context.with_variables(dict.fromkeys(names, store))
+    if manager.file:
+        return (runtime.node(), os.path.join(steps.context.target, base, manager.file))
+    installed = shutil.which(manager.name, path=steps.context.env.get("PATH", SYSTEM_PATH))
+    if installed is not None and await _fits(installed, manager, steps):
+        return (installed,)
+    return (await _fetched(manager, steps, runtime),)
+
+
+def _allowing_scripts(manager: PackageManager, runtime: NodeRuntime) -> Mapping[str, str]:
+    """Return variables that let all packages run their install scripts.
+
+    Newer managers skip these without failing, which leaves packages with native code incomplete.
+    Skipping them wouldn't protect anything: the site runs the same packages as the same user.
+    """
+    if manager.name == "npm":
+        skips = _npm_major(runtime) >= NPM_SKIPS_SCRIPTS
+        return {"npm_config_dangerously_allow_all_scripts": "true"} if skips else {}
+    if manager.name == "yarn":
+        return {"YARN_ENABLE_SCRIPTS": "true"} if not manager.version.startswith("1") else {}
+    if manager.name == "pnpm":
+        names = ("npm", "pnpm")  # the latter since version 11
+        return {f"{name}_config_dangerously_allow_all_builds": "true" for name in names}
+    return {}
+
+
+def _npm_major(runtime: NodeRuntime) -> int:
+    """Return npm's major version; if it is unknown, one without special requirements."""
+    manifest = package(os.path.dirname(os.path.dirname(runtime.npm()[-1])))
+    major = str(manifest.get("version")).partition(".")[0]
+    return int(major) if major.isdigit() else NPM_KNOWS_INCLUDE
+
+
+async def _fits(program: str, manager: PackageManager, steps: Steps) -> bool:
+    """Whether an installed program has the required major version."""
+    if not manager.version:
+        return True
+    steps.begin(f"looking for {manager.name} {manager.version}")
+    # Outside of the project, whose settings could select another version.
+    env = {"COREPACK_ENABLE_STRICT": "0", "COREPACK_ENABLE_PROJECT_SPEC": "0"}
+    lines = await steps.run((program, "--version"), VERSION_SECONDS_MAX, directory="/", env=env)
+    major = (lines[-1] if lines else "").partition(".")[0]
+    return major == manager.version.partition(".")[0]
+
+
+async def compile_with_python_3(steps: Steps, runtime: NodeRuntime) -> None:
+    """Compile native code with a node-gyp that supports this machine's Python.
+
+    The one in npm 6 runs ``python``, and fails with Python 3.11 and later.
+    """
+    program = await _fetched(NODE_GYP, steps, runtime)
+    python = steps.found("python3", env=SYSTEM_ENVIRONMENT)
+    link = ("ln", "-sf", "--", python, os.path.join(os.path.dirname(program), "python"))
+    await steps.run(link, VERSION_SECONDS_MAX)
+    steps.context = steps.context.with_variables({"npm_config_node_gyp": program})
+
+
+async def _fetched(manager: PackageManager, steps: Steps, runtime: NodeRuntime) -> str:
+    """Return the program of a package manager, which npm downloads unless it is cached."""
+    spec = f"{manager.name}@{manager.version or 'latest'}"
+    prefix = Path(steps.context.cache, "managers", spec)
+    program = prefix / "node_modules" / ".bin" / manager.name
+    if not userfiles.exists(program):
+        steps.begin(f"fetching {spec}")
+        modern = manager.name == "yarn" and not manager.version.startswith("1")
+        package = f"{MODERN_YARN}@{manager.version}" if modern else spec
+        arguments = ("install", "--no-audit", "--no-fund", "--prefix", str(prefix), package)
+        # In the cache, where the project's own settings don't apply.
+        await steps.run(
+            (*runtime.npm(), *arguments), FETCH_SECONDS_MAX, directory=steps.context.cache
+        )
+    steps.context = steps.context.with_program_directories(str(program.parent))
+    return str(program)

@@ -1,0 +1,466 @@
+"""Detects, installs and builds the project of a release, and prepares it to serve."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Any
+
+from msgspec import structs
+
+from ood.common import userfiles
+from ood.deploy.releases.databases import Provided
+from ood.deploy.releases.installing import OLD_OPENSSL, Installation
+from ood.deploy.releases.managers import on_machine
+from ood.deploy.releases.ownapi import API, ApiAddress
+from ood.deploy.releases.steps import Steps
+from ood.detect import detection
+from ood.detect.core import appjson
+from ood.detect.core.examples import (
+    other_programs,
+    package_elsewhere,
+    required_settings,
+    settings_to_copy,
+)
+from ood.detect.core.frontends import (
+    LOOPBACK,
+    api_variables,
+    built_beside,
+    missing_static_directory,
+)
+from ood.detect.core.imports import hashes_with_md4
+from ood.detect.core.managers import LOCK_FILES
+from ood.detect.core.migrations import migration
+from ood.detect.core.plan import Build, Copy, Plan, Question, Result, Server, Site
+from ood.detect.core.planning import DIRECTORY
+from ood.detect.core.project import PACKAGE, BrokenPackageError, Project
+from ood.detect.core.saving import NO_OVERLAP_NOTE
+from ood.detect.core.serving import RELEASE, exists, processes, prunable
+from ood.detect.core.startquestion import SCRIPT
+from ood.detect.core.variables import absent_files
+from ood.detect.directory import Directory
+from ood.detect.inplace import is_worker, saving
+from ood.errors import QuestionError, ReleaseError
+from ood.model.apptypes import STATIC, WORKER
+from ood.model.document import FOUND, App, to_plain
+from ood.model.release import Order
+from ood.model.schema.apptypes import UNSUPPORTED_KEYS
+from ood.system.command import OWN_PROGRAMS, NodeRuntime
+
+TO_OWN_API = (
+    f"grep -rlZE '{LOOPBACK}' --include='*.js' --include='*.mjs' --include='*.html' -- \"$1\" | "
+    f"xargs -0 -r sed -i -E 's#{LOOPBACK}##g'"
+)
+"""Removes the address of the developer's machine from URLs in a built front end.
+
+Otherwise visitors' browsers would look for the API on their own machines.
+"""
+COPY_SECONDS_MAX = 300.0
+"""Timeout for copying files beside a server."""
+
+
+@dataclass(frozen=True)
+class Detected:
+    """The detected type of a release.
+
+    :ivar settings: settings that make the app serve it.
+    :ivar notes: descriptions of them for the user.
+    """
+
+    settings: Mapping[str, Any] = field(default_factory=dict)
+    notes: tuple[str, ...] = ()
+
+
+class ProjectBuild:
+    """Prepares the sources of a release to serve.
+
+    :param files: the sources, without files that ood has added.
+    :param config: settings from the site's own file.
+    :param databases: databases that ood provides; None for a part of a site, which has no release
+        command.
+    """
+
+    def __init__(
+        self,
+        steps: Steps,
+        runtime: NodeRuntime,
+        app: App,
+        order: Order,
+        files: Directory,
+        *,
+        config: Mapping[str, Any],
+        databases: Provided | None,
+    ) -> None:
+        self._databases = databases
+        self._steps = steps
+        self._runtime = runtime
+        self._app = app
+        self._order = order
+        self._files = files
+        self._only_files = app.type == STATIC and _by_hand(app, "type")
+        self._for_visitors = bool({*to_plain(app), *config} & UNSUPPORTED_KEYS[WORKER])
+        self._script = order.script or app.script
+        self._settled = _is_settled(app, order)
+        self._answers = _answers(app, order)
+        self._api = ApiAddress.read(self._answers[API]) if API in self._answers else None
+        self._installation = Installation(steps, runtime, files, self._plan, self._builds)
+
+    async def make_ready(self) -> Detected:
+        """Install and build the project; return the settings that serve it.
+
+        :raises QuestionError: the user has to decide something.
+        :raises ReleaseError: a command failed, or nothing in it can serve.
+        """
+        plan = self._plan()
+        front = await self._make_frontend(plan.frontend) if plan.frontend else Detected()
+        found = await self._make_ready_with_api(plan) if self._api else await self._make_ready(plan)
+        if not self._settled and found.settings.get("type") != STATIC:
+            front = await self._hand_to_server(front, plan, found.settings.get("script", ""))
+            found = Detected({**found.settings, **front.settings}, (*front.notes, *found.notes))
+        found = Detected(found.settings, (*self._installation.warnings, *found.notes))
+        if self._settled:
+            return found
+        project = Project(self._files, plan.directory)
+        name, source = self._steps.context.env["OOD_APP"], self._order.source or self._app.cwd
+        hints = [*other_programs(project, name, source), *appjson.left_out(project, name, source)]
+        hints += settings_to_copy(project, name) if self._app.release is None else ()
+        found = Detected(found.settings, (*found.notes, *hints))
+        path = appjson.health_path(project)
+        if not path or found.settings.get("type") in (STATIC, WORKER):
+            return found
+        return Detected({**found.settings, "healthPath": path}, found.notes)
+
+    async def _make_frontend(self, directory: str) -> Detected:
+        """Prepare a server's front end, which is installed and built separately."""
+        if self._settled:
+            return Detected()
+        self._for_visitors = True
+        app = structs.replace(self._app, type=STATIC, script=None, directory="", origins={})
+        order = structs.replace(
+            self._order, answers={DIRECTORY: directory}, script=None, build=False
+        )
+        site = ProjectBuild(
+            self._steps, self._runtime, app, order, self._files, config={}, databases=None
+        )
+        outside, self._steps.context = (
+            self._steps.context,
+            self._steps.context.with_variables(
+                api_variables(Project(self._files, directory), self._steps.context.env)
+            ),
+        )
+        found = await site._make_ready(site._plan())
+        self._steps.context = outside
+        path = os.path.join(directory, found.settings.get("root", "")).rstrip("/")
+        return await self._with_pages(Detected(notes=site._installation.warnings), path)
+
+    async def _hand_to_server(self, front: Detected, plan: Plan, script: str) -> Detected:
+        """Copy a built front end to the directory that the server serves it from."""
+        server = Project(self._files, plan.directory)
+        pages = front.settings.get("frontend") or built_beside(Project(self._files), server)
+        destination, sends_all = (
+            missing_static_directory(server, Server(script)) if pages else ("", False)
+        )
+        if destination:
+            await self._copy("", Copy(pages, destination))
+        return Detected(notes=front.notes) if sends_all else front
+
+    async def _with_pages(self, found: Detected, path: str) -> Detected:
+        """Add built pages that ood serves in front of a server."""
+        self._steps.begin("pointing the front end at this site's API")
+        await self._steps.run(("sh", "-c", TO_OWN_API, "sh", path), COPY_SECONDS_MAX)
+        notes = (*found.notes, f"front end: the files in {path}")
+        return Detected({**found.settings, "frontend": path}, notes)
+
+    async def _make_ready_with_api(self, plan: Plan) -> Detected:
+        """Prepare a server-rendered front end that calls its own site's API."""
+        assert self._api is not None
+        project, variables = Project(self._files, plan.directory), self._steps.context.env
+        env = self._api.variables_of_workers(project, variables)
+        for name, text in self._api.files(project).items():
+            self._steps.write(os.path.join(plan.directory, name), text)
+        self._steps.context = self._steps.context.with_variables(
+            self._api.variables(project, variables)
+        )
+        found = await self._make_ready(plan)
+        if found.settings.get("type") == STATIC:
+            return found
+        return Detected(
+            {**found.settings, "env": {**env, **found.settings.get("env", {})}}, found.notes
+        )
+
+    def _with_settings(self, found: Detected, directory: str, script: str) -> Detected:
+        """Copy example settings without which the program can't start."""
+        project, app = Project(self._files, directory), self._steps.context.env["OOD_APP"]
+        for example, real in [*required_settings(project, script)]:
+            is_known = real in self._app.shared
+            if not is_known and self._app.release is not None:
+                continue
+            self._steps.write(os.path.join(directory, real), project.text(example))
+            shared = [*found.settings.get("shared", ()), real]
+            note = (
+                f"its settings are a copy of {example}; to change them, edit {real} in the app's "
+                f"directory (see ood status {shlex.quote(app)}), and run ood restart"
+            )
+            notes = found.notes if is_known else (*found.notes, note)
+            found = Detected({**found.settings, "shared": shared}, notes)
+        return found
+
+    async def _with_old_hashes(self, found: Detected, project: Project) -> Detected:
+        if not hashes_with_md4(project):
+            return found
+        try:  # Node 16 and older still have these hashes, and reject the option
+            await self._steps.run(("node", OLD_OPENSSL, "--version"), COPY_SECONDS_MAX)
+        except ReleaseError:
+            return found
+        options = [*found.settings.get("nodeArgs", ()), OLD_OPENSSL]
+        return Detected({**found.settings, "nodeArgs": options}, found.notes)
+
+    async def _run_release_command(self, plan: Plan) -> None:
+        """Run the release command of a Procfile or app.json, or apply the migrations of a database
+        that ood provides.
+
+        It is the last step that can fail, and may need the build's dependencies.
+        """
+        databases = self._databases
+        if databases is None:
+            return
+        project = Project(self._files, plan.directory)
+        command = processes(project).get(RELEASE, "") or appjson.before_release(project)
+        if not command and databases.migrates:
+            command = migration(project)
+        if not command:
+            return
+        if self._steps.before_migration is not None:
+            self._steps.begin("copying its data, which the release command may change")
+            await self._steps.before_migration()
+        self._steps.begin(f"running the release command ({command})")
+        programs = os.path.join(self._steps.context.target, plan.directory, OWN_PROGRAMS)
+        self._steps.context = self._steps.context.with_program_directories(programs)
+        shell = ("sh", "-c", command)
+        try:
+            await self._steps.run(shell, directory=plan.directory)
+        except ReleaseError as error:
+            needed = ",".join(databases.missing)
+            if not needed:
+                raise
+            hint = f"create its database, too: --database {shlex.quote(needed)}"
+            raise ReleaseError(error.message, hint, error.log) from None
+
+    async def _write_files(self, plan: Plan) -> None:
+        """Add or replace the files that installation and build need."""
+        for name, text in plan.files.items():
+            self._steps.write(os.path.join(plan.directory, name), text)
+        for name, text in plan.changed.items():
+            path = os.path.join(plan.directory, name)
+            await self._steps.run(("rm", "-f", "--", path), COPY_SECONDS_MAX)
+            self._steps.write(path, text)
+        for name in absent_files(Project(self._files, plan.directory)):
+            self._steps.write(name, "")
+
+    async def _make_ready(self, plan: Plan) -> Detected:
+        await self._write_files(plan)
+        if plan.manager is not None:
+            plan = await self._installation.run(plan)
+            self._files = self._installation.files
+            if self._api is not None:
+                await self._api.rewrite(self._steps, plan.directory)
+        elif self._order.build:
+            raise _nothing_to_build()
+        if self._settled:
+            await self._installation.link_manager(plan)
+            await self._run_release_command(plan)
+            if self._prunable_settled(plan):
+                await self._installation.prune(plan)
+            return Detected()
+        result = self._migrating(self._result(plan))
+        for copy in result.copies:
+            await self._copy(result.directory, copy)
+        if isinstance(result.serving, Server) and result.serving.command_line:
+            text = f"#!/bin/sh\n{result.serving.command_line}\n"
+            self._steps.write(os.path.join(result.directory, result.serving.script), text)
+        found = Detected(result.settings(), (self._described(result),))
+        if isinstance(result.serving, Server):
+            found = self._with_settings(found, result.directory, result.serving.script)
+            found = await self._with_old_hashes(found, Project(self._files, result.directory))
+        await self._installation.link_manager(plan)
+        await self._run_release_command(plan)
+        if not isinstance(result.serving, Site):
+            if pages := detection.pages_beside(self._files, result):
+                self._for_visitors = True
+                found = await self._with_pages(found, pages)
+            if result.prune:
+                await self._installation.prune(plan)
+            return self._as_worker(found) if self._is_worker(result) else self._alone(found, result)
+        if plan.manager is not None:
+            await self._remove_sources(plan, result.serving)
+        return found
+
+    # -- detection
+
+    def _plan(self, files: Directory | None = None) -> Plan:
+        programs = on_machine(self._steps.context.env.get("PATH"))
+        try:
+            plan = detection.plan(files or self._files, self._answers, programs)
+        except BrokenPackageError as error:
+            raise ReleaseError(
+                str(error), "correct it, or use another version: --ref TAG"
+            ) from None
+        if plan.question is not None:
+            raise _asked(plan.question)
+        if plan.lacking:
+            hint = "install it for all users, and repeat the command"
+            raise ReleaseError(f"it needs {plan.lacking}, which isn't installed", hint)
+        return plan
+
+    def _result(self, plan: Plan) -> Result:
+        result = detection.result(self._files, plan, self._answers, only_files=self._only_files)
+        if self._installation.type_errors is not None and not isinstance(result, Result):
+            raise self._installation.type_errors
+        if isinstance(result, Question):
+            raise _asked(result)
+        if result is None and self._files.has("package.json"):
+            reason = f"it is not a static site: {plan.title} must run on the server"
+            raise ReleaseError(reason, self._add_anew())
+        return result or Result("files", Site())
+
+    def _migrating(self, result: Result) -> Result:
+        if self._databases is None or not self._databases.migrates_at_start:
+            return result
+        return detection.with_migration(self._files, result)
+
+    def _described(self, result: Result) -> str:
+        """Describe the program or files that serve the release."""
+        program = self._app.interpreter
+        if isinstance(result.serving, Server) and program != "node" and self._answers.get(SCRIPT):
+            return replace(result.serving, interpreter=program).command()
+        return f"{result.title}: {result.serving.command()}"
+
+    def _is_worker(self, result: Result) -> bool:
+        """Whether the program certainly opens no port, and no setting implies visitors."""
+        settings = result.settings()
+        return not self._for_visitors and is_worker(self._files, settings, result.directory)
+
+    def _as_worker(self, found: Detected) -> Detected:
+        command = f"ood config -a {shlex.quote(self._steps.context.env['OOD_APP'])} -s type node"
+        note = f"it opens no port, so it is a worker; if it does: {command}"
+        return Detected({**found.settings, "type": WORKER}, (*found.notes, note))
+
+    def _alone(self, found: Detected, result: Result) -> Detected:
+        """Disable overlapping workers for an app that writes its data when it ends."""
+        saved = saving(self._files, found.settings, result.directory)
+        if saved is None:
+            return found
+        settings = {**found.settings, "overlap": False}
+        if saved.files:
+            settings["shared"] = [*found.settings.get("shared", ()), *saved.files]
+        return Detected(settings, (*found.notes, NO_OVERLAP_NOTE))
+
+    def _add_anew(self) -> str:
+        """Return the command that runs the sources instead of serving them as static files."""
+        name = self._steps.context.env["OOD_APP"]
+        quoted = shlex.quote(self._order.source or self._app.cwd)
+        return f"to run it: ood delete {shlex.quote(name)} && ood init {shlex.quote(name)} {quoted}"
+
+    # -- building
+
+    def _builds(self, plan: Plan) -> Sequence[Build]:
+        """Return the build commands to run.
+
+        :raises ReleaseError: the user wants a build, and there is none.
+        """
+        build = plan.build if self._is_to_be_built(plan) else ()
+        if self._order.build and not build:
+            raise _nothing_to_build()
+        return build
+
+    def _is_to_be_built(self, plan: Plan) -> bool:
+        """Whether to build: always, unless the user has chosen a program that exists."""
+        if self._order.build or not self._settled or self._script is None:
+            return True
+        project = Project(self._files, plan.directory)
+        if self._app.interpreter == "npm":
+            return not detection.is_built(project)
+        return not exists(project, Server(self._script))
+
+    def _prunable_settled(self, plan: Plan) -> bool:
+        app = self._app
+        server = Server(self._script or "", app.interpreter, node_args=app.node_args)
+        return prunable(Project(self._files, plan.directory), server)
+
+    async def _copy(self, directory: str, copy: Copy) -> None:
+        """Copy files to the server that needs them."""
+        base = Path(self._steps.context.target, directory)
+        if not userfiles.exists(base / copy.source):
+            return
+        self._steps.begin(f"copying {copy.source} to the server")
+        parent = os.path.dirname(copy.target) or "."
+        await self._steps.run(("mkdir", "-p", "--", parent), COPY_SECONDS_MAX, directory=directory)
+        command = ("cp", "-aT", "--", copy.source, copy.target)
+        await self._steps.run(command, COPY_SECONDS_MAX, directory=directory)
+
+    async def _remove_sources(self, plan: Plan, site: Site) -> None:
+        """Remove files that a static site doesn't need, including those that aren't public."""
+        paths = {
+            os.path.join(directory, "node_modules") for directory in (plan.base, plan.directory)
+        }
+        if not site.directory:
+            paths |= {os.path.join(plan.directory, name) for name in (PACKAGE, *LOCK_FILES)}
+        await self._steps.run(("rm", "-rf", "--", *sorted(paths)), COPY_SECONDS_MAX)
+
+
+def copy_package_file(files: Directory, steps: Steps) -> None:
+    """Copy a package.json into place, as the app's own setup command would."""
+    try:
+        package = package_elsewhere(files)
+    except BrokenPackageError as error:
+        raise ReleaseError(str(error), "correct it") from None
+    if package:
+        steps.begin(f"using {package}")
+        steps.write(PACKAGE, files.text(package) or "")
+
+
+def site_directories(files: Directory, app: App, order: Order) -> tuple[str, str]:
+    """Return the directory where the site is installed, and the site's own, as far as the sources
+    tell.
+
+    :raises QuestionError: only the user can know it.
+    """
+    try:
+        plan = detection.plan(files, _answers(app, order))
+    except BrokenPackageError:
+        return "", ""
+    if plan.question is not None:
+        raise _asked(plan.question)
+    return plan.base, plan.directory
+
+
+def _is_settled(app: App, order: Order) -> bool:
+    """Whether the program is known, so that nothing has to be detected."""
+    return app.source is None and app.type != STATIC and (order.script or app.script) is not None
+
+
+def _answers(app: App, order: Order) -> dict[str, str]:
+    """Return the user's earlier and present answers to questions about the sources."""
+    answers, script = dict(order.answers), order.script or app.script
+    if _is_settled(app, order) or (app.directory and _by_hand(app, "directory")):
+        answers.setdefault(DIRECTORY, app.directory or ".")
+    if script is not None and _by_hand(app, "script"):
+        answers.setdefault(SCRIPT, script)
+    return answers
+
+
+def _by_hand(app: App, key: str) -> bool:
+    """Whether the user set ``key``; a detected value may change with the next release."""
+    return app.origins.get(key) != FOUND
+
+
+def _asked(question: Question) -> QuestionError:
+    return QuestionError(question.text, question.option, question.choices, question.site)
+
+
+def _nothing_to_build() -> ReleaseError:
+    hint = "deploy without --build, or add one"
+    return ReleaseError("package.json has no script build", hint)

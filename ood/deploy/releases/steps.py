@@ -1,0 +1,177 @@
+"""Runs and reports the steps of a release's build, as the app's user."""
+
+from __future__ import annotations
+
+import math
+import os
+import shlex
+import shutil
+from collections.abc import Awaitable, Callable, Mapping
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from ood.common.system import SYSTEM_ENVIRONMENT, SYSTEM_PATH
+from ood.deploy.core.commanderrors import DISK_FULL, NO_COMPILER, CommandErrors
+from ood.deploy.releases.unfinished import Installed
+from ood.errors import MissingProgramError, ReleaseError
+from ood.system.accounts import SystemUser
+from ood.system.command import ResolvedCommand
+from ood.system.machine import total_bytes
+from ood.system.runner import TOO_SLOW, Runner
+from ood.system.usertree import Tree
+
+MEMORY_SHARE_MAX = 0.8
+"""Share of the machine's memory that a command may use; running sites need the rest."""
+FULL_BYTES = 1 << 20
+"""Free space below which a failure is blamed on the disk; git, for one, doesn't say so."""
+COMPILERS = {"make": "build-essential", "g++": "build-essential", "python3": "python3"}
+"""The Debian package for each program needed to compile native modules."""
+PACKAGES = {"git": "git", "git-lfs": "git-lfs", **COMPILERS}
+"""The only system packages that a release can cause to be installed, whatever it runs or prints."""
+
+Progress = Callable[[str, str], None]
+"""``progress(step, line)``: called with the current step, and with a line of output, if any."""
+
+BeforeMigration = Callable[[], Awaitable[None]]
+"""Called before a command that may change the app's data."""
+
+
+@dataclass(frozen=True)
+class BuildContext:
+    """The directory, user and environment for building a release.
+
+    :ivar target: the release's directory, initially empty.
+    :ivar env: environment of the commands.
+    :ivar cache: directory of the app's user for downloads.
+    :ivar build_seconds: timeout of commands that install or build.
+    """
+
+    target: str
+    account: SystemUser
+    env: Mapping[str, str]
+    cache: str
+    build_seconds: float
+
+    def with_program_directories(self, *directories: str) -> BuildContext:
+        """Return a copy with more directories at the beginning of PATH."""
+        path = self.env.get("PATH", SYSTEM_PATH)
+        new = [directory for directory in directories if directory not in path.split(":")]
+        return self.with_variables({"PATH": ":".join((*new, path))})
+
+    def with_variables(self, env: Mapping[str, str]) -> BuildContext:
+        return replace(self, env={**self.env, **env})
+
+
+class Steps:
+    """Runs the commands that build a release.
+
+    :ivar progress: called with the progress.
+    :ivar runner: runs commands that aren't a step of their own.
+    :ivar context: may be replaced between steps.
+    :ivar before_migration: None if there is no data yet.
+    :ivar installed: packages that the next attempt can reuse if this one fails.
+    :ivar resumed: package managers whose packages the previous attempt installed, by directory.
+    """
+
+    def __init__(
+        self,
+        runner: Runner,
+        context: BuildContext,
+        progress: Progress,
+        before_migration: BeforeMigration | None = None,
+    ) -> None:
+        self.before_migration = before_migration
+        self.runner = runner
+        self.context = context
+        self.progress = progress
+        self.installed = Installed()
+        self.resumed: Mapping[str, str] = {}
+        self._step = ""
+
+    def begin(self, step: str) -> None:
+        self._step = step
+        self.progress(step, "")
+
+    def found(self, program: str, *, env: Mapping[str, str] | None = None) -> str:
+        """Return the path of a program.
+
+        :param env: environment with the PATH to search instead of the release's.
+        :raises ReleaseError: there is none.
+        """
+        env = self.context.env if env is None else env
+        path = shutil.which(program, path=env.get("PATH", SYSTEM_PATH))
+        if path is not None:
+            return path
+        reason = f"there is no program {program}"
+        if program in PACKAGES:
+            raise MissingProgramError(reason, PACKAGES[program])
+        raise ReleaseError(reason, f"install it (apt install {os.path.basename(program)})")
+
+    def write(self, name: str, text: str) -> None:
+        """Write a file into the release for the app's user, unless it already exists.
+
+        :raises ReleaseError: it can't be written.
+        """
+        try:
+            with Tree(Path(self.context.target), self.context.account) as tree:
+                tree.write(name, text.encode())
+        except FileExistsError:
+            return
+        except OSError as error:
+            raise ReleaseError(
+                f"can't write {name}: {error.strerror}", "is the disk full?"
+            ) from None
+
+    async def run(
+        self,
+        argv: tuple[str, ...],
+        seconds: float | None = None,
+        *,
+        directory: str = "",
+        env: Mapping[str, str] | None = None,
+        stdin: int | None = None,
+        account: SystemUser | None = None,
+    ) -> tuple[str, ...]:
+        """Run a command of the current step; return its last lines of output.
+
+        :param seconds: its timeout; by default the setting ``buildTimeout``.
+        :param directory: working directory, relative to the release.
+        :param env: additional variables.
+        :param account: a different user to run it as, without the app's environment.
+        :raises ReleaseError: it failed.
+        """
+        context, errors = self.context, CommandErrors()
+        base = context.env if account is None else SYSTEM_ENVIRONMENT
+        program = self.found(argv[0], env=base)
+
+        def on_line(line: str) -> None:
+            errors.take(line)
+            self.progress(self._step, line)
+
+        outcome = await self.runner.run(
+            ResolvedCommand(
+                (program, *argv[1:]),
+                os.path.join(context.target, directory),
+                account or context.account,
+            ),
+            {**base, **(env or {})},
+            seconds=seconds or context.build_seconds,
+            on_line=on_line,
+            stdin=stdin,
+            memory_bytes=int(total_bytes() * MEMORY_SHARE_MAX),
+        )
+        if outcome.fault:
+            reason, hint = errors.explain()
+            if not reason and shutil.disk_usage(context.target).free < FULL_BYTES:
+                reason, hint = DISK_FULL
+            if seconds is None and outcome.fault.startswith(TOO_SLOW):
+                minutes = math.ceil(2 * context.build_seconds / 60)
+                reason, hint = "", f"to give it more time: ood config -s buildTimeout {minutes:d}m"
+            hint = hint.replace(" APP ", f" {shlex.quote(context.env['OOD_APP'])} ")
+            why = reason or f"it {outcome.fault}"
+            message, path = f"{self._step} failed: {why}", base.get("PATH", SYSTEM_PATH)
+            for name, package in COMPILERS.items() if reason == NO_COMPILER else ():
+                if shutil.which(name, path=path) is None:
+                    raise MissingProgramError(message, package, errors.lines)
+            raise ReleaseError(message, hint, errors.lines)
+        return outcome.lines

@@ -1,0 +1,476 @@
+"""Creates, lists and removes the releases of every app.
+
+``apps/APP/cache-UID/`` beside them is the cache of npm and other tools.
+"""
+
+from __future__ import annotations
+
+import os
+import random
+from collections.abc import Callable, Coroutine, Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Protocol
+
+import msgspec
+from msgspec import structs
+from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.interfaces import IReactorProcess, IReactorTime
+from zope.interface import implementer
+
+from ood.common import userfiles
+from ood.common.background import InThread, TaskService, to_the_end
+from ood.common.clock import Periodic, stamp, wall_time
+from ood.deploy.core import releases
+from ood.deploy.nodes.versions import NodeVersions
+from ood.deploy.releases.archive import digest_of
+from ood.deploy.releases.build import SourceFetch, source_of
+from ood.deploy.releases.databases import Provided, provide, provide_variables
+from ood.deploy.releases.files import ReleaseFiles, Rescue, make_owned_directory, remove_tree
+from ood.deploy.releases.npm import LOCK, is_open, lock, unpack_project
+from ood.deploy.releases.project import ProjectBuild, copy_package_file, site_directories
+from ood.deploy.releases.steps import BeforeMigration, BuildContext, Progress, Steps
+from ood.deploy.releases.unfinished import Installed, UnfinishedBuilds
+from ood.detect.core.commands import COMMAND_FILE
+from ood.detect.core.project import Project
+from ood.detect.directory import Directory
+from ood.errors import OodError, ReleaseError, without_logins
+from ood.interfaces import IReleases
+from ood.interfaces.data import IDatabases
+from ood.model.apptypes import STATIC
+from ood.model.document import App, Settings
+from ood.model.nodeversions import NodeChoice
+from ood.model.placeholders import with_databases
+from ood.model.release import Order, Release, placed
+from ood.model.sitefile import OWN_FILE, SiteFile, read_site_file
+from ood.model.valuetypes import DURATION_MS_MAX
+from ood.system import environment
+from ood.system.accounts import SystemUser, find
+from ood.system.command import NodeRuntime
+from ood.system.runner import Runner
+
+KEYS_DIRECTORY = "keys"
+"""Directory of the keys for private repositories, beside the apps."""
+TIDY_SECONDS = 3600.0
+"""Interval between cleanups of the remains of failed builds."""
+RESUMED = "the installed packages are kept: the next attempt resumes from there"
+
+
+class _NothingNewError(Exception):
+    """The sources are the same as those of the current release."""
+
+
+class OtherCopies(Protocol):
+    """The releases on the other machines of a cluster."""
+
+    def listed(self, name: str) -> Iterable[Release]:
+        """Return the releases of an app that exist on any machine."""
+
+    async def publish(self, name: str, app: App, release: Release, progress: Progress) -> None:
+        """Copy a complete release to other machines."""
+
+    async def withdraw(self, name: str, release: str | None) -> None:
+        """Remove a release, or everything of an app, from the other machines."""
+
+
+@implementer(IReleases)
+class ReleaseStore(TaskService):
+    """Keeps every app's releases.
+
+    :param reactor: starts processes.
+    :param apps: the directory with all apps' files.
+    :param rescue: called before a release is removed.
+    :param runtime: finds Node.
+    :param nodes: installs the Node that a release requires.
+    :param inherited: the environment; commands inherit a part of it.
+    :param chance: for releases' names.
+    :param in_thread: runs functions that block on the disk.
+    :param run: ood's run directory, by which a later ood finds commands that still run.
+    :param databases: databases of all sites; None disables them.
+    :ivar others: releases on other machines; None without a cluster.
+    """
+
+    others: OtherCopies | None = None
+
+    def __init__(
+        self,
+        reactor: IReactorProcess,
+        clock: IReactorTime,
+        apps: Path,
+        rescue: Rescue,
+        *,
+        runtime: NodeRuntime | None = None,
+        nodes: NodeVersions | None = None,
+        inherited: Mapping[str, str] | None = None,
+        rng: random.Random | None = None,
+        in_thread: InThread = maybeDeferred,
+        run: str = "",
+        databases: IDatabases | None = None,
+        settings: Callable[[], Settings] = Settings,
+    ) -> None:
+        super().__init__()
+        self._databases = databases
+        self._settings = settings
+        self._runner = Runner(reactor, clock)
+        self._apps = apps
+        self._rescue = rescue
+        self._files = ReleaseFiles(apps)
+        self._runtime = runtime or NodeRuntime()
+        self._nodes = nodes
+        self._inherited = os.environ if inherited is None else inherited
+        self._in_thread = in_thread
+        self._run = run
+        self._rng = rng or random.Random()  # noqa: S311 - tells names apart
+        self._unfinished = UnfinishedBuilds(apps, self._runner, in_thread)
+        self._latest: dict[str, tuple[str, Installed]] = {}  # the last one of each app
+        self._timer = Periodic(clock, TIDY_SECONDS, self._tidy)
+
+    def startService(self) -> None:
+        super().startService()  # type: ignore[no-untyped-call]
+        self._timer.start()
+
+    def stopService(self) -> Deferred[None]:
+        self._timer.stop()
+        return super().stopService()
+
+    def _tidy(self) -> None:
+        _ = self.tracked(self._unfinished.tidy)
+
+    # -- IReleases
+
+    def placed(self, name: str, app: App) -> App:
+        """Return ``app`` with its real working directory as ``cwd``."""
+        return placed(str(self._apps), name, app)
+
+    def build(
+        self,
+        name: str,
+        app: App,
+        order: Order,
+        progress: Progress,
+        before_migration: BeforeMigration | None = None,
+        *,
+        migrate: bool = True,
+    ) -> Deferred[str]:
+        """Build a release; fire with its name."""
+
+        def work() -> Coroutine[Any, Any, str]:
+            return self._build(name, app, order, progress, before_migration, migrate=migrate)
+
+        return self.tracked(work)
+
+    def listed(self, name: str, current: str | None) -> list[Release]:
+        """Return the complete releases of an app, newest first."""
+        found = (
+            {}
+            if self.others is None
+            else {record.name: record for record in self.others.listed(name)}
+        )
+        local = (self._files.read(name, release) for release in self._local(name))
+        found.update({record.name: record for record in local if record is not None})
+        return [
+            msgspec.structs.replace(found[release], current=release == current)
+            for release in releases.newest_first(found)
+        ]
+
+    def _local(self, name: str) -> list[str]:
+        """Return all releases with any file on this machine, newest first."""
+        return releases.newest_first(self._files.entries(name))
+
+    def remove(self, name: str, release: str) -> Deferred[None]:
+        """Remove a release; anything that can't be removed now is removed with the next one."""
+        return self.tracked(
+            lambda: self._discard_failed(name, release, self._installed(name, release))
+        )
+
+    def prune(self, name: str, current: str | None) -> Deferred[None]:
+        """Remove the oldest releases, and remains of incomplete ones."""
+        return self.tracked(lambda: self._prune(name, current))
+
+    def purge(self, name: str) -> Deferred[None]:
+        return self.tracked(lambda: self._purge(name))
+
+    def abandon(self, name: str) -> Deferred[None]:
+        """Remove an app whose creation failed, keeping what the next attempt can reuse."""
+        return self.tracked(lambda: self._abandon(name))
+
+    # -- building a release
+
+    async def _build(
+        self,
+        name: str,
+        app: App,
+        order: Order,
+        progress: Progress,
+        before_migration: BeforeMigration | None,
+        *,
+        migrate: bool,
+    ) -> str:
+        account = find(app.user, app.group)
+        source = source_of(order.source or app.cwd, order.ref, account)
+        nonce = self._rng.getrandbits(16)
+        names = {*self._local(name), *(record.name for record in self.listed(name, None))}
+        release = releases.release_id(wall_time(), nonce, names)
+        context = await self._build_context(name, app, account, release)
+        steps = Steps(self._runner, context, progress, before_migration)
+        try:
+            record = await self._make(name, app, order, source, steps, migrate=migrate)
+            record = msgspec.structs.replace(record, name=release)
+            self._files.write(name, record)
+            if self.others is not None:
+                await self.others.publish(name, app, record, progress)
+        except BaseException as error:
+            with suppress(OodError):  # the rest is incomplete, and removed with the next one
+                await to_the_end(self._discard_failed(name, release, steps.installed))
+            if isinstance(error, _NothingNewError):
+                return str(app.release)
+            if isinstance(error, ReleaseError) and steps.installed.managers:
+                error.hint = "; ".join(filter(None, (RESUMED, error.hint)))
+            raise
+        self._latest[name] = release, steps.installed
+        _ = self.tracked(lambda: self._unfinished.discard(name))
+        return release
+
+    async def _make(
+        self,
+        name: str,
+        app: App,
+        order: Order,
+        source: releases.Source,
+        steps: Steps,
+        *,
+        migrate: bool,
+    ) -> Release:
+        """Fill the directory of a release; return its record, which has no name yet."""
+        sources = SourceFetch(steps, app.directory, self._apps.parent / KEYS_DIRECTORY)
+        target = Path(steps.context.target)
+        await sources.fetch(source)
+        commit = await sources.commit()
+        site = SiteFile()
+        own_lock = isinstance(source, releases.NpmSource) and not await unpack_project(
+            source, steps, await self._first_runtime(app, steps)
+        )
+        if own_lock:
+            await lock(steps, await self._first_runtime(app, steps))
+        else:
+            site = _site_file(name, Directory(target, confined=True))
+        digest = await self._digest(name, app, order, target)
+        app, order = _with_site_file(app, order, site)
+        copy_package_file(Directory(target, confined=True), steps)
+        base, directory = site_directories(Directory(target, confined=True), app, order)
+        if self._nodes is not None and app.node is None and is_open(target / base):
+            own_lock = True
+            with suppress(ReleaseError):  # installing reports the error
+                await lock(steps, await self._first_runtime(app, steps, directory), base)
+        node = await self._choose_node(app, steps, directory)
+        if node is not None:
+            steps.progress(f"using {node}", "")
+        runtime = self._runtime.for_app(structs.replace(app, node_choice=node))
+        hidden = {os.path.join(base, LOCK)} if own_lock else ()
+        files = Directory(target, confined=True, hidden=hidden)
+        steps.installed.key = f"{digest} {_identity(runtime)}"
+        steps.resumed = await self._unfinished.resume(
+            name, steps.installed.key, target, steps.context.account
+        )
+        provided = await self._provide(name, app, order, Project(files, directory), steps)
+        paths = self._detected(name, app).get("shared", ())
+        found = await ProjectBuild(
+            steps,
+            runtime,
+            structs.replace(app, shared=(*app.shared, *paths)),
+            order,
+            files,
+            config=site.config,
+            databases=provided if migrate else None,
+        ).make_ready()
+        await sources.settle()
+        return Release(
+            name="",
+            time=stamp(wall_time()),
+            source=_shown(source),
+            script=order.script or app.script,
+            found=_with_variables(found.settings, provided.env),
+            config=site.config,
+            config_file=site.name,
+            notes=(*found.notes, *provided.notes, *site.notes),
+            digest=digest,
+            node=node,
+            commit=commit,
+        )
+
+    def _detected(self, name: str, app: App) -> Mapping[str, Any]:
+        """Return the settings detected for the current release; ``app`` has only the user's."""
+        return next(
+            (record.found for record in self.listed(name, app.release) if record.current), {}
+        )
+
+    async def _provide(
+        self, name: str, app: App, order: Order, project: Project, steps: Steps
+    ) -> Provided:
+        if not app.is_program:
+            return Provided()
+
+        def filled(env: Mapping[str, str]) -> Mapping[str, str]:
+            resolved = self.placed(name, structs.replace(app, env=env)).env
+            return {key: resolved[key] for key in env}
+
+        before = self._detected(name, app)
+        own = await provide_variables(app, before.get("env", {}), project, steps, filled)
+        found = Provided()
+        if self._databases is not None:
+            found = await provide(name, app, order, project, steps, databases=self._databases)
+        migrates = own.migrates or found.migrates
+        # A site that has done without it may have been set up by hand.
+        at_start = app.release is None or before.get("script") == COMMAND_FILE
+        return Provided(
+            {**own.env, **found.env},
+            (*own.notes, *found.notes),
+            found.missing,
+            migrates=migrates,
+            migrates_at_start=at_start and not migrates,
+        )
+
+    async def _digest(self, name: str, app: App, order: Order, target: Path) -> str:
+        """Return the digest of the sources in ``target``.
+
+        :raises _NothingNewError: they are the same as those of the current release, and no new one
+            is forced.
+        """
+        digest: str = await self._in_thread(digest_of, target)
+        current = self._files.read(name, app.release) if order.if_new and app.release else None
+        if current is not None and current.digest == digest:
+            raise _NothingNewError
+        return digest
+
+    async def _first_runtime(self, app: App, steps: Steps, directory: str = "") -> NodeRuntime:
+        """Return the Node to use until the site's requirement is known."""
+        node = await self._choose_node(app, steps, directory)
+        return self._runtime.for_app(structs.replace(app, node_choice=node))
+
+    async def _choose_node(self, app: App, steps: Steps, directory: str = "") -> NodeChoice | None:
+        """Return the Node that installs, builds and runs a release, as far as that is known.
+
+        :param directory: the site's directory in the release.
+        """
+        path = Path(steps.context.target, directory)
+        if self._nodes is None or not userfiles.is_file(path / "package.json"):
+            return None
+        app = structs.replace(app, cwd=str(path))
+        choice: NodeChoice | None = await self._nodes.choose(
+            app, lambda step: steps.progress(step, ""), installs=True
+        )
+        return choice
+
+    async def _build_context(
+        self, name: str, app: App, account: SystemUser, release: str
+    ) -> BuildContext:
+        """Create the directory of a new release."""
+        target = self._files.make(name, release, account)
+        cache = self._apps / name / f"cache-{account.uid}"
+        await self._unfinished.return_downloads(name, cache, account)
+        try:
+            make_owned_directory(cache, 0o700, account)
+        except OSError as error:
+            reason = f"can't create {cache}: {error.strerror}"
+            raise ReleaseError(reason, "is the disk full or read-only?") from None
+        env = self._environment(name, app, account, cache)
+        timeout_ms = self._settings().build_timeout or DURATION_MS_MAX
+        return BuildContext(str(target), account, env, str(cache), timeout_ms / 1000)
+
+    def _environment(self, name: str, app: App, account: SystemUser, cache: Path) -> dict[str, str]:
+        env = environment.defaults(
+            self._inherited, account.name, account.home, instance=0, port=app.port
+        )
+        databases = self._databases
+        env |= (
+            app.env if databases is None else with_databases(app.env, databases.placeholders(name))
+        )
+        env.update(OOD_APP=name, OOD_RUN=self._run)
+        return releases.build_environment(env, str(cache))
+
+    # -- removing
+
+    async def _remove(self, name: str, release: str) -> None:
+        if self.others is not None:
+            await self.others.withdraw(name, release)
+        await self._files.remove(self._runner, name, release)
+
+    def _installed(self, name: str, release: str) -> Installed:
+        """Return the packages installed for ``release``; known only for an app's latest release."""
+        made, installed = self._latest.get(name, ("", Installed()))
+        return installed if made == release else Installed()
+
+    async def _discard_failed(self, name: str, release: str, installed: Installed) -> None:
+        """Remove a failed release, keeping its installed packages for the next attempt."""
+        await self._in_thread(self._rescue, self._apps, name, release)
+        if installed.managers:
+            with suppress(ReleaseError):
+                await self._unfinished.keep(name, self._files.directory(name, release), installed)
+        await self._remove(name, release)
+
+    async def _abandon(self, name: str) -> None:
+        release, installed = self._latest.pop(name, ("", Installed()))
+        if release:
+            await self._discard_failed(name, release, installed)
+        await self._unfinished.keep_downloads(name)
+        await self._remove_all(name)
+
+    async def _purge(self, name: str) -> None:
+        self._latest.pop(name, None)
+        await self._unfinished.discard(name)
+        await self._remove_all(name)
+
+    async def _remove_all(self, name: str) -> None:
+        if self.others is not None:
+            await self.others.withdraw(name, None)
+        await remove_tree(self._runner, self._apps / name)
+
+    async def _prune(self, name: str, current: str | None) -> None:
+        complete = [record.name for record in self.listed(name, current)]
+        unfinished = {*self._local(name)} - {*complete, current}
+        for release in (*releases.superfluous(complete, current), *sorted(unfinished)):
+            await self._in_thread(self._rescue, self._apps, name, release)
+            await self._remove(name, release)
+
+
+def _identity(runtime: NodeRuntime) -> str:
+    """Return a string that identifies a Node binary: native modules work with only one."""
+    try:
+        node = os.path.realpath(runtime.node())
+        return f"{node} {os.stat(node).st_mtime_ns}"
+    except (OodError, OSError):  # a static site may not need Node
+        return ""
+
+
+def _with_variables(found: Mapping[str, Any], env: Mapping[str, str]) -> Mapping[str, Any]:
+    """Add variables to a release's settings, unless it is a static site."""
+    if not env or found.get("type") == STATIC:
+        return found
+    return {**found, "env": {**env, **found.get("env", {})}}
+
+
+def _site_file(name: str, files: Directory) -> SiteFile:
+    """Read the site's own file. It may hold guards, so an unreadable one doesn't count as none."""
+    if files.text(OWN_FILE) is None and OWN_FILE in files.names(""):
+        raise ReleaseError(
+            f"{OWN_FILE} is not a readable file of the project",
+            "if it is a symbolic link, replace it with the file itself",
+        )
+    return read_site_file(name, files.text)
+
+
+def _with_site_file(app: App, order: Order, site: SiteFile) -> tuple[App, Order]:
+    """Return app and order with the build settings of the site's own file."""
+    answers = {key: site.config[key] for key in ("directory", "script") if key in site.config}
+    if site.config.get("type") == STATIC:
+        app = structs.replace(app, type=STATIC)
+    return app, structs.replace(order, answers={**answers, **order.answers})
+
+
+def _shown(source: releases.Source) -> str:
+    if isinstance(source, releases.GitSource):
+        url = without_logins(source.url)
+        return f"{url} {source.ref}" if source.ref else url
+    if isinstance(source, releases.NpmSource):
+        return f"npm:{source.name}" + (f"@{source.version}" if source.version else "")
+    return without_logins(source.path)

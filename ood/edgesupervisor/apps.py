@@ -1,0 +1,190 @@
+"""Apps without a program, served by the edges alone: static sites and external servers."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Mapping
+from signal import Signals
+from typing import Any
+
+import msgspec
+from twisted.internet.defer import Deferred, fail, succeed
+from zope.interface import implementer
+
+from ood.common import userfiles
+from ood.errors import WorkerError
+from ood.interfaces import IApp
+from ood.model.apptypes import PROXY, STATIC
+from ood.model.death import DeathList
+from ood.model.document import App, Document, urls
+from ood.model.status import AppStatus, UpstreamStatus
+from ood.traffic.traffic import Traffic
+
+Settled = Callable[[str], "Deferred[None]"]
+"""``settled(app)`` fires when it is known that a server of the app answers."""
+
+
+class _AppWithoutProgram:
+    """Base of static and proxy apps, which have no program to start, signal or connect to."""
+
+    def __init__(self, name: str, document: Document, traffic: Traffic) -> None:
+        self._name = name
+        self._traffic = traffic
+        self.converge(document)
+
+    def converge(self, document: Document) -> None:
+        self._app = document.apps[self._name]
+        self._urls = urls(self._name, document, os.getuid() == 0)
+
+    def retry(self) -> None:
+        """Do nothing."""
+
+    def run_now(self) -> None:
+        """Do nothing."""
+
+    async def send_signal(self, signal: Signals) -> None:
+        """Do nothing."""
+
+    def connect(self) -> None:
+        """Return None."""
+
+    def deaths(self) -> DeathList:
+        return DeathList()
+
+    def _status(self, state: str, **more: Any) -> AppStatus:
+        app, recent = self._app, self._traffic.of(self._name).recent_stats(self._traffic.now())
+        return AppStatus(
+            name=self._name,
+            type=app.type,
+            state=state if app.running else "stopped",
+            running=app.running,
+            wanted=0,
+            port=app.port,
+            user="",
+            urls=self._urls,
+            requests_per_second=recent.requests_per_second,
+            **recent.status_fields(),
+            **more,
+        )
+
+
+@implementer(IApp)
+class ProxyApp(_AppWithoutProgram):
+    """An app with external servers, whose status comes from the edges' reports."""
+
+    def __init__(self, name: str, document: Document, settled: Settled, traffic: Traffic) -> None:
+        super().__init__(name, document, traffic)
+        self._settled = settled
+        self.reports: dict[int, AppStatus] = {}  # by edge
+
+    def settled(self) -> Deferred[None]:
+        """Fire when a server answers, or the app is stopped; fail when none answers."""
+        return self._settled(self._name)
+
+    def restart(self, candidate: App | None = None) -> Deferred[None]:
+        """Report whether a server answers."""
+        if candidate is not None:
+            reason = f"{self._name} runs on other servers, so ood can't deploy it"
+            return fail(WorkerError(reason))
+        return self.settled()
+
+    def status(self) -> AppStatus:
+        """Return the status as the first edge sees it, with request counts from all edges."""
+        reports = [self.reports[edge] for edge in sorted(self.reports)]
+        if not reports:
+            return self._status("launching")
+        return self._status(
+            reports[0].state, trouble=reports[0].trouble, upstreams=_summed(reports)
+        )
+
+
+def _summed(reports: list[AppStatus]) -> tuple[UpstreamStatus, ...]:
+    """Return the servers as seen by the first edge, with the sums of all edges' counts."""
+    every: dict[str, list[UpstreamStatus]] = {one.address: [] for one in reports[0].upstreams}
+    for status in reports:
+        for one in status.upstreams:
+            if one.address in every:
+                every[one.address].append(one)
+    return tuple(
+        msgspec.structs.replace(
+            statuses[0],
+            busy=sum(one.busy for one in statuses),
+            requests=sum(one.requests for one in statuses),
+            failures=sum(one.failures for one in statuses),
+        )
+        for statuses in every.values()
+    )
+
+
+class ProxyApps:
+    """All apps of type proxy.
+
+    :ivar apps: by name.
+    """
+
+    def __init__(self, settled: Settled, traffic: Traffic) -> None:
+        self._settled = settled
+        self._traffic = traffic
+        self.apps: Mapping[str, ProxyApp] = {}
+
+    def converge(self, document: Document) -> None:
+        before, apps = self.apps, {}
+        for name, app in document.apps.items():
+            if app.type == PROXY:
+                known = before.get(name)
+                apps[name] = known or ProxyApp(name, document, self._settled, self._traffic)
+                apps[name].converge(document)
+        self.apps = apps
+
+    def record(self, edge: int, status: AppStatus) -> None:
+        """Process an edge's report about an app's servers."""
+        if status.name in self.apps:
+            self.apps[status.name].reports[edge] = status
+
+    def gone(self, edge: int) -> None:
+        for app in self.apps.values():
+            app.reports.pop(edge, None)
+
+
+@implementer(IApp)
+class StaticApp(_AppWithoutProgram):
+    """A static app, which is always up to date, because nothing runs."""
+
+    def settled(self) -> Deferred[None]:
+        return succeed(None)
+
+    def restart(self, candidate: App | None = None) -> Deferred[None]:  # noqa: ARG002
+        """Do nothing."""
+        return succeed(None)
+
+    def status(self) -> AppStatus:
+        """Return its state, which depends on whether its directory exists."""
+        app = self._app
+        readable = _is_readable(app.cwd)
+        return self._status(
+            "online" if readable else "errored",
+            cwd=app.cwd,
+            release=app.release or "",
+            trouble=() if readable else (f"cwd: {app.cwd} is not a readable directory",),
+        )
+
+
+class StaticApps:
+    def __init__(self, traffic: Traffic) -> None:
+        self._traffic = traffic
+        self.apps: Mapping[str, StaticApp] = {}
+
+    def converge(self, document: Document) -> None:
+        self.apps = {
+            name: StaticApp(name, document, self._traffic)
+            for name, app in document.apps.items()
+            if app.type == STATIC
+        }
+
+
+def _is_readable(directory: str) -> bool:
+    try:
+        with userfiles.directory(directory):
+            return True
+    except OSError:
+        return False

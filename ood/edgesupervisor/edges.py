@@ -1,0 +1,426 @@
+"""The service's side of the edges: sends them their state and handles their reports."""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Callable, Collection, Iterable, Mapping
+from typing import Any, TypeVar
+
+import msgspec
+from twisted.application.service import Service
+from twisted.internet.defer import Deferred, DeferredList, succeed
+from twisted.internet.interfaces import IReactorTime
+from twisted.logger import Logger, LogLevel
+from zope.interface import implementer
+
+from ood.certs.part import CertificatesPart
+from ood.common.background import Background
+from ood.edgesupervisor.apps import ProxyApps
+from ood.edgesupervisor.caches import EdgeCaches
+from ood.edgesupervisor.counts import EdgeCounts
+from ood.edgesupervisor.helper import ForkServer
+from ood.edgesupervisor.openable import AllowedFiles
+from ood.edgesupervisor.ports import AppPorts
+from ood.edgesupervisor.probes import EdgeProbes
+from ood.edgesupervisor.processes import EdgeProcess, EdgeProcesses
+from ood.edgesupervisor.sitefiles import SiteFilesWatch
+from ood.edgesupervisor.sync import EdgeSync
+from ood.edgesupervisor.workers import WorkerSync
+from ood.interfaces import Backend, IEdge, ReservedRequests
+from ood.model.apptypes import NODE
+from ood.model.document import App, Document, Settings
+from ood.model.schema.site import RULE_FIELDS
+from ood.net.closing import held
+from ood.procmon.endpoints.pool import EndpointPool
+from ood.proxy import limits
+from ood.proxy import messages as m
+from ood.proxy.certificates import EdgeCertificates
+from ood.proxy.httpspolicy import HttpsPolicy
+from ood.proxy.state import MACHINES, SIGNED, ClusterState, EdgeState, Update
+
+SETTLE_SLACK_SECONDS = 1.0
+"""Additional time for an edge to report that it has settled, after its own limit."""
+END_SLACK_SECONDS = 5.0
+"""Grace period for an edge to exit, beyond its own limit."""
+SETTINGS_FIELDS = (
+    "http_port",
+    "https_port",
+    "access_log",
+    "cache_size",
+    "error_pages",
+    "trusted_proxies",
+    "proxy_protocol",
+)
+"""Settings that edges need."""
+APP_FIELDS = (
+    *RULE_FIELDS,
+    *("type", "running", "port", "cwd", "domains", "default", "access_log", "sticky"),
+    *("upstreams", "balance", "max_fails", "fail_timeout", "wake_on_checks"),
+    *("health_path", "health_timeout", "health_interval", "part_of"),
+)
+"""Fields of an app that edges need: nothing with secrets of its program or its source."""
+
+S = TypeVar("S", App, Settings)
+
+
+class Parts(msgspec.Struct, frozen=True):
+    """Sources of the edges' state, and receivers of their reports.
+
+    :ivar endpoints: returns the endpoints of an app's workers; None if it has no program.
+    :ivar remark: ``remark(app, text)`` writes to an app's log.
+    :ivar publish: ``publish(kind, text, app)`` publishes an event.
+    :ivar pushes: returns the paths of forges' webhooks; ``push`` handles their requests.
+    :ivar reserved_changed: called when certificates may have changed what ``reserved`` returns.
+    :ivar wake: called with a sleeping app for which a request waits.
+    """
+
+    endpoints: Callable[[str], EndpointPool | None]
+    certificates: CertificatesPart
+    counts: EdgeCounts
+    remark: Callable[[str, str], None]
+    publish: Callable[[str, str, str], Any]
+    pushes: Callable[[], dict[str, bytes]]
+    push: Callable[[str, bytes, bytes], tuple[int, str]]
+    reserved_changed: Callable[[], None]
+    wake: Callable[[str], None]
+
+
+@implementer(IEdge)
+class Edges(Service):
+    """Manages all edges.
+
+    :param launch: starts an edge.
+    :param http: listening sockets for HTTP; like those for HTTPS, they are closed at the end.
+    :param begin: initial message to every edge, except its number.
+    :ivar totals: returns the counts of all edges since the start.
+    :ivar caches: the apps' responses that edges have stored.
+    :ivar kept: connections that workers return while there is no edge, by descriptor; with the app
+        that sent misrouted requests, or nothing for a client's idle connection.
+    """
+
+    name = "edges"
+    log = Logger()
+
+    def __init__(
+        self,
+        reactor: Any,
+        clock: IReactorTime,
+        launch: ForkServer,
+        parts: Parts,
+        *,
+        http: list[socket.socket],
+        https: list[socket.socket],
+        begin: m.Begin,
+        kept: dict[int, str],
+    ) -> None:
+        self._clock = clock
+        self._parts = parts
+        self._public = [*http, *https]
+        self._machines: socket.socket | None = None
+        self._signer = 0
+        self._sites = RedactedSites()
+        self._document = Document()
+        self._count: int | None = None
+        self._retired = False
+        self.kept = kept
+        self.totals = parts.counts.totals
+        self._background = Background()
+        self._edges = EdgeProcesses(reactor, clock, launch, begin, self)
+        self._probes = EdgeProbes(
+            clock, self._background, self._edges.accepting, self._edges.replace
+        )
+        self._sync = EdgeSync(lambda: self._edges)
+        self.caches = EdgeCaches(lambda: self._edges)
+        self._certificates = EdgeCertificates(self._sync.state, lambda _: None)
+        self._https_policy = HttpsPolicy(self._certificates, *begin.ports)
+        self._workers = WorkerSync(reactor, clock, parts.endpoints, self._sync)
+        self._files = SiteFilesWatch(
+            clock, self._background, lambda files: self._sync.replace(files=files)
+        )
+        self._openable = AllowedFiles(clock, launch.allow)
+        self._ports = AppPorts(clock, self._sync.listen, self._sync.unlisten, parts.remark)
+        parts.certificates.subscribe(self._certificates_changed, self._send_challenges)
+        self.servers = ProxyApps(self._servers_settled, parts.counts.traffic)
+        for scheme, sockets in (("http", http), ("https", https)):
+            for sock in sockets:
+                self._sync.listen(sock, scheme=scheme)
+
+    # -- service
+
+    def startService(self) -> None:
+        super().startService()  # type: ignore[no-untyped-call]
+        self._workers.start()
+        self._workers.send()
+        self._edges.scale_to(self._count)
+        self._probes.start()
+        kept, self.kept = self.kept, {}
+        for descriptor, app in kept.items():
+            sock = socket.socket(fileno=descriptor)
+            self._send_socket(m.MisroutedRequests(app) if app else m.Adopt(0), sock)
+
+    async def settle(self) -> None:
+        """Stop accepting; return once the existing connections have been served."""
+        self._probes.stop()
+        shared = [] if self._machines is None else [self._machines]
+        for sock in (*self._public, *shared):
+            self._sync.unlisten(sock)
+            sock.close()
+        self._public = []
+        self._ports.close()
+        seconds = limits.SETTLE_SECONDS + SETTLE_SLACK_SECONDS
+        asked = [edge.ask(m.Settle).addTimeout(seconds, self._clock) for edge in self._edges]
+        await DeferredList(asked, consumeErrors=True)
+
+    def stopService(self) -> Deferred[None]:
+        """Fire when all exchanges have finished or hit the drain timeout."""
+        _ = super().stopService()  # type: ignore[no-untyped-call]
+        self._probes.stop()
+        self._files.stop()
+        self._openable.stop()
+        self._ports.close()
+        return Deferred.fromCoroutine(self._stop())
+
+    async def _stop(self) -> None:
+        await self._edges.stop(limits.DRAIN_SECONDS + END_SLACK_SECONDS)
+        self._workers.stop()
+        await self._background.stop()
+
+    def retire(self) -> None:
+        """Stop the edges once their clients have left."""
+        self._ports.close()
+        self._probes.stop()
+        self._retired = True
+        self._edges.retire()
+
+    def listening(self) -> tuple[int, ...]:
+        """Return the public listening sockets."""
+        return tuple(sock.fileno() for sock in self._public)
+
+    async def close(self) -> None:
+        self._edges.close()
+
+    # -- desired state
+
+    def converge(self, document: Document) -> None:
+        self._count = document.settings.edges
+        self._files.converge(document)
+        self._openable.converge(document)
+        self._document = document
+        self.caches.keep(document.apps)
+        self._https_policy.converge(document)
+        self._send_sites()
+        self._send_certificates()
+        self._ports.converge(document)
+        if self.running:
+            self._edges.scale_to(self._count)
+
+    def _send_sites(self) -> None:
+        redacted = self._sites.redacted(self._document)
+        servers = {
+            (name, one.address) for name, app in redacted.apps.items() for one in app.upstreams
+        }
+        known = self._sync.state.health
+        self._sync.replace(
+            settings=redacted.settings,
+            sites=redacted.apps,
+            pushes=self._parts.pushes(),
+            health={server: one for server, one in known.items() if server in servers},
+        )
+
+    def _send_certificates(self) -> None:
+        if self._sync.replace(**served(self._parts.certificates), signer=self._signer):
+            self._certificates.changed()
+            self._parts.reserved_changed()
+
+    def greet(self, edge: EdgeProcess) -> None:
+        """Send a new edge the whole state, its listening sockets last."""
+        self._elect_health_checker()
+        self._sync.greet(edge)
+        self._workers.greet(edge)
+        self._sync.open_ports(edge)
+
+    def trouble(self, app: str) -> tuple[str, ...]:
+        """Return why visitors can't reach an app, and the errors in its rules."""
+        return (*self._edges.trouble(), *self._ports.trouble(app), *self._files.trouble(app))
+
+    def obstacle(self) -> str:
+        """Return why no visitor can be served now; empty if all can."""
+        return self._edges.obstacle()
+
+    # -- other machines
+
+    def join(
+        self, state: ClusterState, absent: Collection[str], sock: socket.socket | None
+    ) -> None:
+        """Exchange requests with the cluster's other machines; called on every change.
+
+        :param absent: apps whose files or servers this machine doesn't have.
+        :param sock: where other machines connect; it is closed at the end.
+        """
+        self._sync.replace(cluster=state)
+        if sock is not None and self._machines is None:
+            self._machines = sock
+            self._sync.listen(sock, scheme=MACHINES)
+        if self._sites.absent != absent:
+            self._sites.absent = frozenset(absent)
+            self._send_sites()
+
+    @property
+    def cookie_secret(self) -> bytes:
+        """The key for the cookies that keep clients with this machine's workers."""
+        return self._edges.begin.secret
+
+    def available(self) -> dict[str, int]:
+        """Return the programs that can take requests, each with the number of its workers."""
+        return self._workers.available()
+
+    def on_available(self, changed: Callable[[], None]) -> None:
+        """Call ``changed`` when :meth:`available` may be different."""
+        self._workers.available_changed = changed
+
+    # -- changes
+
+    def _certificates_changed(self) -> None:
+        """Send the certificates to the edges, which drop those signed earlier."""
+        self._signer += 1
+        self._send_certificates()
+        self._send_challenges()
+
+    def _send_challenges(self) -> None:
+        tokens, challenges = self._parts.certificates.validations()
+        self._sync.replace(tokens=dict(tokens), challenges=dict(challenges))
+
+    # -- IEdge
+
+    def reserved(self, app: str) -> ReservedRequests:
+        """Return the requests that edges must see regardless of the app's rules."""
+        return self._https_policy.reserved(app)
+
+    def workers_changed(self, app: str) -> None:
+        self._workers.changed(app)
+
+    def adopt(self, app: str, sock: socket.socket) -> None:  # noqa: ARG002 its next request decides
+        """Give a client's idle connection to an edge."""
+        target: Backend | None = getattr(sock, "preferred_worker", None)
+        self._send_socket(m.Adopt(0 if target is None else target.number), sock)
+
+    def misrouted_requests(self, app: str, sock: socket.socket) -> None:
+        """Pass a stream of requests for other hosts, which a worker of ``app`` got, to an edge."""
+        self._send_socket(m.MisroutedRequests(app), sock)
+
+    def _send_socket(self, message: m.ToEdge, sock: socket.socket) -> None:
+        edge = self._edges.next()
+        if edge is None and self._retired:
+            self.kept[sock.detach()] = (
+                message.app if isinstance(message, m.MisroutedRequests) else ""
+            )
+            return
+        if edge is not None:
+            edge.send(message, sock.fileno())
+        held(sock).close()
+
+    # -- messages from edges
+
+    def _servers_settled(self, app: str) -> Deferred[None]:
+        edge = self._edges.first()
+        return succeed(None) if edge is None else edge.ask(m.AwaitServers, app)
+
+    def gone(self, edge: EdgeProcess) -> None:
+        for part in (self._workers, self._parts.counts, self.servers, self.caches):
+            part.gone(edge.number)
+        self._elect_health_checker()
+
+    def _elect_health_checker(self) -> None:
+        """Elect the edge that runs the tasks needed only once."""
+        first = self._edges.first()
+        if first is not None:
+            first.send(m.RunHealthChecks())
+
+    def received(self, edge: EdgeProcess, message: m.FromEdge) -> None:
+        parts, number, known = self._parts, edge.number, self._document.apps
+        match message:
+            case m.AccessLines() | m.AppLogLine() | m.ServerHealth() | m.CacheUse() if (
+                message.app not in known
+            ):
+                pass  # deleted app; also keeps made-up names out of paths
+            case m.Counted():
+                apps = tuple(one for one in message.apps if not one.app or one.app in known)
+                parts.counts.add_counts(number, msgspec.structs.replace(message, apps=apps))
+            case m.AccessLines():
+                parts.counts.add_lines(message)
+            case m.Use() | m.Drained() | m.OutOfDescriptors() | m.Misbehaved():
+                self._workers.record(number, message)
+            case m.Wake(app=app):
+                parts.wake(app)
+            case m.CacheUse():
+                self.caches.record(number, message)
+            case m.Servers(status=status):
+                self.servers.record(number, status)
+            case m.ServerHealth(app=app, address=address, health=health):
+                self._sync.send(Update(EdgeState(health={(app, address): health})), but=edge)
+            case m.AppLogLine():
+                self._remark(edge, message)
+            case m.Log():
+                self._log(number, message)
+            case m.Sign(name=name):
+                edge.send(m.Signed(name, parts.certificates.sign(name)))
+            case m.Push(number=request, app=app, fields=fields, body=body):
+                edge.send(m.Answered(request, *parts.push(app, fields, body)))
+            case _:
+                pass
+
+    def _log(self, number: int, message: m.Log) -> None:
+        level = LogLevel.lookupByName(message.level)
+        source = message.source
+        self.log.emit(
+            level, "edge {number}: {text}", number=number, text=message.text, source=source
+        )
+
+    def _remark(self, edge: EdgeProcess, remark: m.AppLogLine) -> None:
+        if remark.kind and edge is not self._edges.first():
+            return  # every edge detects it; one reports it
+        self._parts.remark(remark.app, remark.text)
+        if remark.kind:
+            self._parts.publish(remark.kind, f"{remark.app}: {remark.text}", remark.app)
+
+
+def served(part: CertificatesPart) -> dict[str, dict[str, Any]]:
+    """Return the state sections for certificates, with each certificate included once."""
+    served, local = part.served()
+    names = {name: one.fingerprint for name, one in served.items()}
+    return {
+        "certificates": {one.fingerprint: one for one in served.values()},
+        "names": {**dict.fromkeys(local, SIGNED), **names},
+    }
+
+
+class RedactedSites:
+    """Documents for edges, without secrets of apps or the service.
+
+    :ivar absent: apps whose files this machine doesn't have. Edges see them as programs without
+        workers, whose requests go to other machines.
+    """
+
+    def __init__(self) -> None:
+        self._known: Mapping[str, tuple[App, App]] = {}
+        self.absent: frozenset[str] = frozenset()
+
+    def redacted(self, document: Document) -> Document:
+        """Return the edges' part of a document; an unchanged app stays the same object."""
+        before, known = self._known, {}
+        for name, app in document.apps.items():
+            entry = before.get(name)
+            if entry is None or entry[0] is not app:
+                entry = (app, _only(app, APP_FIELDS))
+            known[name] = entry
+        self._known = known
+        settings = _only(document.settings, SETTINGS_FIELDS)
+        apps = {name: one for name, (_, one) in known.items()}
+        for name in self.absent & apps.keys():
+            apps[name] = msgspec.structs.replace(apps[name], type=NODE, upstreams=())
+        return Document(settings=settings, apps=apps)
+
+
+def _only(value: S, names: Iterable[str]) -> S:
+    """Return a copy of ``value`` with only the named fields; the rest have their defaults."""
+    return type(value)(**{name: getattr(value, name) for name in names})

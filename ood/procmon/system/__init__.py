@@ -1,1 +1,0 @@
-"""Linux facilities for the process monitor: users, processes, file changes, commands."""

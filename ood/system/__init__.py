@@ -1,0 +1,1 @@
+"""Linux facilities: users, processes, commands, and files that belong to sites."""

@@ -1,0 +1,101 @@
+"""Measures workers' use of processor and memory, including all their processes."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import dataclass
+
+from twisted.internet.interfaces import IReactorTime
+
+from ood.common import userfiles
+from ood.system import processes
+from ood.system.command import package
+
+SAMPLE_SECONDS = 1.0
+"""Maximum age of a sample: reading /proc for all workers takes several milliseconds."""
+NEW_SAMPLE_SECONDS = 0.1
+"""Maximum age of a sample while some worker has none yet."""
+FORGET_SECONDS = 60.0
+"""Older samples aren't used to calculate processor use."""
+VERSION_LENGTH_MAX = 64
+
+
+@dataclass(frozen=True)
+class Usage:
+    """Resources that one worker uses.
+
+    :ivar cpu_percent: percentage of one processor, since the previous sample.
+    :ivar memory_bytes: resident memory.
+    """
+
+    cpu_percent: float = 0.0
+    memory_bytes: int = 0
+
+
+@dataclass(frozen=True)
+class _Sample:
+    at: float
+    cpu_seconds: float
+
+
+class Resources:
+    """Samples all workers at once, on demand.
+
+    :ivar roots: the workers' root processes.
+    """
+
+    def __init__(self, clock: IReactorTime) -> None:
+        self._clock = clock
+        self.roots: set[int] = set()
+        self._at = -FORGET_SECONDS
+        self._samples: dict[int, _Sample] = {}
+        self._usage: dict[int, Usage] = {}
+
+    def usage(self, root: int) -> Usage:
+        """Return the resource use of the worker with root process ``root``."""
+        age = self._clock.seconds() - self._at
+        unknown = root not in self._usage
+        if age >= (NEW_SAMPLE_SECONDS if unknown else SAMPLE_SECONDS):
+            self._sample()
+        return self._usage.get(root, Usage())
+
+    def _sample(self) -> None:
+        self._at = now = self._clock.seconds()
+        graph = processes.ProcessGraph(processes.table())
+        samples: dict[int, _Sample] = {}
+        for root in self.roots:
+            tree = graph.family((root,))
+            cpu = sum(process.cpu_seconds for process in tree)
+            memory = sum(process.memory_bytes for process in tree)
+            samples[root] = _Sample(now, cpu)
+            self._usage[root] = Usage(self._percent(root, samples[root]), memory)
+        self._samples = samples
+        self._usage = {root: self._usage[root] for root in samples}
+
+    def _percent(self, root: int, sample: _Sample) -> float:
+        before = self._samples.get(root)
+        if before is None or sample.at - before.at > FORGET_SECONDS:
+            return 0.0
+        used = sample.cpu_seconds - before.cpu_seconds
+        return round(max(used, 0.0) / max(sample.at - before.at, 0.001) * 100, 1)
+
+
+class Versions:
+    """Reads the version in each app's package.json, cached until the file changes."""
+
+    def __init__(self) -> None:
+        self._cache: dict[str, tuple[tuple[int, int], str]] = {}
+
+    def version(self, cwd: str) -> str:
+        """Return the version of the app in ``cwd``; empty if it has none."""
+        try:
+            status = userfiles.status(os.path.join(cwd, "package.json"))
+        except OSError:
+            return ""
+        stamp = (status.st_mtime_ns, status.st_ino)
+        cached = self._cache.get(cwd)
+        if cached is None or cached[0] != stamp:
+            version = package(cwd).get("version")
+            text = version[:VERSION_LENGTH_MAX] if isinstance(version, str) else ""
+            cached = self._cache[cwd] = (stamp, text)
+        return cached[1]

@@ -1,0 +1,185 @@
+"""Runs a command as any user, with a time limit, and ends all its processes."""
+
+from __future__ import annotations
+
+import os
+import signal
+from collections import deque
+from collections.abc import Callable, Mapping
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+
+from twisted.internet.interfaces import IReactorProcess, IReactorTime
+
+from ood.common.background import to_the_end
+from ood.common.clock import Condition
+from ood.common.descriptors import file_with
+from ood.common.lines import Lines
+from ood.common.system import SYSTEM_PATH
+from ood.errors import OodError
+from ood.system import accounts
+from ood.system.command import ResolvedCommand
+from ood.system.environment import INHERITED
+from ood.system.process import RootProcess, spawn
+from ood.system.processtree import ProcessTree
+
+LINES_KEPT = 20
+"""Last lines to include in an error: enough for npm's explanation of a failure."""
+LINE_BYTES_MAX = 2000
+"""Maximum length of a line; longer ones are truncated."""
+PIECE_BYTES_MAX = 16_384
+"""Maximum bytes to process from each chunk of output; only the end is kept.
+
+A flood of output must not block the service.
+"""
+TOO_SLOW = "took longer than"
+"""Prefix of the fault of a command that timed out."""
+STOP_SECONDS = 3.0
+"""Time for a command to stop on SIGTERM: npm and git have little to clean up."""
+LAST_WORDS_SECONDS = 2.0
+"""Time for remaining output to arrive after all processes have exited."""
+
+MEMORY_LOOK_SECONDS = 2.0
+"""Interval between memory checks of a command with a limit; each takes milliseconds."""
+NICENESS = 10
+"""Commands get less processor time than running sites."""
+OUT_OF_MEMORY_SCORE = 500
+"""If memory runs out, the kernel ends a command before it ends a site."""
+
+OnLine = Callable[[str], None]
+
+
+@dataclass(frozen=True)
+class CommandResult:
+    """How a command ended.
+
+    :ivar fault: the error, such as ``exited with status 1``; empty if it succeeded.
+    :ivar lines: its last lines of output.
+    """
+
+    fault: str
+    lines: tuple[str, ...]
+
+
+class _LineSplitter:
+    """Splits a command's output into lines."""
+
+    def __init__(self, on_line: OnLine) -> None:
+        self._on_line = on_line
+        self._lines = {stream: Lines(LINE_BYTES_MAX) for stream in ("out", "err")}
+        self.last: deque[str] = deque(maxlen=LINES_KEPT)
+
+    def take(self, stream: str, data: bytes) -> None:
+        for line in self._lines[stream].feed_pieces(data[-PIECE_BYTES_MAX:]):
+            self._note(line)
+
+    def end(self) -> None:
+        for lines in self._lines.values():
+            if lines.partial:
+                self._note(lines.rest())
+
+    def _note(self, line: bytes) -> None:
+        text = line.decode("utf-8", "replace").rstrip().rpartition("\r")[2]
+        if text:
+            self.last.append(text)
+            self._on_line(text)
+
+
+class Runner:
+    """Runs commands, each in its own session."""
+
+    def __init__(self, reactor: IReactorProcess, clock: IReactorTime) -> None:
+        self._reactor = reactor
+        self._clock = clock
+
+    async def run(
+        self,
+        command: ResolvedCommand,
+        env: Mapping[str, str],
+        *,
+        seconds: float,
+        on_line: OnLine = lambda _: None,
+        stdin: int | bytes | None = None,
+        stdout: int | None = None,
+        memory_bytes: int | None = None,
+        on_start: Callable[[int], None] = lambda _: None,
+    ) -> CommandResult:
+        """Run ``command`` and wait for its end; if cancelled, end it first.
+
+        :param seconds: its timeout.
+        :param stdin: its input, or a descriptor for it.
+        :param stdout: descriptor for its output, which isn't passed to ``on_line`` then.
+        :param memory_bytes: memory limit of all its processes together.
+        :param on_start: called with its process id.
+        :raises WorkerError: it can't be started.
+        """
+        changes, written = Condition(self._clock), _LineSplitter(on_line)
+        process = RootProcess()
+        process.output, process.changed = written.take, changes.notify
+        with ExitStack() as stack:
+            if isinstance(stdin, bytes):
+                stdin = file_with(stdin)
+                stack.callback(os.close, stdin)
+            pid = spawn(self._reactor, process, command, env, None, stdin=stdin, stdout=stdout)
+        _stand_back(pid)
+        family = ProcessTree(self._clock, pid)
+        greedy = False
+
+        def over() -> bool:
+            nonlocal greedy
+            if not process.exited and memory_bytes is not None:
+                greedy = sum(one.memory_bytes for one in family.alive()) > memory_bytes
+            return process.exited or greedy
+
+        try:
+            on_start(pid)
+            deadline = self._clock.seconds() + seconds
+            pause = None if memory_bytes is None else MEMORY_LOOK_SECONDS
+            in_time = await changes.until(over, deadline, pause)
+        finally:
+            await to_the_end(self._end(family, process, changes))
+        written.end()
+        fault = _fault(process, in_time, seconds)
+        if greedy and memory_bytes is not None:
+            fault = f"used more than {memory_bytes / 1e9:.1f} GB of memory"
+        return CommandResult(fault, tuple(written.last))
+
+    async def run_hook(
+        self, argv: tuple[str, ...], env: Mapping[str, str], stdin: bytes, seconds: float
+    ) -> str:
+        """Run an administrator's command as the service's user; see :class:`~.RunCommand`."""
+        try:
+            account = accounts.find(None, None)
+            own = {"HOME": account.home, "USER": account.name, "LOGNAME": account.name}
+            system = {name: text for name, text in os.environ.items() if INHERITED.fullmatch(name)}
+            env = {"PATH": SYSTEM_PATH, **system, **own, **env}
+            command = ResolvedCommand(argv, "/", account)
+            done = await self.run(command, env, seconds=seconds, stdin=stdin)
+        except OodError as error:
+            return error.message
+        detail = f": {done.lines[-1]}" if done.lines else ""
+        return f"{argv[0]} {done.fault}{detail}" if done.fault else ""
+
+    async def _end(self, family: ProcessTree, process: RootProcess, changes: Condition) -> None:
+        """End remaining processes, including detached children."""
+        deadline = self._clock.seconds() + STOP_SECONDS
+        await family.end(signal.SIGTERM, deadline, lambda: process.exited)
+        deadline = self._clock.seconds() + LAST_WORDS_SECONDS
+        await changes.until(lambda: process.ended, deadline)
+
+
+def _stand_back(pid: int) -> None:
+    """Lower the priority of a process and its future children."""
+    with suppress(OSError):  # it has exited already
+        os.setpriority(os.PRIO_PROCESS, pid, NICENESS)
+        with open(f"/proc/{pid}/oom_score_adj", "w", encoding="ascii") as file:
+            file.write(str(OUT_OF_MEMORY_SCORE))
+
+
+def _fault(process: RootProcess, in_time: bool, seconds: float) -> str:
+    if not in_time:
+        whole = f"{seconds:g} seconds" if seconds < 60 else f"{seconds / 60:g} minutes"
+        return f"{TOO_SLOW} {whole}"
+    if process.signal is not None:
+        return f"was killed by {signal.Signals(process.signal).name}"
+    return f"exited with status {process.code}" if process.code else ""

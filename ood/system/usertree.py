@@ -1,0 +1,323 @@
+"""Directories that belong to an app's user, changed by a service that may be root.
+
+That user may put symbolic links anywhere, at any moment.  So every step down a path opens one
+directory, never a link, and works on names in that directory.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import errno
+import os
+import secrets
+import shutil
+import stat
+import zlib
+from collections.abc import Iterator
+from contextlib import AbstractContextManager, contextmanager, suppress
+from itertools import chain, count
+from pathlib import Path
+from typing import NamedTuple
+
+from ood.common import userfiles
+from ood.model.written import Version
+from ood.system.accounts import SystemUser
+
+DIRECTORY_MODE = 0o750
+"""Mode of new directories: only the app may read its data."""
+FILE_MODE = 0o640
+PIECE_BYTES = 1 << 20
+"""Size of the chunks in which files are compared."""
+BLOCKED = frozenset({errno.EEXIST, errno.ENOTDIR, errno.ELOOP})
+"""Errors that mean that a file or link is in the way."""
+
+_RENAME_EXCHANGE = 2
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+class Owner(NamedTuple):
+    uid: int
+    gid: int
+
+
+def give_all(top: Path, before: Owner, after: Owner) -> None:
+    """Change the owner and group of everything in ``top``, except other users' files."""
+    handle = os.open(top, userfiles.DIRECTORY_FLAGS)
+    try:
+        # The top comes last, because its owner tells whether anything is left to do.
+        for _, inner, names, directory in os.fwalk(".", topdown=False, dir_fd=handle):
+            for name in (*inner, *names, "."):
+                with suppress(FileNotFoundError):  # the app is running
+                    _give(name, directory, before, after)
+    finally:
+        os.close(handle)
+
+
+def _give(name: str, directory: int, before: Owner, after: Owner) -> None:
+    descriptor = os.open(name, userfiles.PATH_FLAGS, dir_fd=directory)
+    try:
+        status = os.fstat(descriptor)
+        if status.st_uid != before.uid and status.st_nlink > 1 and stat.S_ISREG(status.st_mode):
+            return  # a hard link, possibly to a file outside the tree
+        uid = after.uid if status.st_uid == before.uid else status.st_uid
+        gid = after.gid if status.st_gid == before.gid else status.st_gid
+        if (uid, gid) != (status.st_uid, status.st_gid):
+            os.chown(
+                f"/proc/self/fd/{descriptor}", uid, gid
+            )  # the name may refer to another file now
+    finally:
+        os.close(descriptor)
+
+
+def change_owner(directory: Path, uid: int, gid: int | None = None) -> int:
+    """Give a directory and its owner's files to another user; return the previous owner.
+
+    :param gid: the new group; None keeps the old one.
+    """
+    status = directory.stat(follow_symlinks=False)
+    before = Owner(status.st_uid, status.st_gid)
+    after = Owner(uid, before.gid if gid is None else gid)
+    if after != before:
+        give_all(directory, before, after)
+    return before.uid
+
+
+class Tree:
+    """A directory tree that is accessed through an open directory.
+
+    :param top: root of the tree; only ood's user can change this path.
+    :param below: the directory, relative to ``top``.
+    :param owner: owner of everything created here.
+    :ivar path: path of the directory.
+    """
+
+    def __init__(self, top: Path, owner: SystemUser, below: str = "") -> None:
+        self.path = top / below
+        self._owner = owner
+        self._handle = os.open(top, userfiles.DIRECTORY_FLAGS)
+        for name in filter(None, below.split("/")):
+            parent = self._handle
+            try:
+                self._handle = os.open(name, userfiles.DIRECTORY_FLAGS, dir_fd=parent)
+            finally:
+                os.close(parent)
+
+    def __enter__(self) -> Tree:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        os.close(self._handle)
+
+    @contextmanager
+    def parent(self, path: str, *, make: bool = False) -> Iterator[tuple[int, str]]:
+        """Yield the open parent directory of ``path``, and the name in it.
+
+        :param make: whether to create missing directories.
+        :raises OSError: a directory is missing, or is a link.
+        """
+        *directories, last = path.split("/")
+        handle = os.dup(self._handle)
+        try:
+            for name in directories:
+                if make:
+                    self._make(handle, name)
+                inner = os.open(name, userfiles.DIRECTORY_FLAGS, dir_fd=handle)
+                os.close(handle)
+                handle = inner
+            yield handle, last
+        finally:
+            os.close(handle)
+
+    def _make(self, handle: int, name: str) -> None:
+        with suppress(FileExistsError), self._as_owner_of(handle):
+            os.mkdir(name, DIRECTORY_MODE, dir_fd=handle)
+
+    def _as_owner_of(self, handle: int) -> AbstractContextManager[None]:
+        """Act as the directory's owner: a chown after creating a file could hit another file."""
+        uid, owner = os.fstat(handle).st_uid, self._owner
+        same = uid == owner.uid
+        return userfiles.acting_as(owner.identity if same else userfiles.identity_of(uid))
+
+    def files(self) -> dict[str, Version]:
+        """Return all files, links and empty directories.
+
+        :raises OSError: a directory can't be read.
+        """
+        found: dict[str, Version] = {}
+        for directory, inner, names, handle in os.fwalk(".", onerror=_raise, dir_fd=self._handle):
+            prefix = f"{directory}/".removeprefix("./")
+            if prefix and not inner and not names:
+                found[prefix] = (os.fstat(handle).st_mtime_ns, 0)
+            for name in (*inner, *names):
+                if (version := _version(handle, name)) is not None:
+                    found[prefix + name] = version
+        return found
+
+    def version(self, path: str) -> Version | None:
+        """Return the version of a file or link; None for anything else."""
+        with _IfReachable(), self.parent(path) as (handle, name):
+            return _version(handle, name)
+        return None
+
+    def status(self, path: str) -> os.stat_result | None:
+        """Return the status of ``path`` itself; None if it is missing, or behind a link."""
+        with _IfReachable(), self.parent(path) as (handle, name):
+            return os.stat(name, dir_fd=handle, follow_symlinks=False)
+        return None
+
+    def is_real(self, path: str) -> bool:
+        """Whether there is a file or directory at ``path``, not a link."""
+        status = self.status(path)
+        return status is not None and not stat.S_ISLNK(status.st_mode)
+
+    def is_directory(self, path: str) -> bool:
+        status = self.status(path)
+        return status is not None and stat.S_ISDIR(status.st_mode)
+
+    def names(self, directory: str) -> list[str]:
+        with self.parent(f"{directory}/") as (handle, _):
+            return sorted(os.listdir(handle))
+
+    def link_text(self, path: str) -> str | None:
+        """Return the target of a link; None for anything else."""
+        with _IfReachable(), self.parent(path) as (handle, name):
+            return os.readlink(name, dir_fd=handle)
+        return None
+
+    def relative(self, path: str, target: Path) -> str:
+        """Return the text for a link at ``path`` that leads to ``target``."""
+        return os.path.relpath(target, (self.path / path).parent)
+
+    @contextmanager
+    def _pinned(self, path: str) -> Iterator[Path | None]:
+        """Yield a path to a regular file that nobody can redirect; None for anything else."""
+        with self.parent(path) as (handle, name):
+            descriptor = os.open(name, userfiles.PATH_FLAGS, dir_fd=handle)
+        try:
+            is_file = stat.S_ISREG(os.fstat(descriptor).st_mode)
+            yield Path(f"/proc/self/fd/{descriptor}") if is_file else None
+        finally:
+            os.close(descriptor)
+
+    def head(self, path: str, size: int) -> bytes:
+        """Return the first bytes of a regular file; none for anything else."""
+        with _IfReachable(), self._pinned(path) as pinned:
+            if pinned is not None:
+                with pinned.open("rb") as file:
+                    return file.read(size)
+        return b""
+
+    def has_same(self, path: str, other: Tree, other_path: str) -> bool:
+        """Whether two files have the same content, or two links the same target."""
+        with _IfReachable(), self._pinned(path) as first, other._pinned(other_path) as second:
+            if first is not None and second is not None:
+                return first.samefile(second) or _equal(first, second)
+        text = self.link_text(path)
+        return text is not None and text == other.link_text(other_path)
+
+    def make_directory(self, path: str) -> None:
+        with self.parent(path, make=True) as (handle, name):
+            self._make(handle, name)
+
+    def write(self, path: str, data: bytes, *, mode: int = FILE_MODE) -> None:
+        """Create a file and its parent directories.
+
+        :raises FileExistsError: ``path`` already exists.
+        """
+        flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
+        with self.parent(path, make=True) as (handle, name):
+            with self._as_owner_of(handle):
+                descriptor = os.open(name, flags, mode, dir_fd=handle)
+            with open(descriptor, "wb") as file:
+                file.write(data)
+
+    def take(self, other: Tree, path: str, to: str | None = None) -> None:
+        """Move ``path`` from the tree ``other`` to the path ``to``, by default the same."""
+        with other.parent(path) as (from_, name), self.parent(to or path, make=True) as (into, new):
+            os.rename(name, new, src_dir_fd=from_, dst_dir_fd=into)
+
+    def take_linked(self, other: Tree, path: str, to: str) -> None:
+        """Like :meth:`take`, and leave a link; a running app never finds ``path`` missing."""
+        text = other.relative(path, self.path / to)
+        self.symlink(to, text)
+        with other.parent(path) as (from_, name), self.parent(to) as (into, new):
+            if _exchange(from_, name, into, new):
+                return
+        self.remove(to)
+        self.take(other, path, to)
+        with suppress(FileExistsError):  # the app has created it again, which is found later
+            other.symlink(path, text)
+
+    def symlink(self, path: str, text: str) -> None:
+        """Create a link and its parent directories.
+
+        :raises FileExistsError: ``path`` already exists.
+        """
+        with self.parent(path, make=True) as (handle, name), self._as_owner_of(handle):
+            os.symlink(text, name, dir_fd=handle)
+
+    def join(self, other: Tree, path: str, to: str, *, replace: bool = False) -> None:
+        """Hard-link ``path`` from the tree ``other`` to the path ``to``.
+
+        :raises FileExistsError: ``to`` exists, and isn't to be replaced.
+        """
+        with other.parent(path) as (from_, name), self.parent(to, make=True) as (into, new):
+            fresh = f".ood-{secrets.token_hex(8)}.tmp" if replace else new
+            os.link(name, fresh, src_dir_fd=from_, dst_dir_fd=into, follow_symlinks=False)
+            if replace:
+                os.rename(fresh, new, src_dir_fd=into, dst_dir_fd=into)
+
+    def unused(self, path: str) -> str:
+        """Return ``path``, or a similar one if it exists."""
+        candidates = chain((path,), (f"{path}.{number}" for number in count(1)))
+        return next(candidate for candidate in candidates if self.status(candidate) is None)
+
+    def remove(self, path: str) -> None:
+        """Remove a file, link or whole directory, if it exists."""
+        with suppress(FileNotFoundError), self.parent(path) as (handle, name):
+            try:
+                os.unlink(name, dir_fd=handle)
+            except IsADirectoryError:
+                shutil.rmtree(f"/proc/self/fd/{handle}/{name}")
+
+
+class _IfReachable:
+    """Skips the rest of a block whose path is missing, behind a link, or of the wrong kind."""
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> bool:
+        unreachable = {errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.EINVAL}
+        return isinstance(error, OSError) and error.errno in unreachable
+
+
+def _raise(error: OSError) -> None:
+    with _IfReachable():  # the app is running
+        raise error
+
+
+def _version(handle: int, name: str) -> Version | None:
+    with _IfReachable():
+        status = os.stat(name, dir_fd=handle, follow_symlinks=False)
+        if stat.S_ISREG(status.st_mode):
+            return status.st_mtime_ns, status.st_size
+        if stat.S_ISLNK(status.st_mode):
+            target = os.fsencode(os.readlink(name, dir_fd=handle))
+            return status.st_mtime_ns, -1 - zlib.crc32(target)
+    return None
+
+
+def _equal(first: Path, second: Path) -> bool:
+    with first.open("rb") as left, second.open("rb") as right:
+        while (piece := left.read(PIECE_BYTES)) == right.read(PIECE_BYTES):
+            if not piece:
+                return True
+    return False
+
+
+def _exchange(first: int, first_name: str, second: int, second_name: str) -> bool:
+    """Swap two entries atomically; return False if the system can't."""
+    rename = getattr(_libc, "renameat2", None)
+    names = os.fsencode(first_name), os.fsencode(second_name)
+    return rename is not None and rename(first, names[0], second, names[1], _RENAME_EXCHANGE) == 0

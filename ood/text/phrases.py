@@ -1,0 +1,8 @@
+"""Phrases in the output of sites' programs."""
+
+UNSET_VARIABLE = (
+    r"\b(?!ERR_)([A-Z][A-Z0-9]*_[A-Z0-9_]+) (?:is |was |must be |has to be |needs to be )?"
+    r"(?:not |un)?(?:required|set|defined|missing|provided|specified|empty)\b"
+    r"|[Mm]issing (?:required )?(?!ERR_)([A-Z][A-Z0-9]*_[A-Z0-9_]+)"
+)
+"""Phrases with which programs report an unset environment variable."""

@@ -1,0 +1,106 @@
+"""Replaces ood's program within the same process, so that its children remain its children.
+
+The new version gets the state of workers and their descriptors in memory. It is tested first, since
+there is no way back.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from collections.abc import MutableMapping
+from pathlib import Path
+
+import msgspec
+from twisted.logger import Logger
+
+from ood.common.descriptors import file_with
+from ood.common.programs import run_program
+from ood.errors import UnavailableError
+from ood.procmon.fdstore.store import FdStore
+from ood.procmon.upgrade import Inheritance
+
+VARIABLE = "OOD_INHERITANCE"
+"""Environment variable with the descriptor of the inherited state."""
+TRIAL_SECONDS = 30.0
+"""Time for the new version to load and to read the configuration."""
+
+
+_log = Logger(namespace="ood")
+
+
+class NewVersionError(UnavailableError):
+    """The installed version doesn't start."""
+
+    code = "new_version"
+
+
+def inherited(environ: MutableMapping[str, str]) -> Inheritance | None:
+    """Return the state that an earlier version left to this process, if any."""
+    number = environ.pop(VARIABLE, "")
+    if not number:
+        return None
+    with open(int(number), "rb") as file:
+        left = msgspec.msgpack.decode(file.read(), type=Inheritance)
+    for descriptor in left.descriptors():
+        os.set_inheritable(descriptor, False)
+    return left
+
+
+def taken_over(fdstore: FdStore, left: Inheritance | None, run: Path) -> Inheritance:
+    """Return the inherited state when a service begins.
+
+    :param fdstore: replaces the previous store.
+    :param left: the state that an earlier version left to this process, if any.
+    :param run: the run directory, which leads to the state of a killed service.
+    """
+    if left is None:
+        left = fdstore.left_by_killed(run)
+        if left.workers:
+            _log.info(
+                "the previous ood was killed; {count} workers are still running",
+                count=len(left.workers),
+            )
+    if left.store is not None:
+        fdstore.supersede(left.store)
+    return left
+
+
+def exec_next(left: Inheritance, environ: dict[str, str]) -> None:
+    """Execute the installed version; never returns unless it raises.
+
+    :param environ: the environment with which this process was started.
+    :raises OSError: it can't be executed.
+    """
+    memory = file_with(msgspec.msgpack.encode(left))
+    for descriptor in (memory, *left.descriptors()):
+        os.set_inheritable(descriptor, True)
+    arguments = [sys.executable, *sys.orig_argv[1:]]
+    os.execve(sys.executable, arguments, {**environ, VARIABLE: str(memory)})  # noqa: S606
+
+
+def check_foreground() -> None:
+    """Check whether this process can be replaced.
+
+    :raises UnavailableError: ood runs as a twistd daemon, without ``--nodaemon``.
+    """
+    if not {"-n", "--nodaemon"} & {*sys.orig_argv}:
+        reason = "ood runs as a twistd daemon, and can't be updated in place"
+        raise UnavailableError(reason, "restart it; only a systemd service is updated in place")
+
+
+def check_next(home: str) -> None:
+    """Test the installed version; blocks.
+
+    :raises NewVersionError: it doesn't load, or can't read the configuration in ``home``.
+    """
+    command = [sys.executable, "-m", "ood.service", home]
+    try:
+        done = run_program(command, env=os.environ, cwd=".", timeout=TRIAL_SECONDS)
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise NewVersionError(f"the new version of ood can't be run: {error}") from None
+    if done.returncode:
+        lines = done.stderr.strip().splitlines()
+        reason = lines[-1] if lines else f"status {done.returncode}"
+        raise NewVersionError(f"the new version of ood doesn't start: {reason}")

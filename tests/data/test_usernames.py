@@ -1,0 +1,24 @@
+"""Names of the system users that ood creates for apps."""
+
+from __future__ import annotations
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from ood.data.core.usernames import NAME_LENGTH_MAX, choose
+
+
+class UserNameTests(SynchronousTestCase):
+    def test_same_app_in_many_homes(self) -> None:
+        """Apps of the same name in different homes get distinct users, and each finds its own
+        again.
+        """
+        for app in ("shop", "www.shop.example", "a-very-long-name-of-an-app.example.com"):
+            homes: dict[str, str] = {}
+            for number in range(6):
+                home = f"/srv/{number}/apps/{app}/data"
+                name, exists = choose(app, home, homes.get)
+                self.assertFalse(exists)
+                self.assertNotIn(name, homes)
+                self.assertLessEqual(len(name), NAME_LENGTH_MAX)
+                homes[name] = home
+                self.assertEqual(choose(app, home, homes.get), (name, True))

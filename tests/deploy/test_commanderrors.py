@@ -1,0 +1,128 @@
+"""Diagnosing a failed build command from its output."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from ood.deploy.core.commanderrors import LINES_KEPT, CommandErrors
+
+
+def heard(lines: Iterable[str]) -> CommandErrors:
+    result = CommandErrors()
+    for line in lines:
+        result.take(line)
+    return result
+
+
+class CommandErrorsTests(SynchronousTestCase):
+    def test_reasons(self) -> None:
+        """Known error messages map to a reason, and others to none."""
+        for line, reason in (
+            ("npm error code ENOSPC", "the disk is full"),
+            ("fatal: couldn't find remote ref v9", "no such branch"),
+            ("git@x: Permission denied (publickey).", "has no access to the repository"),
+            ("fatal: detected dubious ownership in repository", "another user"),
+            ("cp: cannot open 'x': Permission denied", "doesn't have permission"),
+            ("npm error code EUSAGE", "don't match"),
+            (" ERR_PNPM_OUTDATED_LOCKFILE  Cannot install with it", "don't match"),
+            ("Host key verification failed.", "SSH key"),
+            ("fatal: unable to access 'x': Couldn't connect to server", "can't be reached"),
+            (
+                "npm error Installation error: getaddrinfo ENOTFOUND github.com",
+                "github.com can't be",
+            ),
+            ("fatal: Could not resolve host: git.example.com", "git.example.com can't be reached"),
+            ("ssh: Could not resolve hostname git.example: Temporary", "git.example can't be"),
+            ("was not created successfully because ensurepip is not", "virtual environment"),
+            ("sh: 1: tsc: not found", "is not in package.json"),
+            ("sh: 1: vite: Permission denied", "is not in package.json"),
+            ("sh: 1: ./build.sh: Permission denied", "doesn't have permission"),
+            ("error Error: https://r.example/a.tgz: ESOCKETTIMEDOUT", "can't be reached"),
+            ('Could not resolve "../ui/Card" from "src/Game.jsx"', "differs in case"),
+            ("npm error code E404", "is not in the registry"),
+            ("npm error gyp ERR! stack Error: not found: make", "no compiler"),
+            ("gyp ERR! stack Error: Could not find any Python installation to use", "no compiler"),
+            ("npm error a.cc:1: error: 'X' is not a member of 'v8::Isolate'", "version of Node"),
+            ("make: g++: No such file or directory", "no compiler"),
+            (
+                "ValueError: invalid mode: 'rU' while trying to load binding.gyp",
+                "too new to compile",
+            ),
+            ("Error: SHOP_KEY is required", "variable that is not set: SHOP_KEY"),
+        ):
+            self.assertIn(reason, heard(["first", line]).explain()[0])
+        self.assertEqual(heard(["first", "boom"]).explain(), ("", "see the lines above"))
+
+    def test_stack(self) -> None:
+        """A long stack trace doesn't push out the error line."""
+        told = heard(
+            ["Error: no fonts", *["    at async load (a.js:1:2)"] * 2 * LINES_KEPT, "done"]
+        )
+        self.assertEqual((told.lines[0], told.explain()[0]), ("Error: no fonts",) * 2)
+
+    def test_older_node(self) -> None:
+        """When an addon doesn't compile, the hint suggests the previous Node version."""
+        error = "npm error a.cc:1: error: 'X' is not a member of 'v8::Isolate'"
+        for line, older in (("gyp ERR! node -v v18.20.8", 16), ("gyp info using node@23.1.0", 22)):
+            self.assertIn(f"--node {older},", heard([error, line]).explain()[1])
+
+    def test_other_node(self) -> None:
+        """The hint has the Node version that a package requires, for npm, yarn and pnpm."""
+        for lines in (
+            (
+                'error cookie@2.0.2: The engine "node" is incompatible with this module. '
+                'Expected version ">=22". Got "20.18.0"',
+            ),
+            ("npm error code EBADENGINE", 'npm error notsup Required: {"npm":">=9","node":">=22"}'),
+            (" ERR_PNPM_UNSUPPORTED_ENGINE  Unsupported environment", "Expected version: >=22"),
+        ):
+            self.assertIn("ood config -a APP -s node '>=22'", heard(lines).explain()[1])
+
+    def test_variable(self) -> None:
+        """The hint has the command that sets the variable the build is missing."""
+        for lines in (
+            ("error Error: Failed to replace env in config: ${NPM_TOKEN}",),
+            ("The following environment variables are not defined:", " -  NPM_TOKEN"),
+            ("error: Environment variable not found: NPM_TOKEN.", "  -->  schema.prisma:9"),
+        ):
+            reason, hint = heard(lines).explain()
+            self.assertTrue(reason.endswith("that is not set: NPM_TOKEN"), reason)
+            self.assertIn("--env NPM_TOKEN=VALUE", hint)
+        reason, hint = heard(["Missing env"]).explain()
+        self.assertTrue(reason.endswith("that is not set"), reason)
+        self.assertIn("_authToken", heard(["npm error code E401"]).explain()[1])
+
+    def test_conflict(self) -> None:
+        """npm's error code stays the first line, however much output follows."""
+        result = heard(["npm error code ERESOLVE", *["npm error   peer x"] * 50])
+        self.assertEqual(result.lines[0], "npm error code ERESOLVE")
+        self.assertIn("conflicting versions", result.explain()[0])
+
+    def test_options(self) -> None:
+        """The usage text that npm prints after an error hides neither the error nor the reason."""
+        missing = [f"npm error Missing: p{number}@1.0.0 from lock file" for number in range(50)]
+        options = [f"npm error   --option-{number}" for number in range(80)]
+        result = heard(
+            [
+                "npm error code EUSAGE",
+                *missing,
+                "npm error Usage:",
+                *options,
+                'npm error Run "npm help ci" for more info',
+                "npm error A complete log of this run can be found in: /x",
+            ]
+        )
+        self.assertIn("don't match", result.explain()[0])
+        self.assertEqual(result.lines[0], "npm error code EUSAGE")
+        self.assertEqual(result.lines[-2], missing[-1])
+        self.assertEqual(len(result.lines), LINES_KEPT + 1)
+
+    def test_last_lines_first(self) -> None:
+        """Early lines count only if they are errors and no later line gives a reason."""
+        rest = ["x"] * LINES_KEPT
+        self.assertEqual(heard(["warning: EACCES", *rest]).explain()[0], "")
+        result = heard(["npm error code EUSAGE", *rest, "npm error ENOSPC"])
+        self.assertEqual(result.explain()[0], "the disk is full")
+        self.assertEqual(result.lines[-1], "npm error ENOSPC")

@@ -1,0 +1,78 @@
+"""Private repositories, served by a real sshd that the test starts."""
+
+from __future__ import annotations
+
+import getpass
+import os
+import shutil
+import socket
+import subprocess
+from unittest import skipUnless
+
+from msgspec import structs
+
+from ood.errors import ReleaseError
+from tests.deploy.test_releases import ReleasesCase, run
+from tests.procmon.support import until
+from tests.support.ports import free_port
+
+SSHD = shutil.which("sshd", path="/usr/sbin:/usr/local/sbin")
+
+
+def _answers(port: int) -> bool:
+    with socket.socket() as sock:
+        return sock.connect_ex(("127.0.0.1", port)) == 0
+
+
+@skipUnless(SSHD and shutil.which("ssh-keygen"), "there is no sshd")
+class DeployKeyTests(ReleasesCase):
+    async def serve(self) -> str:
+        """Start an sshd with no authorized keys; return the repository's URL."""
+        port = free_port()
+        host_key, self.known = self.directory / "host", self.directory / "authorized"
+        command = ("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(host_key))
+        subprocess.run(command, check=True)
+        config = self.write(
+            "sshd_config",
+            f"ListenAddress 127.0.0.1:{port}\nHostKey {host_key}\nAuthorizedKeysFile {self.known}\n"
+            "StrictModes no\nUsePAM no\nPidFile none\nPermitRootLogin yes\n"
+            "PasswordAuthentication no\nKbdInteractiveAuthentication no\n",
+        )
+        server = subprocess.Popen(
+            [str(SSHD), "-D", "-e", "-f", str(config)], stderr=subprocess.DEVNULL
+        )
+        self.addCleanup(server.wait)
+        self.addCleanup(server.terminate)
+        await until(lambda: _answers(port))
+        return f"ssh://{getpass.getuser()}@127.0.0.1:{port}{self.site}"
+
+    @run
+    async def test_key(self) -> None:
+        """A private repository gets a deploy key, and deploys once that key is authorized.
+
+        The system's ssh-keygen generates the key, even if the app's PATH has another.
+        """
+        own = self.write("bin/ssh-keygen", "#!/bin/sh\nexit 9\n")
+        own.chmod(0o755)
+        env = {"PATH": f"{own.parent}:{os.environ['PATH']}"}
+        self.app = structs.replace(self.app, env=env)
+        identity = ("-c", "user.name=x", "-c", "user.email=x@example.com")
+        for line in ("init -q -b main", "add .", "commit -qm 1"):
+            subprocess.run(("git", "-C", self.site, *identity, *line.split()), check=True)
+        url = await self.serve()
+        error = await self.refused(ReleaseError, source=url)
+        self.assertIn("is private", error.message, error.log)
+        (key,) = error.log
+        self.assertTrue(key.startswith("ssh-ed25519 "))
+        again = await self.refused(ReleaseError, source=url)
+        self.assertEqual(again.log, error.log)
+        self.known.write_text(f"{key}\n")
+        release = await self.made(source=url)
+        self.assertEqual((release / "server.js").read_text(), "// a server")
+        self.assertEqual(list((self.apps / "app").glob("cache-*/deploy-key")), [])
+        keys = self.directory / "keys"
+        self.assertEqual(keys.stat().st_mode & 0o777, 0o700)
+        self.assertEqual(
+            {oct(one.stat().st_mode & 0o077) for one in keys.iterdir() if one.suffix != ".pub"},
+            {"0o0"},
+        )

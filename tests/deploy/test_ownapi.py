@@ -1,0 +1,73 @@
+"""Rewriting the API's address in the built front end of the same site."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+import zlib
+from pathlib import Path
+
+from twisted.trial.unittest import SkipTest, SynchronousTestCase
+
+from ood.deploy.releases.ownapi import REWRITE, ApiAddress
+from ood.detect.core.project import Project
+from ood.errors import SiteWithApi
+from tests.detect.support import Tree, package
+
+SITE = SiteWithApi("client", "server", ("/api",), strip=True, port=5000)
+CODE = 'fetch("http://localhost:5000/x"); fetch("http://localhost:50001/y")'
+
+
+class ApiAddressTests(SynchronousTestCase):
+    """Servers use the API's port, and browsers the site's own address."""
+
+    def setUp(self) -> None:
+        self.address = ApiAddress.read(str(ApiAddress.of(SITE, 3001)))
+
+    def test_variables(self) -> None:
+        """Variables that are exposed to browsers get the site's address."""
+        files = {
+            ".env.example": "API=http://localhost:5000/v1\nPUBLIC_API=http://localhost:5000\n",
+            "nuxt.config.ts": "runtimeConfig: { public: { apiBase: 'http://localhost:5000/v1' } }",
+        }
+        project = Project(Tree(files))
+        build = {"API": "http://127.0.0.1:3001/v1", "PUBLIC_API": "http://127.0.0.1:3001"}
+        self.assertEqual(self.address.variables(project, ()), build)
+        self.assertEqual(
+            self.address.variables_of_workers(project, ()),
+            {**build, "PUBLIC_API": "{url}/api", "NUXT_PUBLIC_API_BASE": "{url}/api/v1"},
+        )
+        nuxt = Project(Tree({**files, "package.json": package("nuxt")}))
+        self.assertEqual(
+            self.address.variables_of_workers(nuxt, ()),
+            {**build, "PUBLIC_API": "/api", "NUXT_PUBLIC_API_BASE": "/api/v1"},
+        )
+        (text,) = self.address.files(nuxt).values()
+        self.assertIn("'http://127.0.0.1:3001' + event.path.slice(\"/api\".length)", text)
+
+    def test_files(self) -> None:
+        """Built files and their compressed copies are rewritten; Nitro's files keep their size."""
+        node = shutil.which("node")
+        if node is None:
+            raise SkipTest("there is no node")
+        top = Path(self.mktemp())
+        own = 'fetch("/api/x"); fetch("http://localhost:50001/y")'
+        wanted = {
+            "build/client/a.js": own,
+            ".next/server/page.html": own,
+            ".next/server/a.js": CODE.replace("localhost:5000/", "127.0.0.1:3001/"),
+            "src/a.js": CODE,
+        }
+        names = (*wanted, ".output/public/a.js", "build/client/a.js.gz")
+        for name in names:
+            (top / name).parent.mkdir(parents=True, exist_ok=True)
+            (top / name).write_text(CODE)
+        command = (node, "-e", REWRITE, *self.address.arguments)
+        subprocess.run(command, cwd=top, check=True)
+        self.assertEqual({name: (top / name).read_text() for name in wanted}, wanted)
+        packed = (top / "build/client/a.js.gz").read_bytes()
+        self.assertEqual(zlib.decompress(packed, 31).decode(), own)
+        padded = (top / ".output/public/a.js").read_text()
+        self.assertEqual(len(padded), len(CODE))
+        self.assertEqual(re.sub(r"/\.\.?(?=/)", "", padded), own)

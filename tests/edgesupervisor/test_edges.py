@@ -1,0 +1,88 @@
+"""Connections that come back from workers while there is no edge."""
+
+from __future__ import annotations
+
+import os
+import socket
+from unittest.mock import Mock
+
+from twisted.internet.error import ConnectionDone
+from twisted.internet.task import Clock
+from twisted.internet.testing import MemoryReactor
+from twisted.python.failure import Failure
+from twisted.trial.unittest import SynchronousTestCase
+
+from ood.edgesupervisor.edges import Edges
+from ood.model.document import App, Document, Settings
+from ood.proxy import messages as m
+
+
+class EdgesCase(SynchronousTestCase):
+    """Fake edges without processes."""
+
+    def setUp(self) -> None:
+        self.reactor = MemoryReactor()
+        self.launched: list[socket.socket] = []
+
+    def launch(self, sock: socket.socket, _begin: m.Begin) -> Mock:
+        self.launched.append(sock.dup())
+        self.addCleanup(self.launched[-1].close)
+        return Mock()
+
+    def edges(self, kept: dict[int, str]) -> Edges:
+        launch = Mock(side_effect=self.launch, pid=1)
+        self.parts = parts = Mock()
+        parts.certificates.validations.return_value = ((), {})
+        parts.certificates.served.return_value = ({}, [])
+        parts.pushes.return_value = {}
+        begin = m.Begin(0, b"", (0, 0), 100)
+        made = Edges(
+            self.reactor, Clock(), launch, parts, http=[], https=[], begin=begin, kept=kept
+        )
+        made.converge(Document(settings=Settings(edges=1)))
+        made.startService()
+        return made
+
+
+class KeptTests(EdgesCase):
+    """Handing over from one version of ood to the next."""
+
+    def test_renewal(self) -> None:
+        """A connection returned after the old edges retired reaches a new edge."""
+        old = self.edges({})
+        old.retire()
+        client, given = socket.socketpair()
+        self.addCleanup(client.close)
+        old.adopt("site", given)
+        (descriptor,) = old.kept
+        self.assertEqual(old.kept[descriptor], "")
+        self.edges(old.kept)
+        self.launched[-1].setblocking(False)
+        _, descriptors, _, _ = socket.recv_fds(self.launched[-1], 1 << 16, 10)
+        while not descriptors:
+            _, descriptors, _, _ = socket.recv_fds(self.launched[-1], 1 << 16, 10)
+        os.write(descriptors[0], b"it lives")
+        self.assertEqual(client.recv(100), b"it lives")
+        os.close(descriptors[0])
+        for link in [*self.reactor.getReaders()]:
+            link.connectionLost(Failure(ConnectionDone()))
+
+
+class ReceivedTests(EdgesCase):
+    """Messages from a compromised edge."""
+
+    def test_unknown_apps(self) -> None:
+        """Log lines and counts for unknown apps are dropped."""
+        edges = self.edges({})
+        edges.converge(Document(apps={"shop": App(running=False)}, settings=Settings(edges=1)))
+        parts, edge = self.parts, Mock(number=1)
+        for app in ("../../etc/cron.d", "", "shop"):
+            edges.received(edge, m.AccessLines(app, ((-1, b"line"),), 0))
+            edges.received(edge, m.AppLogLine(app, "text"))
+            edges.received(edge, m.Counted(m.Totals(), (m.AppCounts(app, 1, {}, {}),)))
+        parts.remark.assert_called_once_with("shop", "text")
+        parts.counts.add_lines.assert_called_once()
+        counted = [
+            one.app for call in parts.counts.add_counts.mock_calls for one in call.args[1].apps
+        ]
+        self.assertEqual(counted, ["", "shop"])

@@ -1,0 +1,82 @@
+"""The state that is sent to edges, and what is withheld."""
+
+from __future__ import annotations
+
+import socket
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from ood.edgesupervisor.edges import RedactedSites
+from ood.edgesupervisor.sync import EdgeSync
+from ood.model.document import App, Document, Settings
+from ood.proxy import messages as m
+from ood.proxy.state import EdgeState, Port, Update
+
+
+class Edge:
+    """A fake edge that applies the updates it receives."""
+
+    def __init__(self, number: int) -> None:
+        self.number = number
+        self.state = EdgeState()
+        self.updates = 0
+
+    def send(self, message: m.ToEdge, descriptor: int = -1) -> None:
+        assert isinstance(message, Update)
+        assert bool(message.changed.ports) == (descriptor >= 0)
+        self.updates += 1
+        self.state.apply(message)
+
+
+class SyncTests(SynchronousTestCase):
+    def test_edges(self) -> None:
+        """Each edge gets each change once, and a new edge gets the full state."""
+        early, late = Edge(1), Edge(2)
+        edges = [early]
+        sync = EdgeSync(lambda: edges)
+        sites = {"shop": App(port=3000), "docs": App(port=3001)}
+        self.assertTrue(sync.replace(sites=sites))
+        self.assertFalse(sync.replace(sites=dict(sites)))
+        with socket.socket() as kept, socket.socket() as closed:
+            sync.listen(kept, "shop")
+            sync.listen(closed, "docs")
+            sync.unlisten(closed)
+            self.assertEqual(early.updates, 4)
+            sync.greet(late)
+            self.assertEqual(late.state.ports, {})
+            sync.open_ports(late)
+            self.assertEqual(late.state.ports, {kept.fileno(): Port(0, "shop")})
+        self.assertEqual((early.state, late.state), (sync.state, sync.state))
+        edges.append(late)
+        sync.send(Update(EdgeState(loads={1: 2})), but=late)
+        self.assertEqual((early.state.loads, late.state.loads), ({1: 2}, {}))
+
+
+class ShownTests(SynchronousTestCase):
+    def test_secrets(self) -> None:
+        """Secrets that only the service and the app need aren't sent to edges."""
+        secret = "s3cret"
+        app = App(
+            source=f"https://{secret}@git.example/shop",
+            env={"KEY": secret},
+            args=(secret,),
+            origins={"env.KEY": secret},
+            headers={"X-Shop": "yes"},
+        )
+        settings = Settings(acme_dns_hook=(secret,), trusted_proxies=("10.0.0.1",))
+        redacted = RedactedSites().redacted(Document(settings=settings, apps={"shop": app}))
+        self.assertNotIn(secret, repr(redacted))
+        self.assertEqual(redacted.apps["shop"].headers, {"X-Shop": "yes"})
+        self.assertEqual(redacted.settings.trusted_proxies, ("10.0.0.1",))
+
+
+class AbsentTests(SynchronousTestCase):
+    def test_absent(self) -> None:
+        """To edges, an app whose files are absent looks like a Node app without workers."""
+        sites = RedactedSites()
+        document = Document(apps={"docs": App(cwd="/srv/docs", type="static", domains=("a.b",))})
+        self.assertEqual(sites.redacted(document), document)
+        sites.absent = frozenset({"docs", "gone"})
+        (redacted,) = sites.redacted(document).apps.values()
+        self.assertEqual(redacted.type, "node")
+        self.assertEqual(redacted.hosts("docs"), document.apps["docs"].hosts("docs"))
