@@ -14,7 +14,13 @@ from pathlib import Path
 import msgspec
 
 from ood.backups.context import SETTINGS_FILE, BackupContext, Progress, write_gaps
-from ood.backups.core.snapshots import Snapshot, expired_snapshots, settings_tags, site_tags
+from ood.backups.core.snapshots import (
+    Snapshot,
+    expired_snapshots,
+    last_snapshots,
+    settings_tags,
+    site_tags,
+)
 from ood.backups.errors import BackupError, IncompleteError, NoRoomError
 from ood.backups.failures import SETTINGS, Failures, disk_errors
 from ood.backups.restic import Restic
@@ -77,6 +83,7 @@ class _Backup:
         self._restic = restic
         self._space = context.repositories.disk_space(context.place)
         self._time = time
+        self._deleted = context.record.record.deleted
         self._failures = Failures()
         self._gaps: dict[str, tuple[Gap, ...]] = {}
 
@@ -177,6 +184,10 @@ class _Backup:
         context = self._context
         if expired := expired_snapshots(earlier, context.apps, self._time):
             await self._restic.forget(expired)
+        remaining = [snapshot for snapshot in earlier if snapshot.id not in expired]
+        if last := last_snapshots(remaining, self._deleted):
+            await self._restic.keep_as_last(last)
+        context.record.change(deleted=context.record.record.deleted - self._deleted)
         policy = _policy(context.store.document.settings)
         if any(isinstance(error, NoRoomError) for error in self._failures.errors.values()):
             await self._restic.retain(*policy)

@@ -16,7 +16,7 @@ import msgspec
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
 from twisted.internet.task import deferLater
 
-from ood.backups.core.snapshots import TAG, Snapshot, parse_snapshot
+from ood.backups.core.snapshots import LAST_TAG, TAG, Snapshot, parse_snapshot
 from ood.backups.diagnosis import INSTALL, SILENT_HINT, error_of
 from ood.backups.errors import BackupError, LockedError, SilentError
 from ood.backups.machine import ThisMachine
@@ -146,10 +146,15 @@ class Restic:
     async def forget(self, snapshots: Sequence[str]) -> None:
         await self._run_locked(["forget", *snapshots], READ)
 
+    async def keep_as_last(self, snapshots: Sequence[str]) -> None:
+        """Exempt snapshots from :meth:`retain`; this changes their IDs."""
+        await self._run_locked(["tag", f"--add={LAST_TAG}", *snapshots], READ)
+
     async def retain(self, *policy: str) -> None:
         """Remove the snapshots that a policy doesn't keep, but only this machine's."""
         own = ("--tag", f"{TAG},{self._machine.origin.tag}")
-        await self._run_locked(["forget", "--group-by", "paths", *own, *policy], READ)
+        kept = (*policy, f"--keep-tag={LAST_TAG}")
+        await self._run_locked(["forget", "--group-by", "paths", *own, *kept], READ)
 
     async def tidy(self) -> None:
         """Remove the remains of an interrupted backup, without needing much space."""

@@ -96,6 +96,7 @@ class Backups(TaskService):
             unanswering=partial(readiness.unanswering, clock, status_of),
         )
         self._clock = clock
+        self._sites = {*store.document.apps}
         self._schedule = Schedule(
             clock,
             repositories.directory / "schedule.json",
@@ -133,6 +134,10 @@ class Backups(TaskService):
         await super().stopService()
 
     def converge(self, document: Document) -> None:
+        record = self._context.record
+        deleted, self._sites = self._sites - {*document.apps}, {*document.apps}
+        if deleted and record.record.place:
+            record.change(deleted=record.record.deleted | deleted)
         if self.running:
             self._schedule.converge(wanted=document.settings.backup_to != OFF)
 

@@ -65,6 +65,22 @@ class BackupTests(BackupCase):
         names = [one.name for one in await here.backups.saved("", "")]
         self.assertEqual(names, ["20260308-013000", "20260306-013000"])
 
+    async def test_new_site_does_not_displace_the_last_backup_of_a_deleted_namesake(self) -> None:
+        here = self.machine()
+        here.store.subscribe(here.backups.converge)
+        await here.change({"backupDaily": 1, "backupWeekly": 0, "backupMonthly": 0})
+        await here.sites.add("shop", SHOP)
+        await here.make()
+        await here.forget("shop")
+        await here.sites.add("shop", {"data/orders": ""})
+        await here.make(days=2)
+        await here.make(days=2)
+        await here.restore("shop", at="2026-03-04")
+        self.assertEqual(here.sites.read("shop"), SHOP)
+        await here.make(days=366)
+        names = [saved.name for saved in await here.backups.saved("", "")]
+        self.assertEqual([name for name in names if name.startswith("20260304")], [])
+
     async def test_new_machine(self) -> None:
         """The recovery key restores everything on a new machine, which takes over the backups."""
         old, new = self.machine(), self.machine()

@@ -57,6 +57,7 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     :ivar error: why the last backup failed; ``fault`` is why its test failed.
     :ivar notified: whether the user was notified of the problem.
     :ivar gaps: what the newest backup of each site lacks; the empty name is for the settings.
+    :ivar deleted: sites that were deleted since the last backup.
     """
 
     since: datetime | None = None
@@ -73,6 +74,7 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     fault_hint: str = ""
     notified: bool = msgspec.field(default=False, name="told")
     gaps: Mapping[str, tuple[Gap, ...]] = {}
+    deleted: frozenset[str] = frozenset()
     restore: UnfinishedRestore | None = None
 
 

@@ -13,6 +13,8 @@ from ood.model.backups import BackupSet, SavedSite
 
 TAG = "ood"
 """Tag of all of ood's snapshots."""
+LAST_TAG = "last"
+"""Tag of a deleted site's last snapshot, which those of a new site by that name don't displace."""
 DELETED_AFTER = timedelta(days=366)
 """Time for which the backups of a deleted site are kept."""
 
@@ -46,6 +48,7 @@ class Snapshot(NamedTuple):
     :ivar site: name of the site; empty for the settings.
     :ivar sites: names of all sites; only with the settings.
     :ivar part_of: the site to which this one belongs; may be empty.
+    :ivar is_last: whether the site was deleted after it.
     """
 
     id: str
@@ -55,6 +58,7 @@ class Snapshot(NamedTuple):
     bytes: int = 0
     sites: tuple[str, ...] = ()
     part_of: str = ""
+    is_last: bool = False
 
 
 def site_tags(site: str, size: int, part_of: str | None) -> tuple[str, ...]:
@@ -83,6 +87,7 @@ def parse_snapshot(plain: Mapping[str, Any]) -> Snapshot | None:
         bytes=int(named.get("bytes", 0)),
         sites=tuple(filter(None, named.get("sites", "").split("/"))),
         part_of=named.get("partOf", ""),
+        is_last=LAST_TAG in tags,
     )
 
 
@@ -148,11 +153,18 @@ def sets_of(snapshots: Sequence[Snapshot]) -> list[BackupSet]:
     ]
 
 
+def last_snapshots(own: Sequence[Snapshot], deleted: Container[str]) -> list[str]:
+    """Return the newest snapshot of each of the ``deleted`` sites."""
+    oldest_first = sorted(own, key=lambda snapshot: snapshot.time)
+    return list({found.site: found.id for found in oldest_first if found.site in deleted}.values())
+
+
 def expired_snapshots(own: Sequence[Snapshot], sites: Container[str], now: datetime) -> list[str]:
     """Return the snapshots of sites that were deleted long ago, to which no other rule applies."""
     recent = {snapshot.site for snapshot in own if now - snapshot.time < DELETED_AFTER}
     return [
         snapshot.id
         for snapshot in own
-        if snapshot.site and snapshot.site not in recent and snapshot.site not in sites
+        if (snapshot.site and snapshot.site not in recent and snapshot.site not in sites)
+        or (snapshot.is_last and now - snapshot.time >= DELETED_AFTER)
     ]
