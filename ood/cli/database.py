@@ -201,7 +201,8 @@ def dump(invocation: Invocation, app: str, file: str | None, engine: str | None)
     if file is None and is_terminal(sys.stdout):
         raise click.UsageError("specify a FILE: a dump can't be written to a terminal")
     program = _program(invocation, app, engine, dumps=True)
-    write_dump(program, file)
+    for doubt in write_dump(program, file):
+        invocation.output.remark(f"Caution: {doubt}")
     for gap in program.get("gaps", ()):
         invocation.output.remark(f"Not in the dump: {gap}")
     if file is not None and not is_stream(file):

@@ -26,6 +26,7 @@ from ood.common.atomic import remedy
 from ood.common.descriptors import content_of, file_with
 from ood.common.system import SYSTEM_PATH
 from ood.errors import OodError
+from ood.model.alterations import ATTEMPTS, altered_tables, doubts
 
 WITH_SECRET = 'secret=/proc/self/fd/$1; shift; exec "$@" 3<"$secret"'  # noqa: S105
 """Shell script that opens the descriptor from which a database client reads its secret."""
@@ -61,23 +62,25 @@ def run_shell(program: Program) -> None:
     _check(program, status, b"")
 
 
-def write_dump(program: Program, file: str | None) -> None:
+def write_dump(program: Program, file: str | None) -> list[str]:
     """Write a dump to a file, which is only replaced by a complete one; None is standard output.
 
+    :return: sentences on what it may lack.
     :raises ProgramError: that failed.
     """
     try:
         if file is None:
-            _dump(program, 1)
+            _dump_once(program, 1)
         elif is_stream(file):
             with open(file, "wb") as stream:
-                _dump(program, stream.fileno())
+                _dump_once(program, stream.fileno())
         else:
             with _replacing(file) as output:
-                _dump(program, output)
+                return _dump_undisturbed(program, output)
     except OSError as error:
         hint = remedy(error, "choose another file")
         raise ProgramError(f"can't write {file or 'the dump'}: {error.strerror}", hint) from None
+    return []
 
 
 def is_stream(file: str) -> bool:
@@ -143,10 +146,41 @@ def _run(program: Program, stdin: int, stdout: int, stderr: int) -> int:
         return client.wait()
 
 
-def _dump(program: Program, output: int) -> None:
+def _dump_once(program: Program, output: int) -> None:
+    if altered := _dump(program, output):
+        reason = f"the dump may lack rows: {', '.join(altered)} changed while it was written"
+        raise ProgramError(reason, "repeat it after the migration, or dump into a FILE")
+
+
+def _dump_undisturbed(program: Program, file: int) -> list[str]:
+    altered: list[str] = []
+    for _ in range(ATTEMPTS):
+        os.ftruncate(file, 0)
+        os.lseek(file, 0, os.SEEK_SET)
+        if not (altered := _dump(program, file)):
+            break
+    return doubts(altered)
+
+
+def _dump(program: Program, output: int) -> list[str]:
+    """Write a dump; return the tables that were altered meanwhile."""
+    before = _layout(program)
+    _run_checked(program, subprocess.DEVNULL, output)
+    return altered_tables(before, _layout(program))
+
+
+def _layout(program: Program) -> list[str]:
+    if not (query := program.get("layout")):
+        return []
+    with open(file_with(query["text"].encode())) as text, open(file_with(b"")) as lines:
+        _run_checked({**program, "arguments": query["arguments"]}, text.fileno(), lines.fileno())
+        return content_of(lines.fileno()).decode(errors="replace").splitlines()
+
+
+def _run_checked(program: Program, stdin: int, stdout: int) -> None:
     errors = file_with(b"")
     try:
-        _check(program, _run(program, subprocess.DEVNULL, output, errors), content_of(errors))
+        _check(program, _run(program, stdin, stdout, errors), content_of(errors))
     finally:
         os.close(errors)
 

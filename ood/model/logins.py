@@ -45,12 +45,20 @@ SECRET_FILE = "/proc/self/fd/3"  # noqa: S105 - a path
 """Path from which a database client reads its secret, an anonymous file."""
 
 
+class LayoutQuery(msgspec.Struct, frozen=True, kw_only=True):
+    """A client and its input, which print a line for each table that changes when it is altered."""
+
+    arguments: tuple[str, ...]
+    text: str
+
+
 class ClientProgram(msgspec.Struct, frozen=True, kw_only=True):
     """A database client, set up with a site's credentials.
 
     :ivar secret: content of :data:`SECRET_FILE`.
     :ivar user: the system user as whom root has to run it; only set in the API's answers.
     :ivar gaps: sentences on what the dump that it writes lacks.
+    :ivar layout: to run before and after a dump, with the same user, variables and secret.
     """
 
     arguments: tuple[str, ...]
@@ -58,6 +66,7 @@ class ClientProgram(msgspec.Struct, frozen=True, kw_only=True):
     secret: str = ""
     user: str = ""
     gaps: tuple[str, ...] = ()
+    layout: LayoutQuery | None = None
 
 
 class Connections(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

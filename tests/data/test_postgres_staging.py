@@ -3,15 +3,19 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import pwd
 import subprocess
 from pathlib import Path
 
+import msgspec
 from msgspec.structs import replace
 from twisted.internet import reactor
 from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.threads import deferToThread
 from zope.interface.verify import verifyObject
 
+from ood.cli.databaseclient import ProgramError, write_dump
 from ood.data.clients import Clients
 from ood.data.databases import SCRATCH
 from ood.data.engines import postgresserver
@@ -163,7 +167,8 @@ class _Interrupting(Clients):
 
 
 class ContentTests(PostgresCase):
-    async def test_table_that_a_migration_rewrites_during_the_dump_keeps_its_rows(self) -> None:
+    async def during_migration(self, dump):
+        """Return the result of ``dump``, during which a table is rewritten."""
         await self.sql(ORDERS)
         migration = Deferred.fromCoroutine(
             self.sql(
@@ -174,10 +179,29 @@ class ContentTests(PostgresCase):
         )
         while not await self.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'"):
             pass
-        saved = await self.dumped()
-        await migration
+        try:
+            return await dump()
+        finally:
+            await migration
+
+    async def dump_as_command(self, file: str) -> list[str]:
+        program = msgspec.to_builtins(await self.engine.dump_command(self.shop))
+        return await deferToThread(write_dump, program, file)
+
+    async def test_table_that_a_migration_rewrites_during_the_dump_keeps_its_rows(self) -> None:
+        await self.restore(await self.during_migration(self.dumped))
+        self.assertEqual(await self.sql(COUNT), "1")
+
+    async def test_dump_command_keeps_the_rows_of_a_rewritten_table(self) -> None:
+        saved = Path(self.mktemp()).absolute()
+        saved.mkdir()
+        await self.during_migration(lambda: self.dump_as_command(str(saved / self.engine.file)))
         await self.restore(saved)
         self.assertEqual(await self.sql(COUNT), "1")
+
+    async def test_dump_into_a_pipe_fails_if_a_table_is_rewritten(self) -> None:
+        with self.assertRaisesRegex(ProgramError, "may lack rows: public.orders"):
+            await self.during_migration(lambda: self.dump_as_command(os.devnull))
 
     async def test_all_but_rows_comes_back_here_and_in_a_new_database(self) -> None:
         await self.sql(f"{ORDERS} CREATE EXTENSION cube; {BY_SITE}")

@@ -175,7 +175,8 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
         return client(login, "mariadb", *options, "--default-character-set=utf8mb4")
 
     def dumping(self, login: Login) -> ClientProgram:
-        return client(login, "mariadb-dump", *dumps.DUMPING, dumps.SNAPSHOT, dumps.HISTORY)
+        dumper = client(login, "mariadb-dump", *dumps.DUMPING, dumps.SNAPSHOT, dumps.HISTORY)
+        return replace(dumper, layout=Session(self._clients, login).layout_query())
 
     async def check(self, login: Login) -> None:
         await Session(self._clients, login).query("SELECT 1;")
@@ -214,10 +215,11 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
         return [f"in the database {login.database}, {gap}" for gap in gaps]
 
     async def dump_command(self, login: Login) -> ClientProgram:
-        command, details = await (await self._reader(login)).dump_command()
+        session = await self._reader(login)
+        command, details = await session.dump_command()
         lost = [f"{at.table}.{at.column}" for at in details.spellings]  # only a backup has them
         alone = replace(details, misspelled=[*details.misspelled, *lost])
-        return replace(command, gaps=tuple(alone.remarks()))
+        return replace(command, gaps=tuple(alone.remarks()), layout=session.layout_query())
 
     async def compare(self, login: Login, directory: Path) -> None:
         await (await self._reader(login)).compare(directory)

@@ -33,7 +33,7 @@ from ood.data.engines import mariadb_program
 from ood.data.engines.mariadb_program import Compare, Inspect, Job, Load, Outcome
 from ood.data.engines.mariadb_server import LOCKING, QUERY, WITHOUT_COMMANDS, program
 from ood.deploy.archives.unpack import separate
-from ood.model.logins import SECRET_FILE, ClientProgram, Login
+from ood.model.logins import SECRET_FILE, ClientProgram, LayoutQuery, Login
 from ood.system import accounts
 from ood.text.encoding import TextError
 from ood.text.jsontext import parse_json
@@ -160,6 +160,10 @@ class Session:
 
     async def query(self, text: str, seconds: float = QUERY_SECONDS) -> Sequence[str]:
         return await self._clients.query(self._client(LOCKING), text, self._user, seconds)
+
+    def layout_query(self) -> LayoutQuery:
+        text = objects.layout(self._login.database)
+        return LayoutQuery(arguments=self._client(LOCKING).arguments, text=text)
 
     async def catalog(self) -> Catalog:
         return Catalog(await self.query(objects.query(self._login.database)))

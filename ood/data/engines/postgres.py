@@ -47,7 +47,7 @@ from ood.data.engines.shared import SharedServerEngine
 from ood.data.logins import database_name, new_login
 from ood.errors import OodError
 from ood.interfaces.data import ILimitingEngine, IStagingEngine
-from ood.model.logins import SECRET_FILE, ClientProgram, Login
+from ood.model.logins import SECRET_FILE, ClientProgram, LayoutQuery, Login
 from ood.text.jsontext import parse_json
 
 __all__ = [
@@ -159,7 +159,8 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         return _as_site(login, program("psql"), "--set=ON_ERROR_STOP=1")
 
     def dumping(self, login: Login) -> ClientProgram:
-        return _as_site(login, self._pg_dump(login), *ARCHIVE)
+        dumper = _as_site(login, self._pg_dump(login), *ARCHIVE)
+        return replace(dumper, layout=_layout_query(login, None))
 
     def _pg_dump(self, login: Login) -> str:
         return pg_dump(self._versions.get((login.host, login.port), 0))
@@ -191,25 +192,23 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
     async def dump(self, login: Login, directory: Path) -> Sequence[str]:
         client, superuser = await self._reader(login, *ARCHIVE)
         file, user = directory / self.file, _runner(login, superuser)
+        layout = _layout_query(login, superuser)
+        asking = replace(client, arguments=layout.arguments)
         _, altered = await undisturbed(
             lambda: self._clients.dump_to(client, file, user=user),
             file,
-            lambda: self._layout(login, superuser),
+            lambda: self._clients.query(asking, layout.text, user),
         )
         companion = await _companion(login, superuser)
         write_companion(directory, companion)
         doubts = (f"in the database {login.database}, {gap}" for gap in altered)
         return (*_gaps(login, companion), *doubts)
 
-    async def _layout(self, login: Login, superuser: Superuser | None) -> Sequence[str]:
-        if superuser is None:
-            return await self._query(login, sql.LAYOUT)
-        return await superuser.run(sql.LAYOUT, login.database)
-
     async def dump_command(self, login: Login) -> ClientProgram:
         client, superuser = await self._reader(login, *ARCHIVE)
         user, gaps = _runner(login, superuser), _gaps(login, await _companion(login, superuser))
-        return replace(client, user=user.pw_name if user else "", gaps=gaps)
+        layout = _layout_query(login, superuser)
+        return replace(client, user=user.pw_name if user else "", gaps=gaps, layout=layout)
 
     async def load(self, login: Login, directory: Path) -> None:
         if self.can_stage(login):
@@ -259,6 +258,14 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
 
 def _runner(login: Login, superuser: Superuser | None) -> struct_passwd | None:
     return client_user(login) if superuser is None else superuser.user
+
+
+def _layout_query(login: Login, superuser: Superuser | None) -> LayoutQuery:
+    if superuser is None:
+        client = _as_site(login, program("psql"), *QUERY)
+    else:
+        client = superuser.client(program("psql"), login.database, *QUERY)
+    return LayoutQuery(arguments=client.arguments, text=sql.LAYOUT)
 
 
 async def _companion(login: Login, superuser: Superuser | None) -> Companion:

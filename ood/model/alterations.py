@@ -1,0 +1,27 @@
+"""Finds the tables that were altered during a dump, as by a migration.
+
+A dump reads the rows as of one moment, but finds each table as it is later on. PostgreSQL then
+shows a rewritten table as empty, and MariaDB a new column without its values. Neither fails.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+ATTEMPTS = 3
+"""Dumps to try: a migration ends, but a site may empty or replace a table all the time."""
+
+
+def altered_tables(before: Iterable[str], after: Iterable[str]) -> list[str]:
+    """Compare two layouts, whose lines have a table's name in hex, a space, and its state."""
+    names = {bytes.fromhex(line.partition(" ")[0]) for line in {*before} - {*after}}
+    return sorted(name.decode(errors="replace") for name in names)
+
+
+def doubts(altered: Iterable[str]) -> list[str]:
+    """Describe what the last of all attempts may lack."""
+    return [
+        f"the table {name} was altered or emptied during each of {ATTEMPTS} dumps, so its rows may "
+        "be incomplete"
+        for name in altered
+    ]
