@@ -13,6 +13,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred, TimeoutError
 from twisted.internet.interfaces import IReactorTime, IReadDescriptor
+from twisted.internet.process import reapAllProcesses
 from twisted.internet.protocol import ProcessProtocol
 from twisted.python.failure import Failure
 from zope.interface import implementer
@@ -58,6 +59,8 @@ class RunningProcess:
     def doRead(self) -> None:
         """Record the end, and reap the process."""
         self.close()
+        # Twisted must reap what it has spawned, or it refuses the next process with this pid.
+        reapAllProcesses()
         with suppress(ChildProcessError):  # Twisted has reaped it, or it isn't a child
             os.waitpid(self.pid, 0)
         self._waiters.release()

@@ -1,0 +1,23 @@
+"""Programs that outlive the service."""
+
+from __future__ import annotations
+
+import os
+import signal
+from pathlib import Path
+
+from twisted.internet import reactor
+from twisted.internet.process import reapProcessHandlers
+from twisted.trial.unittest import TestCase
+
+from ood.common.daemons import start_program
+
+
+class RunningProcessTests(TestCase):
+    def test_pid_of_an_ended_program_can_be_reused(self) -> None:
+        """Twisted refuses to spawn a process whose pid it still has on record."""
+        process = start_program(reactor, ["sleep", "600"], {"PATH": os.defpath}, Path("/"))
+        os.kill(process.pid, signal.SIGKILL)
+        os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
+        process.doRead()  # before the reactor handles SIGCHLD
+        self.assertNotIn(process.pid, reapProcessHandlers)
