@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import shutil
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +20,7 @@ from ood.cluster.store.values import Values, Vault
 from ood.common.clock import MonotonicClock
 from ood.common.daemons import PID_FILE
 from ood.errors import OodError
+from tests.support import once
 from tests.support.ports import free_port
 
 ADDRESS = "127.0.0.1"
@@ -31,6 +34,10 @@ MISSING = next(
 )
 """Reason to skip tests that need etcd; empty if it is installed."""
 SECRET = bytes(32)
+TURN_SECONDS_MAX = 180
+"""Time for the other test processes to start a member each."""
+NEW_LOG_BYTES_MAX = 1 << 20
+"""More than a new member has written to its log."""
 clock = MonotonicClock(reactor)  # type: ignore[arg-type]
 
 
@@ -57,12 +64,19 @@ class Etcd:
         """The pid of the current or most recent process."""
         return int((self.directory / "etcd" / PID_FILE).read_text().split()[0])
 
+    def release_preallocated(self) -> None:
+        """Make a new member's log files sparse: etcd reserves 128 MB for them."""
+        for file in self.directory.glob("etcd/data/member/wal/*"):
+            size = file.stat().st_size
+            os.truncate(file, min(size, NEW_LOG_BYTES_MAX))
+            os.truncate(file, size)
+
     def credentials(self) -> Credentials:
         return Credentials(self.identity.authority_file, self.identity.machine_file)
 
 
 class Etcds:
-    """Members of one cluster; ``close`` ends them all.
+    """Members of one cluster; ``close`` ends them all and removes their files.
 
     ::
 
@@ -93,11 +107,14 @@ class Etcds:
         learner = others and await patiently(lambda: others.add_learner(new.options.peer_url))
         self.members[name] = new
         new.process = new.new_process(**members)
-        new.process.startService()
-        if learner:
-            await patiently(lambda: others.promote(learner.ID))
-        asked = self.client(name)
-        await patiently(lambda: asked.range(b"x"))
+        with ExitStack() as turn:
+            await until(lambda: _take_turn(turn), TURN_SECONDS_MAX)
+            new.process.startService()
+            if learner:
+                await patiently(lambda: others.promote(learner.ID))
+            asked = self.client(name)
+            await patiently(lambda: asked.range(b"x"))
+            new.release_preallocated()
         return new
 
     def client(self, *names: str) -> Client:
@@ -128,6 +145,16 @@ class Etcds:
         for member in self.members.values():
             if member.process.running:
                 await member.process.stopService()
+        shutil.rmtree(self.directory)
+
+
+def _take_turn(turn: ExitStack) -> bool:
+    """Try to become the only process that starts a member, so that a small /tmp is enough."""
+    try:
+        turn.enter_context(once.alone(once.directory("etcd"), wait=False))
+    except BlockingIOError:
+        return False
+    return True
 
 
 async def patiently(ask: Any, seconds: float = 60.0) -> Any:
