@@ -43,7 +43,7 @@ apt_install() {
     fi
     # The lock may be held by unattended-upgrades: wait for it.
     as_root env DEBIAN_FRONTEND=noninteractive apt-get -qq -y -o DPkg::Lock::Timeout=120 \
-        install --no-install-recommends "$@" >>"$log" 2>&1
+        install --no-install-recommends --no-remove "$@" >>"$log" 2>&1
 }
 
 # find_python: set $python to a Python that ood can run on.
@@ -82,7 +82,9 @@ find_compiler() {
 install_ood() {
     wanted=$(
         "$python" --version
-        cat "$root/setup.cfg" "$root/pyproject.toml"
+        # Not the settings of linters: they change nothing that is installed.
+        awk '/^\[/ { keep = /^\[(metadata|options)/ } keep' "$root/setup.cfg"
+        cat "$root/pyproject.toml"
         echo "$root $2"
     )
     if [ -x "$1/bin/python" ] && [ "$(cat "$1/ood-installed" 2>/dev/null)" = "$wanted" ]; then

@@ -9,6 +9,7 @@ import tempfile
 import time
 
 from hypothesis import HealthCheck, settings
+from hypothesis.internal.conjecture import providers
 
 # No deadlines, because a busy machine is slow. Examples are the same in every run, so that a
 # failure points to a code change; set OOD_TEST_EXPLORE=1 to search for new ones.
@@ -21,6 +22,10 @@ settings.register_profile(
     max_examples=500 if _explore else 50,
 )
 settings.load_profile("ood")
+if not _explore:
+    # Hypothesis mixes in constants of the modules imported so far, which depend on the tests that
+    # a process has happened to get. It has no setting for this.
+    providers.is_local_module_file = lambda _: False
 
 # Raise the open file limit as the service does: some tests need more than the usual 1024.
 _, _most = resource.getrlimit(resource.RLIMIT_NOFILE)

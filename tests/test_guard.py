@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred, DeferredList
 from twisted.internet.utils import getProcessOutputAndValue
 from twisted.trial.unittest import SkipTest, TestCase
 
-from tests.support.apps import nodes_of_today
+from tests.support.apps import nodes
 from tests.support.ports import free_ports
 
 HERE = Path(__file__).parent / "guard"
@@ -23,7 +23,7 @@ class GuardTests(TestCase):
     timeout = 600
 
     async def _passes(self, name: str) -> None:
-        found = nodes_of_today()
+        found = nodes()
         if not found:
             raise SkipTest("no node on the PATH, and OOD_TEST_NODES names none")
         ends = {found[min(found)], found[max(found)]}

@@ -66,7 +66,6 @@ class UserTests(BrowserCase):
         self.addCleanup(rmtree, self.directory)
         self.file = self.directory / "users.json"
         self.clock = Clock()
-        self.addCleanup(self.clock.pump, [WRONG_SECONDS] * (WAITING_MAX + 1))  # ends waiting logins
         # Logins that still wait would fail in a later test, when they are garbage collected.
         self.addCleanup(self.clock.pump, [WRONG_SECONDS] * (WAITING_MAX + 1))
         self.restart()

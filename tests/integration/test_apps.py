@@ -11,7 +11,7 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.support.apps import installed, node_of_today
+from tests.support.apps import installed, require_node
 from tests.support.http import Client, get
 from tests.support.ipv6 import IPV4, IPV6
 from tests.support.ood import RunningOod, wait_until
@@ -35,7 +35,7 @@ class AppsOnNode20(SynchronousTestCase):
     major = 20
 
     def setUp(self) -> None:
-        self.node = node_of_today(self.major)
+        self.node = require_node(self.major)
         self.service = RunningOod(self.node)
         self.addCleanup(self.service.close)
         self.service.start()

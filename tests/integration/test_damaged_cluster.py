@@ -5,10 +5,8 @@ from __future__ import annotations
 from tests.integration.cluster.case import SITE, MachinesCase
 from tests.support.http import Client
 from tests.support.ood import wait_until
-from tests.support.rotation import on_day
 
 
-@on_day(0)
 class DamagedTests(MachinesCase):
     """The machine starts with its last known configuration."""
 

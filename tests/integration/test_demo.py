@@ -14,7 +14,6 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.http import get
 from tests.support.ood import wait_until
-from tests.support.rotation import on_day
 
 ROOT = Path(__file__).parents[2]
 DEMO_SECONDS = 400
@@ -23,7 +22,6 @@ UNREACHABLE = re.compile("NewConnectionError|ConnectTimeout|ProxyError|Read time
 ADDRESS = re.compile(r"http://127\.0\.0\.1:(\d+)/")
 
 
-@on_day(0)
 class Demo(SynchronousTestCase):
     """Runs the demo in its own session and with its own temporary directory."""
 

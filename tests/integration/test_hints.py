@@ -15,7 +15,6 @@ from tests.support.apps import nodes
 from tests.support.http import get
 from tests.support.nodewheel import only_wheels, real_wheel
 from tests.support.ood import RunningOod, wait_until
-from tests.support.rotation import on_day
 
 SERVER = "require('http').createServer((q, r) => r.end('ok')).listen(process.env.PORT);"
 COMMAND = re.compile(r"(?:^|: )((?:ood|cd|sed|chown|chmod|npm) .*)$")
@@ -85,7 +84,6 @@ class HintTests(HintCase):
         answer = get(self.service.http_port, f"{name}.localhost")
         self.assertEqual((answer.status, answer.body), (200, b"ok"), name)
 
-    @on_day(0)
     def test_options(self) -> None:
         """Suggested Node options take effect under npm and keep the existing options."""
         package = json.dumps({"scripts": {"prestart": "true", "start": "node server.js"}})
@@ -125,7 +123,6 @@ class HintTests(HintCase):
         self.add("program", files, "--script", "bin/start.sh", "--interpreter", "none")
         self.cure("program", "line-ends")
 
-    @on_day(1)
     def test_node_version(self) -> None:
         """An app that needs a newer Node is fixed by the hint to use one."""
         self.offer_newest()
@@ -146,7 +143,6 @@ class HintTests(HintCase):
         self.add("cjs", {"package.json": json.dumps({"type": "module"}), "server.js": SERVER})
         self.cure("cjs", "module-kind")
 
-    @on_day(2)
     def test_dependencies(self) -> None:
         """Hints install missing packages and rebuild native ones for the Node in use."""
         dep = json.dumps({"name": "dep", "version": "1.0.0"})
@@ -170,7 +166,6 @@ class HintTests(HintCase):
         self.add("native", {**files, "server.js": f"require('dep');{SERVER}"})
         self.cure("native", "native-module")
 
-    @on_day(2)
     def test_surroundings(self) -> None:
         """Hints fix an unset variable, a file owned by another user, and a missing directory."""
         wants = "if (!process.env.API_KEY) throw new Error('API_KEY is not set');"
@@ -205,7 +200,6 @@ process.exit(3);
         found: list[dict[str, Any]] = self.service.json("why", name)["deaths"]
         return found
 
-    @on_day(1)
     def test_settings(self) -> None:
         """Hints fix settings that keep an app from starting."""
         late = f"setTimeout(() => {{ {SERVER} }}, 2500);"
@@ -251,7 +245,6 @@ process.exit(3);
         self.service.ood("restart", "twice")
 
 
-@on_day(1)
 class SourceHintTests(HintCase):
     """The hint of a refused command achieves what the user wanted."""
 

@@ -11,14 +11,12 @@ from urllib.request import Request, urlopen
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.browser import Browser
-from tests.support.rotation import on_day
 from tests.support.seen import HEADERS
 from tests.support.seenserver import APP
 
 ROOT = Path(__file__).parents[2]
 
 
-@on_day(1)
 class MachinesPageTests(SynchronousTestCase):
     """The parts of the page that appear only in a cluster."""
 

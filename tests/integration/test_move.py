@@ -24,7 +24,6 @@ from tests.support.apps import nodes
 from tests.support.databases import NO_POSTGRES
 from tests.support.http import get
 from tests.support.ood import OOD, RunningOod, wait_until
-from tests.support.rotation import on_day
 
 KILLS = int(os.environ.get("OOD_MOVE_KILLS", "0"))
 SEED = int(os.environ.get("OOD_MOVE_SEED", "27"))
@@ -100,7 +99,6 @@ class MoveCase(SynchronousTestCase):
         return [app.get("type", "node") if app else "" for app in apps]
 
 
-@on_day(1)
 class MoveTests(MoveCase):
     def test_moved(self) -> None:
         """During a move clients wait but get no errors, and none of their writes is lost."""

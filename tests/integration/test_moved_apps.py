@@ -10,7 +10,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from tests.support.apps import SOURCES, installed, node_of_today
+from tests.support.apps import SOURCES, installed, require_node
 from tests.support.http import Client, get
 from tests.support.ood import RunningOod, wait_until
 
@@ -51,7 +51,7 @@ class MovedAppsOnNode20(SynchronousTestCase):
     deploys = False
 
     def setUp(self) -> None:
-        self.service = RunningOod(node_of_today(self.major))
+        self.service = RunningOod(require_node(self.major))
         self.addCleanup(self.service.close)
         self.service.start()
 

@@ -13,7 +13,6 @@ from tests.support.apps import nodes
 from tests.support.http import get
 from tests.support.nodewheel import only_wheels, real_wheel
 from tests.support.ood import RunningOod
-from tests.support.rotation import on_day
 
 SERVER = """
 const below = require('child_process').execSync('node --version').toString().trim();
@@ -25,7 +24,6 @@ OWN_START = "node server.js; true"
 """A start script that only npm can run."""
 
 
-@on_day(1)
 class NodeVersionTests(SynchronousTestCase):
     """A machine with the oldest Node of the tests, and a package index with the newest."""
 

@@ -1,8 +1,7 @@
 """Two commands bring up each of a range of unmodified projects and npm apps.
 
-Each is fetched from the npm registry, installed and built, so these are the slowest tests. A run
-takes as many as fit into :data:`RUN_SECONDS`, a different set each day. ``OOD_TEST_PROJECTS=all``
-runs them all, and ``OOD_TEST_PROJECTS=next,verdaccio`` runs the named ones.
+Each is fetched from the npm registry, installed and built, so these are the slowest tests. The
+largest need ``OOD_TEST_PROJECTS=all``; ``OOD_TEST_PROJECTS=next,verdaccio`` runs the named ones.
 """
 
 from __future__ import annotations
@@ -12,7 +11,6 @@ import os
 import shutil
 import tempfile
 from collections.abc import Mapping, Sequence
-from datetime import datetime, timezone
 from pathlib import Path
 from typing import NamedTuple
 
@@ -25,8 +23,6 @@ from tests.support.ood import RunningOod
 
 BUILD_SECONDS = 1800
 """The largest apps have thousands of packages."""
-RUN_SECONDS = 40
-"""Time budget of a default run, unless a single project takes longer."""
 LONGEST_SECONDS = 60
 """Slower projects are tested only on request."""
 
@@ -94,20 +90,13 @@ FRONT_ENDS = {"front-and-api": "projects/vite", "sveltekit-and-api": "projects/s
 """Front-end sources for the projects that pair one with an API."""
 
 
-def due(wanted: str, day: int) -> Sequence[str]:
+def chosen(wanted: str) -> Sequence[str]:
     """Return the projects of this run."""
     if wanted == "all":
         return tuple(PROJECTS)
     if wanted:
         return tuple(wanted.split(","))
-    runs: list[list[str]] = [[]]
-    for name, project in PROJECTS.items():
-        if project.seconds > LONGEST_SECONDS:
-            continue
-        if sum(PROJECTS[one].seconds for one in runs[-1]) + project.seconds > RUN_SECONDS:
-            runs.append([])
-        runs[-1].append(name)
-    return runs[day % len(runs)]
+    return [name for name, project in PROJECTS.items() if project.seconds <= LONGEST_SECONDS]
 
 
 def written(name: str, place: Path) -> Path:
@@ -160,8 +149,7 @@ class ProjectTests(SynchronousTestCase):
 
 def _add_tests() -> None:
     """Add a test method for each project of this run."""
-    today = datetime.now(timezone.utc).toordinal()
-    for project in due(os.environ.get("OOD_TEST_PROJECTS", ""), today):
+    for project in chosen(os.environ.get("OOD_TEST_PROJECTS", "")):
 
         def test(self: ProjectTests, project: str = project) -> None:
             self.comes_up(project)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import random
+import os
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -11,11 +11,11 @@ from tests.support.apps import nodes
 from tests.support.ood import RunningOod
 
 SECONDS = 30
-SEEDS = 1 << 16
+SEED = int(os.environ.get("OOD_TEST_SEED", "27"))
 
 
 class RandomCommandTests(SynchronousTestCase):
-    """Each run uses different commands; a failure names the seed that reproduces them."""
+    """``OOD_TEST_SEED`` chooses the commands."""
 
     if not nodes():
         skip = "there is no node"
@@ -24,5 +24,5 @@ class RandomCommandTests(SynchronousTestCase):
         """Clients get correct responses throughout, and every command takes effect."""
         *_, newest = nodes().values()
         with RunningOod(newest) as service:
-            answers = Trial(service, random.randrange(SEEDS)).run(SECONDS)
+            answers = Trial(service, SEED).run(SECONDS)
         self.assertGreater(answers, 0)

@@ -22,7 +22,6 @@ from tests.support.databases import NO_POSTGRES
 from tests.support.http import get
 from tests.support.nodewheel import only_wheels, real_wheel
 from tests.support.ood import OOD, RunningOod
-from tests.support.rotation import on_day
 
 SERVER = """
 const fs = require('fs');
@@ -262,7 +261,6 @@ class NewMachineTests(RestoreCase):
         new.ood("restart", "twin")
         self.assertEqual(get(new.http_port, "twin.localhost").body, b"new")
 
-    @on_day(1)
     @unittest.skipIf(len(nodes()) < 2, "there is one Node only")
     def test_site_answers_at_once_on_its_downloaded_node(self) -> None:
         *_, node = nodes().values()

@@ -22,7 +22,6 @@ from tests.support.http import Client
 from tests.support.ood import wait_until
 from tests.support.pebble import MISSING, Pebble
 from tests.support.ports import free_ports
-from tests.support.rotation import on_day
 from tests.support.webpage import TIDY, WebPageCase, write_app
 
 SHOP = "shop.example.com"
@@ -225,7 +224,6 @@ class WebPageTests(
         self.assertIn("0 out asked for /needle", saved.value.path().read_text())
         self.page.get_by_label("Search the log").fill("")
 
-    @on_day(2)
     def test_access_log(self) -> None:
         """Older requests can be loaded with "Older lines", searched and downloaded."""
         request = '127.0.0.1 - - [02/Jan/2026:03:04:05 +0000] "GET /{} HTTP/1.1" 200 5'
@@ -248,7 +246,6 @@ class WebPageTests(
         self.assertEqual(saved.value.path().read_text(), f"{requests[0]}\n")
         self.show("#/apps/shop")
 
-    @on_day(1)
     def test_deploy(self) -> None:
         """A deployment shows progress, can be cancelled, and can be rolled back."""
         second = write_app(self.service.directory / "second", "second")
@@ -344,7 +341,6 @@ class WebPageTests(
         self.said("other deleted")
         self.assertNotIn("other", self.service.ood("status"))
 
-    @on_day(1)
     def test_add_archive(self) -> None:
         """An uploaded archive becomes a running app; a missing source is flagged."""
         source = write_app(self.service.directory / "sent", "sent")
@@ -368,7 +364,6 @@ class WebPageTests(
         self.assertEqual(own.count(), 0, "it has none")
         self.service.ood("delete", "sent", "--purge")
 
-    @on_day(1)
     def test_add_of_several(self) -> None:
         """The page asks which project to use, and reports an app that doesn't start."""
         source = self.service.directory / "several"
@@ -497,7 +492,6 @@ class WebPageTests(
         alert.wait_for(state="detached")
 
 
-@on_day(2)
 class RenewTests(WebPageCase):
     """Certificates from an ACME CA."""
 

@@ -6,7 +6,6 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from tests.support.browser import inaccessible
-from tests.support.rotation import on_day
 from tests.support.webpage import VIEWS, WebPageCase
 
 if TYPE_CHECKING:
@@ -124,7 +123,6 @@ class LogIn(WebPageCase):
         self.log_in(first)
         second.get_by_role("heading", name="Events", exact=True).wait_for()
 
-    @on_day(2)
     def test_away(self) -> None:
         """The page reports a lost connection; after a new login, live updates resume."""
         self.show("#/apps/shop")
@@ -146,7 +144,6 @@ class LogIn(WebPageCase):
 class Access(WebPageCase):
     """Accessibility of every view."""
 
-    @on_day(0)
     def test_axe(self) -> None:
         """axe-core finds no violations in any view, light or dark, or in a dialog."""
         found = {}

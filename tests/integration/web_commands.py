@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from ood.cli.commands import SECTIONS, all_commands
-from tests.support.rotation import on_day
 from tests.support.webpage import WebPageCase
 
 if TYPE_CHECKING:
@@ -148,7 +147,6 @@ def _answer(value: Any) -> Callable[[Route], None]:
 
 
 class Commands(WebPageCase):
-    @on_day(0)
     def test_commands(self) -> None:
         """Every command has a control on the page or is listed as an exception."""
         self.assertEqual(sorted(_commands()), sorted([*PLACES, *ELSEWHERE]))

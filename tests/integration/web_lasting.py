@@ -6,7 +6,6 @@ import os
 import signal
 from typing import TYPE_CHECKING
 
-from tests.support.rotation import on_day
 from tests.support.webpage import WebPageCase, write_app
 
 if TYPE_CHECKING:
@@ -169,7 +168,6 @@ class Lasting(WebPageCase):
         self.button("Resume").click()
         lines.filter(has_text="/later").first.wait_for()
 
-    @on_day(0)
     def test_build_goes_on(self) -> None:
         """A build outlives the page that started it; another page can watch and cancel it."""
         source = write_app(self.service.directory / "long", "long", {"preinstall": ENDLESS})

@@ -14,7 +14,6 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.raft import simulate
 from ood.raft.sim.history import play
-from tests.support.rotation import on_day
 
 HISTORIES = int(os.environ.get("OOD_RAFT_HISTORIES", "100"))
 
@@ -37,15 +36,12 @@ class SimulationTests(SynchronousTestCase):
         """No guarantee is violated, and clients get enough answers to prove something."""
         self.check(0)
 
-    @on_day(0)
     def test_second_part(self) -> None:
         self.check(1)
 
-    @on_day(1)
     def test_third_part(self) -> None:
         self.check(2)
 
-    @on_day(2)
     def test_last_part(self) -> None:
         self.check(3)
 

@@ -16,7 +16,6 @@ from typing import NoReturn
 from twisted.trial.unittest import SkipTest
 
 from tests import FOR_REGISTRY
-from tests.support.rotation import DAYS, NOT_TODAY, is_due
 
 SOURCES = Path(__file__).parent.parent / "apps"
 INSTALL_SECONDS = 180
@@ -107,20 +106,10 @@ def nodes() -> dict[int, str]:
     return {int(_major(path)): path for path in paths}
 
 
-def nodes_of_today() -> dict[int, str]:
-    """Like :func:`nodes`; in a complete run, the versions take turns if each day has one."""
-    found = nodes()
-    if len(found) < len(DAYS):
-        return found
-    return {major: found[major] for at, major in enumerate(found) if is_due(at % len(DAYS))}
-
-
-def node_of_today(major: int) -> str:
-    """:raises SkipTest: that version is missing, or it isn't its turn."""
+def require_node(major: int) -> str:
+    """:raises SkipTest: that version is missing."""
     if major not in nodes():
         raise SkipTest(f"Node {major} is not in OOD_TEST_NODES")
-    if major not in nodes_of_today():
-        raise SkipTest(NOT_TODAY)
     return nodes()[major]
 
 

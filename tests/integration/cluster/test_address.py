@@ -10,7 +10,6 @@ from http.client import HTTPConnection, HTTPException
 from tests.integration.cluster.case import SITE, ClusterCase, MachinesCase, Visitor
 from tests.support.machines import Machine
 from tests.support.ood import wait_until
-from tests.support.rotation import on_day
 from tests.support.vrrp import ADDRESS, FloatingName, has_address
 
 BALANCED_PORT = 8000
@@ -21,7 +20,6 @@ HOUR_MS = 3_600_000
 PID_FILE = "cluster/keepalived/keepalived.pid"
 
 
-@on_day(0)
 class AddressTests(ClusterCase):
     """Three machines with a site, and one address."""
 

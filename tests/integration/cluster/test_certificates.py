@@ -12,7 +12,6 @@ from tests.integration.cluster.case import SITE, MachinesCase
 from tests.raft.certificates import make_certificates
 from tests.support.machines import Machine, Machines
 from tests.support.ood import wait_until
-from tests.support.rotation import on_day
 
 SHOP = "shop.ood-test.com"
 ANSWER_SECONDS = 10
@@ -64,7 +63,6 @@ class Ca:
         return len(re.findall(r"There are now \d+ orders in the db", self._log.read_text()))
 
 
-@on_day(2)
 class CertificateTests(MachinesCase):
     """Three machines, and a CA that validates against the last one."""
 

@@ -8,7 +8,6 @@ from functools import partial
 from tests.integration.cluster.case import ClusterCase
 from tests.support.machines import Machine
 from tests.support.ood import wait_until
-from tests.support.rotation import on_day
 
 ASK = """
 import http.client, ssl, sys
@@ -31,7 +30,6 @@ def ask(machine: Machine, other: Machine, port: str, path: str) -> str:
     return machine.shell(sys.executable, "-c", ASK, other.address, port, path).strip()
 
 
-@on_day(0)
 class RemovedTests(ClusterCase):
     """A machine is removed while partitioned, and then reconnects."""
 

@@ -9,10 +9,8 @@ from subprocess import PIPE
 from tests.integration.cluster.case import SITE, MachinesCase
 from tests.support.machines import Machine
 from tests.support.ood import wait_until
-from tests.support.rotation import on_day
 
 
-@on_day(2)
 class LifeTests(MachinesCase):
     """From one machine to three, and back."""
 
@@ -67,7 +65,6 @@ class LifeTests(MachinesCase):
         self.assertEqual((machine.home / "cluster/etcd/pid").read_text(), pid)
 
 
-@on_day(1)
 class JoinTests(MachinesCase):
     """A machine whose first attempts to join fail."""
 
@@ -138,7 +135,6 @@ class CutOffTests(MachinesCase):
         self.assertNotIn("sleep 1000", one.shell("ps", "ax"))
 
 
-@on_day(0)
 class MajorityLostTests(MachinesCase):
     """Two of three machines are lost permanently."""
 

@@ -7,10 +7,8 @@ from functools import partial
 from ood.cluster.membership.identity import Identity
 from tests.integration.cluster.case import MachinesCase
 from tests.support.ood import wait_until
-from tests.support.rotation import on_day
 
 
-@on_day(2)
 class OutsideEtcdTests(MachinesCase):
     """etcd runs on its own machine, with certificates from its own CA."""
 

@@ -9,12 +9,10 @@ from ood.cluster.etcd.writer import CHANGE_SECONDS
 from tests.integration.cluster.case import SITE, MachinesCase
 from tests.support.machines import Machine
 from tests.support.ood import wait_until
-from tests.support.rotation import on_day
 
 REFUSED = "no majority of the cluster's machines answers"
 
 
-@on_day(1)
 class PartedTests(MachinesCase):
     def email(self, machine: Machine) -> str:
         return machine.ood("config", "--get", "acmeEmail").strip()

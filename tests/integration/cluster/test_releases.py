@@ -10,7 +10,6 @@ from tests.integration.cluster.case import ClusterCase, Visitor
 from tests.support.http import Client
 from tests.support.machines import Machine
 from tests.support.ood import wait_until
-from tests.support.rotation import on_day
 
 HOST = "shop.localhost"
 SERVER = """
@@ -20,7 +19,6 @@ HOW
 """
 
 
-@on_day(1)
 class ReleaseTests(ClusterCase):
     """A deploy takes effect on all machines or on none."""
 

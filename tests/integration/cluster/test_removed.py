@@ -8,10 +8,8 @@ from ood.cluster.membership.identity import Identity
 from tests.integration.cluster.case import SITE, MachinesCase
 from tests.support.machines import Machine
 from tests.support.ood import wait_until
-from tests.support.rotation import on_day
 
 
-@on_day(2)
 class RemovedTests(MachinesCase):
     programs = ("etcd", "etcdctl")
 

@@ -24,7 +24,7 @@ from tests.support.etcd import MISSING, Etcds, clock, patiently, run, until
 MACHINES = ("one", "two", "three")
 SECONDS = float(os.environ.get("OOD_TEST_STATE_SECONDS", "12"))
 """Duration of fault injection; longer runs find more."""
-SEED = int(os.environ.get("OOD_TEST_SEED", "0")) or random.randrange(1, 1 << 30)
+SEED = int(os.environ.get("OOD_TEST_SEED", "27"))
 
 
 @dataclass

@@ -5,7 +5,6 @@ import sys
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.apps import nodes
-from tests.support.rotation import on_day
 from tests.uml import runner
 
 MODULES = (
@@ -35,7 +34,6 @@ class KernelTlsTests(SynchronousTestCase):
         output = self.guest("twisted.trial", "tests.proxy.tls.test_kernel")
         self.assertNotIn("SKIPPED", output)
 
-    @on_day(2)
     def test_service(self) -> None:
         """HTTPS sockets are handed off to Node, appear encrypted, and survive restarts."""
         if not nodes():

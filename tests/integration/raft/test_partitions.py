@@ -8,10 +8,8 @@ from tests.integration.raft.clients import Recorder, sleep
 from tests.integration.raft.cluster import Processes
 from tests.integration.raft.namespaces import Network, why_not
 from tests.integration.raft.test_processes import RECOVERY_SECONDS, ProcessCase, leader_of
-from tests.support.rotation import on_day
 
 
-@on_day(1)
 class PartitionTests(ProcessCase):
     """Each member in a network namespace of its own."""
 

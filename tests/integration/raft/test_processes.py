@@ -20,7 +20,6 @@ from ood.raft.tls import TlsOptions
 from tests.integration.raft.clients import Recorder, clock, sleep
 from tests.integration.raft.cluster import CLUSTER, Processes
 from tests.raft.certificates import make_certificates
-from tests.support.rotation import on_day
 
 # Allows for a leader change and recovery on a heavily loaded machine.
 RECOVERY_SECONDS = 60.0
@@ -70,7 +69,6 @@ class ProcessCase(TestCase):
         self.assertEqual(recorder.problems(), [])
 
 
-@on_day(2)
 class LoopbackTests(ProcessCase):
     async def test_killed_leaders(self) -> None:
         """The history stays linearizable as successive leaders are killed under load."""
