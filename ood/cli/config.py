@@ -29,6 +29,9 @@ from ood.model.units import missing_unit_warning, with_unit
 KEY_IS_VALUE = re.compile(r"[A-Za-z]+(?:\.[\w-]+)?=")
 """Matches the start of ``KEY=VALUE``; a redirect's path may also contain an equals sign."""
 
+RULE_GUARDS = ("allow", "deny", "basicAuth", "rateLimit")
+"""The keys of a path's rule that refuse clients."""
+
 BACKUP_SUFFIX = "~"
 """Suffix for the backup of a file that ``--export`` overwrites."""
 
@@ -236,6 +239,9 @@ async def set_config(
     """
     path = app_path(app) if app else "/settings"
     was_pending = bool(app) and (await session.client.ask("GET", path))["pendingRestart"]
+    rules = {}
+    if app and any(key.partition(".")[0] == "rules" for key in changes):
+        rules = (await session.client.ask("GET", app_path(app, "config")))["rules"]
     values = await session.client.ask("PATCH", path, dict(changes))
     _show_values(session.output, values, [key for key in changes if key not in secret])
     if session.output.json:
@@ -243,6 +249,7 @@ async def set_config(
     if secret:
         session.output.sentence(f"Set: {', '.join(secret)}.")
     _warn_of_missing_units(session.output, changes)
+    _warn_of_lost_guards(session.output, rules, values.get("rules", {}))
     if app:
         status = await session.client.ask("GET", app_path(app))
         if changes.keys() & {"port", "cwd"}:
@@ -255,6 +262,19 @@ async def set_config(
         show_unverified(session, values)
     if not app:
         _show_deferred(session, changes)
+
+
+def _warn_of_lost_guards(
+    output: Output, before: Mapping[str, Any], after: Mapping[str, Any]
+) -> None:
+    """Name the guards that a path has lost because its rule was replaced instead of extended."""
+    for path, rule in after.items():
+        lost = [key for key in RULE_GUARDS if before.get(path, {}).get(key) and key not in rule]
+        if lost:
+            output.remark(
+                f"the rule for {path} no longer has {', '.join(lost)}: a new rule replaces the "
+                f"old one, which was {format_value(before[path])}"
+            )
 
 
 def show_unverified(session: CommandContext, configuration: Mapping[str, Any]) -> None:

@@ -14,7 +14,7 @@ from ood.cli.asking import read_password
 from ood.cli.names import APP
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, Invocation
-from ood.errors import NotFoundError
+from ood.errors import ConflictError, NotFoundError
 
 
 @command(
@@ -99,6 +99,12 @@ async def set_password(session: CommandContext, app: str, user: str, secret: str
             raise NotFoundError(f"there is no user {user}", f"users of {app}: {known}")
     stored = None if secret is None else make_hash(secret.encode(), secrets.token_bytes(SALT_BYTES))
     values = await session.client.ask("PATCH", path, {f"basicAuth.{user}": stored})
+    if secret is None and user in values["basicAuth"]:
+        raise ConflictError(
+            f"{user} can still log in to {app}, with the password in the project's settings",
+            "remove the user there and deploy again, or set a password of your own, which "
+            f"replaces the project's users: ood password {quote(app)} USER",
+        )
     if session.output.json:
         session.output.value(
             {"app": app, "users": list(values["basicAuth"]), "changed": values.get("changed", True)}

@@ -31,6 +31,7 @@ from ood.errors import (
     without_logins,
 )
 from ood.events import Event
+from ood.model.conflicts import check_change
 from ood.model.copies import Replaced
 from ood.model.document import App, Document
 from ood.model.release import (
@@ -353,7 +354,7 @@ class Deployments:
         """Prepare ``release`` on the app's machines, and share the data written so far with it."""
         before = self._app(name)
         here = self._machines.runs_here(before)
-        app, _ = on_release(name, before, release, order)
+        app = _switched(self._store.document, name, release, order)
         elsewhere = await self._machines.prepare(name, app, note)
         wrote = await self._data.written(name, before) if before.is_program and here else Written()
         found = dict.fromkeys((*wrote.shared, *elsewhere))
@@ -409,10 +410,10 @@ class Deployments:
         app, new = self._app(name), order is not None
         order = order or self._order_made_by(name, app, release)
 
-        def change(now: App) -> App:
-            return on_release(name, now, release, order)[0]
+        def change(document: Document) -> App:
+            return _switched(document, name, release, order)
 
-        candidate = change(app)
+        candidate = change(self._store.document)
         placed = self._releases.placed(name, candidate)
         check_files(placed)
         if new:
@@ -422,13 +423,12 @@ class Deployments:
         node = await self._machines.provide_node(name, built)
         app = self._app(name)  # it may have been started or changed meanwhile
         if app.running:
-            candidate = msgspec.structs.replace(change(app), node_choice=node)
+            candidate = msgspec.structs.replace(change(self._store.document), node_choice=node)
             await self._machines.restart(name, candidate)
         try:
             await self._store.update(
                 lambda document: document.with_app(
-                    name,
-                    msgspec.structs.replace(change(document.app(name)), node_choice=node),
+                    name, msgspec.structs.replace(change(document), node_choice=node)
                 )
             )
         except OodError:
@@ -487,6 +487,16 @@ class Deployments:
 
     def _app(self, name: str) -> App:
         return self._store.document.app(name)
+
+
+def _switched(document: Document, name: str, release: Release | None, order: Order | None) -> App:
+    """Return an app with the settings of ``release``.
+
+    :raises InvalidError: they conflict with the administrator's, or with another app.
+    """
+    app, _ = on_release(name, document.app(name), release, order)
+    check_change(document, document.with_app(name, app), root=os.geteuid() == 0)
+    return app
 
 
 def _before(name: str, current: str | None, names: list[str], *, has_directory: bool) -> str:

@@ -121,10 +121,15 @@ def _why_forbidden(app: str, key: str, value: Any) -> str:
     outside = next(filter(_escapes, _paths(key, value)), "")
     if outside:
         return f"{outside} is not part of the release; {by_hand}"
-    foreign = [host for host in _hosts(key, value) if not host.endswith(f".{app}")]
+    foreign = [host for host in _hosts(key, value) if not _is_own_host(app, host)]
     if foreign:
         return f"{foreign[0]} does not belong to {app}; {by_hand}"
     return ""
+
+
+def _is_own_host(app: str, host: str) -> bool:
+    """Whether a host is below the app's own public name. Any other would be a new way in."""
+    return "." in app and not app.endswith(".localhost") and host.endswith(f".{app}")
 
 
 def _paths(key: str, value: Any) -> Iterable[str]:

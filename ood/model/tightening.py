@@ -19,7 +19,7 @@ from ood.model.urlpath import is_below
 
 GUARD_KEYS = frozenset(
     (
-        *("allow", "basicAuth", "basicAuthPaths", "maintenanceAllow"),
+        *("allow", "basicAuth", "basicAuthPaths", "errorPages", "maintenanceAllow"),
         *("rateLimitAllow", "rateLimitBurst", "requestHeaders", "rules", "tls"),
     )
 )
@@ -34,9 +34,11 @@ def tightened(admin: App, key: str, value: Any) -> Any:
     :param value: as it is stored.
     """
     head, _, entry = key.partition(".")
-    if head in {"basicAuth", "basicAuthPaths"}:
-        return None if admin.basic_auth else value
-    if head == "maintenanceAllow":  # an earlier ood accepted it
+    if (
+        (head in {"basicAuth", "basicAuthPaths"} and admin.basic_auth)
+        or head == "maintenanceAllow"  # an earlier ood accepted it
+        or (head == "errorPages" and _hides_content(admin))  # refused clients could get any file
+    ):
         return None
     if (head, value) == ("tls", "passthrough"):
         return None if msgspec.structs.replace(admin, maintenance=None).is_guarded else value
@@ -56,6 +58,13 @@ def tightened(admin: App, key: str, value: Any) -> Any:
         kept = _rule(admin, entry, rule)
         return value if kept == rule else msgspec.to_builtins(kept) or None
     return value
+
+
+def _hides_content(admin: App) -> bool:
+    """Whether some clients may never see some of the app's content; a part's site may say so."""
+    by_path = any(rule.allow or rule.deny or rule.basic_auth for rule in admin.rules.values())
+    passwords = admin.basic_auth or admin.basic_auth_paths
+    return any((passwords, admin.allow, admin.deny, admin.client_ca, admin.part_of, by_path))
 
 
 def _rule(admin: App, path: str, rule: PathRule) -> PathRule:

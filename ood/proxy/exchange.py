@@ -18,6 +18,7 @@ from ood.proxy.core.heads import Response
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.passedon import BODY_WANTED, declined, is_declined, passed_on_head
 from ood.proxy.core.routed import NO_FILTERS, RoutedRequest, changed
+from ood.proxy.core.rules.preflight import hides_answer
 from ood.proxy.downstream import Downstream, Handler
 from ood.proxy.relay import RequestRelay, ResponseRelay
 from ood.proxy.sticky import ByCookie
@@ -373,7 +374,7 @@ class Exchange(Handler):
                 self._body_asked = self._sent = True
                 if not self._begin_body():
                     return
-            else:
+            elif not hides_answer(self._routed):
                 self._downstream.interim(response)
             if self._downstream.full:
                 raise MalformedError(502, "it sends too many interim responses")

@@ -14,7 +14,7 @@ from ood.proxy.core.grammar import MalformedError
 from ood.proxy.core.heads import Response
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.minrate import BodyRate
-from ood.proxy.core.routed import BodyFilter, RoutedRequest, filtered
+from ood.proxy.core.routed import BodyFilter, RoutedRequest, filtered, replaces_body
 from ood.proxy.downstream import Downstream, Handler
 from ood.proxy.upstream import UpstreamConnection
 
@@ -134,10 +134,11 @@ class ResponseRelay(Handler):
             sent = self._sending is None or self._sending.done
             self._context.counters.in_flight -= 1
             self._upstream.give_back(self._response, downstream, clean=sent and not rest)
+            trailers = b"" if self._filters and replaces_body(self._filters) else body.trailers
             if head is not None:
-                downstream.reply(head, payload, end=True, trailers=body.trailers)
+                downstream.reply(head, payload, end=True, trailers=trailers)
             else:
-                downstream.end(payload, body.trailers)
+                downstream.end(payload, trailers)
             return
         if head is not None:
             downstream.reply(head, payload)

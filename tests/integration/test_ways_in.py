@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 import json
 import os
+import shutil
 import socket
 import subprocess
 import sys
@@ -28,6 +29,14 @@ const server = require('http').createServer((request, response) => {
   response.end(JSON.stringify({ port, login: request.headers.authorization }));
 }).listen(process.env.PORT);
 const { port } = server.address();
+"""
+TALKATIVE = """
+require('http').createServer((request, response) => {
+  response.writeEarlyHints({ link: '</secret-hint.js>; rel=preload' });
+  response.write('secret-body');
+  response.addTrailers({ 'X-Sum': 'secret-trailer' });
+  response.end();
+}).listen(process.env.PORT);
 """
 PYTHON_SERVER = """
 import http.server, os, sys
@@ -191,6 +200,33 @@ class FileTests(WaysTestCase):
         self.assertEqual(404, self.status("shop.localhost", "/cart", Accept="text/html"))
 
 
+class RuleTests(WaysTestCase):
+    def test_preflight_gets_neither_hints_nor_trailers_of_a_protected_site(self) -> None:
+        if shutil.which("curl") is None:
+            raise SkipTest("curl is not installed")
+        self.service.add_script("shop", TALKATIVE)
+        self.set("shop", {"basicAuth.ann": HASH})
+
+        def answer(*options: str) -> str:
+            url = f"http://127.0.0.1:{self.service.http_port}/"
+            command = ["curl", "-si", "--noproxy", "*", "--http2-prior-knowledge", *options, url]
+            return subprocess.run(command, capture_output=True, text=True, check=True).stdout
+
+        self.assertEqual(3, answer("-u", "ann:secret").count("secret-"))
+        fields = ("-H", "Origin: http://a.example", "-H", "Access-Control-Request-Method: GET")
+        preflight = answer("-X", "OPTIONS", *fields)
+        self.assertIn("HTTP/2 200", preflight)
+        self.assertNotIn("secret-", preflight)
+
+    def test_replacing_a_rule_names_the_guards_that_it_drops(self) -> None:
+        place = ("--static", str(self.service.directory), "--port", str(*free_ports(1)))
+        self.service.ood("init", "files", *place)
+        change = ("config", "-a", "files", "-s", "rules./admin")
+        self.service.ood(*change, "allow=192.0.2.0/24")
+        self.assertEqual("", self.service.run(*change, "allow=10.0.0.0/8 rateLimit=5").stderr)
+        self.assertIn("no longer has allow:", self.service.run(*change, "rateLimit=9").stderr)
+
+
 class WorkerPortTests(WaysTestCase):
     def test_port_of_node_without_the_guard_is_closed(self) -> None:
         outer = outer_address()
@@ -219,12 +255,40 @@ class WorkerPortTests(WaysTestCase):
 
 
 class OwnerTests(WaysTestCase):
-    def test_project_cannot_open_what_the_administrator_closed(self) -> None:
+    def add_project(self, name: str, settings: dict[str, object]) -> Path:
         source = self.service.directory / "source"
         source.mkdir()
         (source / "index.html").write_text("secret")
+        (source / "ood.json").write_text(json.dumps(settings))
         user = ("--user", "root") if os.geteuid() == 0 else ()
-        self.service.ood("init", "stage", str(source), "--port", str(*free_ports(1)), *user)
+        self.service.ood("init", name, str(source), "--port", str(*free_ports(1)), *user)
+        return source
+
+    def test_release_that_conflicts_with_the_administrator_is_refused(self) -> None:
+        users = {"basicAuth": {"ann": HASH}}
+        source = self.add_project("shop.example", users)
+        self.set("shop.example", {"basicAuthPaths": "/index.html"})
+        self.service.ood("start", "shop.example")
+        place = ("--static", str(source), "--port", str(*free_ports(1)))
+        self.service.ood("init", "admin.shop.example", *place)
+        for settings, problem in (
+            ({}, "basicAuth has no users"),
+            ({**users, "domains": ["admin.shop.example"]}, "belongs to the app"),
+        ):
+            (source / "ood.json").write_text(json.dumps(settings))
+            done = self.service.run("update", "shop.example")
+            self.assertEqual(1, done.returncode, settings)
+            self.assertIn(problem, " ".join(done.stderr.split()))
+            self.assertEqual(401, self.status("shop.example"))
+
+    def test_user_of_the_project_is_not_said_to_be_removed(self) -> None:
+        self.add_project("stage", {"basicAuth": {"ann": HASH}})
+        done = self.service.run("password", "stage", "ann", "--remove")
+        self.assertNotEqual(0, done.returncode)
+        self.assertIn("ann can still log in", done.stderr)
+
+    def test_project_cannot_open_what_the_administrator_closed(self) -> None:
+        source = self.add_project("stage", {})
         self.set("stage", {"basicAuth.ann": HASH, "allow": "192.0.2.0/24"})
         self.service.ood("start", "stage")
         opened = {"rules": {"/": {"basicAuth": [], "allow": ["0.0.0.0/0"]}}}

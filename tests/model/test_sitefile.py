@@ -77,6 +77,12 @@ class SiteFileTests(TestCase):
         own |= {"watch": ["..data", "src/../lib"], "errorPages": {"404": "404.html"}}
         self.assertEqual(set(read(ood_json=own).config), set(own))
 
+    def test_app_without_a_public_name_gets_none_from_its_project(self) -> None:
+        for app in ("inner", "inner.localhost"):
+            for values in ({"domains": [f"x.{app}"]}, {"redirects": {f"x.{app}": "a.example"}}):
+                found = read_site_file(app, {"ood.json": json.dumps(values)}.get)
+                self.assertEqual({}, found.config, values)
+
     def test_exported(self) -> None:
         """An export can be read back, and omits secrets and machine-specific settings."""
         env = {"NODE_ENV": "production", "API_TOKEN": "x", "DB": "postgres://me:pw@db/shop"}

@@ -73,6 +73,15 @@ class TighteningTests(SynchronousTestCase):
             after = {**to_plain(deployed(admin, project)), "origins": None}
             self.assertEqual(before, after, project)
 
+    def test_error_pages_are_used_only_while_no_content_is_hidden(self) -> None:
+        pages = {"401": "private/a.html"}
+        for admin in (
+            {"basicAuth.ann": HASH}, {"allow": "10.0.0.0/8"}, {"deny": "10.0.0.0/8"},
+            {"clientCa": "/ca.pem"}, {"rules./a": "allow=10.0.0.0/8"}, {"partOf": "b"},
+        ):  # fmt: skip
+            self.assertEqual({}, deployed(admin, {"errorPages": pages}).error_pages, admin)
+        self.assertEqual(pages, deployed({"rateLimit": "5/s"}, {"errorPages": pages}).error_pages)
+
     def test_tighter_values_are_used(self) -> None:
         admin = {"basicAuth.ann": HASH, "basicAuth.bob": HASH, "rules./a": "basicAuth=bob",
                  "rateLimit": "10/s", "bodyLimit": "1M"}  # fmt: skip

@@ -130,6 +130,8 @@ class Planner:
         merged = self.merged(name, present, self._release(saved) if app.release else None)
         shared = tuple(dict.fromkeys((*present.shared, *app.shared)))
         restored = msgspec.structs.replace(merged, shared=shared, node_choice=app.node_choice)
+        document = self.store.document
+        check_change(document, document.with_app(name, restored), root=os.geteuid() == 0)
         return parse_document({"apps": {name: to_plain(restored)}}).app(name)
 
     @staticmethod

@@ -38,6 +38,11 @@ class ReplacedBody:
         return self._data
 
 
+def replaces_body(filters: Sequence[BodyFilter]) -> bool:
+    """Whether the app's body is dropped, and so are its trailers."""
+    return any(isinstance(body_filter, ReplacedBody) for body_filter in filters)
+
+
 class ResponseChange(Protocol):
     """Changes the final response to a request, not interim ones."""
 

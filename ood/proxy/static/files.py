@@ -17,10 +17,13 @@ import stat
 from collections.abc import Callable, Sequence
 
 from ood.common.clock import REAL_TIMES_BEGIN
+from ood.proxy.core.static.paths import is_public
 
 ABSENT = frozenset((errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENAMETOOLONG))
 """Errors that mean a missing file; any other is a server error."""
 READ_FLAGS = os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
+PNPM_PACKAGES = b"node_modules/.pnpm/"
+"""The only hidden directory that links may lead into: pnpm installs all packages there."""
 
 Ask = Callable[[bytes], tuple[int, bytes]]
 
@@ -105,7 +108,7 @@ class Root:
     def open(self, path: bytes) -> File | None:
         """Open the regular file at ``path`` below the root; return None for a directory.
 
-        :raises FileNotFoundError: there is none.
+        :raises FileNotFoundError: there is none, or links lead outside or to a hidden name.
         :raises UnreadableError: it isn't readable for everybody.
         :raises OSError: nothing can be opened now.
         """
@@ -122,7 +125,8 @@ class Root:
         try:
             status = os.fstat(handle)
             real = _real(handle)
-            if not (real + b"/").startswith(self._real + b"/"):
+            below = real[len(self._real) + 1 :]
+            if not (real + b"/").startswith(self._real + b"/") or _is_hidden(below):
                 raise FileNotFoundError(path)
             if stat.S_ISDIR(status.st_mode):
                 return None
@@ -135,7 +139,7 @@ class Root:
             raise UnreadableError(path) from None
         finally:
             os.close(handle)
-        return File(descriptor, status, real[len(self._real) + 1 :])
+        return File(descriptor, status, below)
 
     def _open_by_helper(self, path: bytes) -> File | None:
         assert self._ask is not None, "__init__ raises without a helper"
@@ -168,6 +172,10 @@ class Root:
             file.modified_ns, file.version_ns = other.modified_ns, other.version_ns
             return coding
         return ""
+
+
+def _is_hidden(path: bytes) -> bool:
+    return not is_public(path.replace(PNPM_PACKAGES, b"node_modules/").split(b"/"))
 
 
 def _is_older(variant: File, original: File) -> bool:

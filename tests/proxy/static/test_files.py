@@ -76,6 +76,18 @@ class RootTests(SynchronousTestCase):
         ):
             self.assertRaises(OSError, self.open, path)
 
+    def test_link_does_not_show_a_hidden_file(self) -> None:
+        for number, name in enumerate((".env", ".git/config", "node_modules/.pnpm/a/.npmrc")):
+            self.assertRaises(FileNotFoundError, self.open, self.linked(name, f"link{number}"))
+        for number, name in enumerate((".well-known/a.txt", "node_modules/.pnpm/a/a.js")):
+            self.assertEqual(name.encode(), self.content(self.linked(name, f"public{number}")))
+
+    def linked(self, name: str, link: str) -> str:
+        (self.root / name).parent.mkdir(parents=True, exist_ok=True)
+        (self.root / name).write_text(name)
+        (self.root / link).symlink_to(name)
+        return link
+
     def test_back_inside(self) -> None:
         """A symlink that leaves the root and comes back in is followed."""
         (self.root / "round").symlink_to("../www/a.txt")

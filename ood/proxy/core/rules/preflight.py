@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable
 
 from ood.proxy.core.heads import Request, Response
-from ood.proxy.core.routed import BodyFilter, ReplacedBody
+from ood.proxy.core.routed import BodyFilter, ReplacedBody, RoutedRequest
 
 _GRANTS = frozenset(("access-control-allow-methods", "access-control-allow-headers"))
 _PREFLIGHT = re.compile(rb"\n((?i:origin|access-control-request-method)):")
@@ -40,6 +40,11 @@ class PreflightAnswer:
     def change(self, response: Response) -> tuple[Response, BodyFilter | None]:
         fields = _needed(response.fields) + b"Content-Length: 0\r\n"
         return response.changed(fields, length=0), ReplacedBody()
+
+
+def hides_answer(routed: RoutedRequest) -> bool:
+    """Whether the client has shown no password, so that it gets no interim responses either."""
+    return any(isinstance(change, PreflightAnswer) for change in routed.changes)
 
 
 class GrantedPreflight:
