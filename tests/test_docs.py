@@ -3,44 +3,201 @@
 from __future__ import annotations
 
 import configparser
+import contextlib
+import io
+import os
 import re
 import subprocess
+from collections.abc import Iterator
 from pathlib import Path
 
+import click
 from twisted.trial.unittest import SynchronousTestCase
 
-ROOT = Path(__file__).parent.parent
-PAGES = (ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md")))
-_LINK = re.compile(r"\]\(([^)#:]+)(?:#[^)]*)?\)")
+from ood.cli.commands import all_commands
+from ood.cli.help import OodGroup
+from ood.cli.output import Output
+from ood.cli.session import Invocation
+from ood.model.schema import APP_KEYS, SETTINGS_KEYS
+from tests.support.pages import (
+    MANUAL,
+    PAGES,
+    ROOT,
+    anchors,
+    code_spans,
+    ood_commands,
+    prose,
+    shell_lines,
+)
+
+SOURCES = ("ood", "tests", "scripts", "benchmarks", "examples", "docs", "requirements", "twisted")
+_LINK = re.compile(r"\]\(([^)#:]*)(?:#([^)]*))?\)")
 _PACKAGE = re.compile(r"[A-Za-z0-9.-]+")
 _TEST = re.compile(r"`(tests/[a-z0-9_/]+\.py):(test_\w+)`")
-_MODULE = re.compile(r"`(ood/[a-z0-9_/]+(?:\.py|/))`")
+_PATH = re.compile(rf"(?<![\w./:=-])(?:{'|'.join(SOURCES)})/[\w./*-]*")
+_RELATIVE_PATH = re.compile(r"\w[\w/.-]*(?:\.py|\.cjs|/)")
+_DOTTED_NAME = re.compile(r"(?<![\w./-])(?:ood|tests)(?:\.\w+)+")
+_VARIABLE = re.compile(r"\bOOD_[A-Z_]+")
+_PLACEHOLDER = re.compile(r"[A-Z]+")
+PROCESS_TITLES = (["edge"], ["helper"])
+NOT_PYTHON = {"ood.json", "ood.pem", "ood.flight"}
+
+
+def source_files() -> Iterator[Path]:
+    for top in SOURCES:
+        for directory, children, names in os.walk(ROOT / top):
+            children[:] = {*children} - {"node_modules", "__pycache__"}
+            yield from (Path(directory, name) for name in names)
+
+
+def quoted_code(page: Path) -> str:
+    return "\n".join((*code_spans(page), *shell_lines(page)))
+
+
+def unresolved_paths(page: Path) -> Iterator[str]:
+    """Yield the paths that are in no directory that the page has named before."""
+    directories = {ROOT, page.parent}
+    for path in filter(_RELATIVE_PATH.fullmatch, code_spans(page)):
+        found = [directory / path for directory in directories if (directory / path).exists()]
+        directories |= {place if place.is_dir() else place.parent for place in found}
+        if not found:
+            yield path
+
+
+def is_defined(dotted_name: str) -> bool:
+    """Whether it names a package, a module, or something in a module, without importing it."""
+    path, names = ROOT, dotted_name.split(".")
+    while names and (path / names[0]).is_dir():
+        path /= names.pop(0)
+    if not names:
+        return True
+    module = path / f"{names.pop(0)}.py"
+    return module.exists() and all(re.search(rf"\b{name}\b", module.read_text()) for name in names)
+
+
+def parse(arguments: list[str]) -> click.Context | None:
+    """Parse a command line as ``ood`` does; None if it only mentions a command or an option.
+
+    :raises click.UsageError: a command or an option is unknown, or there are too many arguments.
+    """
+    if arguments in PROCESS_TITLES:
+        return None
+    invocation = Invocation(Output(io.StringIO(), io.StringIO()), None)
+    command: click.Command = all_commands()
+    parent = None
+    with contextlib.suppress(click.BadParameter, click.BadOptionUsage, click.exceptions.Exit):
+        while isinstance(command, OodGroup):
+            context = click.Context(command, parent, obj=invocation)
+            _, arguments, _ = command.make_parser(context).parse_args(arguments)
+            if not arguments or _PLACEHOLDER.fullmatch(arguments[0]):
+                return None
+            command, parent = command.find(context, arguments.pop(0)), context
+        return command.make_context(command.name, arguments, parent)
+    return None
+
+
+def examples_of(name: str) -> Iterator[tuple[Path, click.Context]]:
+    for page in PAGES:
+        for context in map(parse, ood_commands(page)):
+            if context is not None and context.command_path.split() == [name]:
+                yield page, context
+
+
+class ReferenceTests(SynchronousTestCase):
+    """Whatever a page names exists."""
+
+    def test_links_lead_to_files_and_headings(self) -> None:
+        broken = []
+        for page in PAGES:
+            for file, anchor in _LINK.findall(prose(page)):
+                target = page.parent / (file or page.name)
+                if not target.exists() or (anchor and anchor not in anchors(target)):
+                    broken.append(f"{page.name}: {file}#{anchor}")
+        self.assertEqual(broken, [])
+
+    def test_paths_exist(self) -> None:
+        missing = [
+            f"{page.name}: {path}"
+            for page in PAGES
+            for path in _PATH.findall(quoted_code(page))
+            if not any(ROOT.glob(path))
+        ]
+        self.assertEqual(missing, [])
+
+    def test_source_files_are_where_the_page_suggests(self) -> None:
+        """Only the architecture's directories are checked: others may be in ood's home."""
+        missing = [
+            f"{page.name}: {path}"
+            for page in PAGES
+            for path in unresolved_paths(page)
+            if page.name == "architecture.md" or not path.endswith("/")
+        ]
+        self.assertEqual(missing, [])
+
+    def test_python_names_exist(self) -> None:
+        missing = [
+            f"{page.name}: {name}"
+            for page in PAGES
+            for name in _DOTTED_NAME.findall(quoted_code(page))
+            if name not in NOT_PYTHON and not is_defined(name)
+        ]
+        self.assertEqual(missing, [])
+
+    def test_environment_variables_are_used_by_the_code(self) -> None:
+        code = (file for file in source_files() if file.suffix in {"", ".py", ".sh", ".cjs"})
+        text = "".join(file.read_text(errors="replace") for file in (*code, ROOT / "setup.py"))
+        used = {*_VARIABLE.findall(text)}
+        prefixes = tuple(re.findall(r"(OOD_[A-Z_]+)\{", text))
+        unused = [
+            f"{page.name}: {name}"
+            for page in PAGES
+            for name in _VARIABLE.findall(quoted_code(page))
+            if name not in used and not name.startswith(prefixes)
+        ]
+        self.assertEqual(unused, [])
+
+    def test_commands_and_options_exist(self) -> None:
+        refused = []
+        for page in PAGES:
+            for arguments in ood_commands(page):
+                try:
+                    parse(arguments)
+                except click.UsageError as error:
+                    refused.append(f"{page.name}: {arguments}: {error.format_message()}")
+        self.assertEqual(refused, [])
+
+    def test_examples_of_ood_config_have_valid_keys_and_values(self) -> None:
+        refused = []
+        examples = list(examples_of("config"))
+        self.assertTrue(examples)
+        for page, context in examples:
+            given = context.params
+            keys = APP_KEYS if given["app"] else SETTINGS_KEYS
+            changes = {**dict(given["changes"]), **dict.fromkeys((*given["unset"], given["get"]))}
+            for key, value in changes.items():
+                if not key or _PLACEHOLDER.fullmatch(key):
+                    continue
+                name, _, entry = key.partition(".")
+                try:
+                    kind = keys[name].kind
+                    if value is not None:
+                        kind.parse({entry: value} if entry else value)
+                except (KeyError, ValueError) as error:
+                    refused.append(f"{page.name}: {key} {value}: {error!r}")
+        self.assertEqual(refused, [])
 
 
 class DocumentationTests(SynchronousTestCase):
-    def test_links(self) -> None:
-        """Every relative link points to an existing file."""
-        for page in PAGES:
-            for target in _LINK.findall(page.read_text()):
-                self.assertTrue((page.parent / target).exists(), f"{page.name}: {target}")
-
     def test_package(self) -> None:
         """No page says ``pip install ood``: that PyPI package is a different project."""
-        for page in (*PAGES, *ROOT.glob("*/**/README.md")):
-            if not {".venv", ".venv-test", "node_modules"} & {*page.relative_to(ROOT).parts}:
-                self.assertNotRegex(page.read_text(), r"pip install[^`\n]* ['\"]?ood\b", str(page))
+        for page in PAGES:
+            self.assertNotRegex(page.read_text(), r"pip install[^`\n]* ['\"]?ood\b", str(page))
 
     def test_every_page_is_listed(self) -> None:
         """The README links to every page."""
-        readme = PAGES[0].read_text()
-        for page in PAGES[1:]:
+        readme = (ROOT / "README.md").read_text()
+        for page in MANUAL:
             self.assertIn(f"(docs/{page.name})", readme)
-
-    def test_modules(self) -> None:
-        """Source files that a page names exist."""
-        for page in PAGES:
-            for name in _MODULE.findall(page.read_text()):
-                self.assertTrue((ROOT / name).exists(), f"{page.name}: {name}")
 
     def test_security(self) -> None:
         """Every row of the security table names tests that exist."""
