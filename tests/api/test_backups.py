@@ -65,14 +65,14 @@ class BackupRouteTests(ApiCase):
         """POST to ``path`` and return the streamed JSON objects."""
         return [json.loads(line) for line in self.ask("POST", path, **options).body.splitlines()]
 
-    def test_made(self) -> None:
+    def test_backup_streams_each_step_and_then_the_status(self) -> None:
         """A backup streams each step, followed by the backup status."""
         step, last = self.lines(ROOT)
         self.assertEqual((step["step"], last["result"]["state"]), ("saving shop", "good"))
         self.assertEqual(self.ask("GET", ROOT).value["place"], "/backups")
         self.assertEqual(len(self.ask("GET", f"{ROOT}/saved").value["backups"]), 1)
 
-    def test_place(self) -> None:
+    def test_invalid_location_is_rejected_without_echoing_its_password(self) -> None:
         """Invalid locations are rejected, including URLs with a password, which is not echoed."""
         for wrong in ("here", "sftp://me:secret@nas/ood"):
             answer = self.ask("PUT", f"{ROOT}/place", json={"place": wrong})
@@ -81,7 +81,7 @@ class BackupRouteTests(ApiCase):
         self.assertEqual(self.ask("PUT", f"{ROOT}/place", json={"place": "/disk"}).status, 200)
         self.assertEqual(self.backups.orders, [("/disk", "")])
 
-    def test_restored(self) -> None:
+    def test_restore_request_is_passed_on_and_failure_is_reported(self) -> None:
         """A restore request is passed on unchanged, and a failure is reported in the last line."""
         order = {"sites": ["shop"], "key": "AAAA"}
         self.assertEqual(self.lines(f"{ROOT}/restore", json=order)[-1]["result"]["sites"], ["shop"])

@@ -35,7 +35,7 @@ class BuildsTests(ApiCase):
             "blog.example", Order(source="/srv/blog"), lambda _: None, work
         )
 
-    def test_follow(self) -> None:
+    def test_follower_gets_earlier_output_then_live_output(self) -> None:
         """A follower gets earlier output, then live output, then the build's final state."""
         (build,) = self.ask("GET", BUILDS).value["builds"]
         self.assertEqual(self.api.extras()["builds"], [build])
@@ -51,14 +51,14 @@ class BuildsTests(ApiCase):
         again = self.ask("GET", path).body.splitlines()
         self.assertEqual(json.loads(again[-1]), last)
 
-    def test_none(self) -> None:
+    def test_unknown_build_is_not_found(self) -> None:
         """Unknown builds and apps get 404. Without build recording, the response is 503."""
         self.assertEqual(self.ask("GET", f"{BUILDS}/1").status, 404)
         self.assertEqual(self.ask("GET", "/api/v1/apps/..%2Fx/builds").status, 404)
         self.treq = type(self.treq)(Api(self.controller, TOKEN).root)
         self.assertEqual(self.ask("GET", "/api/v1/apps/shop.example/builds").status, 503)
 
-    def test_stop(self) -> None:
+    def test_stopping_ends_the_responses_of_followers(self) -> None:
         """Stopping the API ends the responses of build followers."""
         (build,) = self.builds.present()
         sent = self.send("GET", f"{BUILDS}/{build.name}")

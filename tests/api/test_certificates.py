@@ -14,7 +14,7 @@ PATH = "/api/v1/certificates"
 
 
 class CertificateTests(ApiCase):
-    def test_list(self) -> None:
+    def test_certificates_are_listed_without_keys(self) -> None:
         """Certificates are listed with the properties in the OpenAPI schema and without keys."""
         self.assertEqual(self.ask("GET", PATH).value, {"certificates": []})
         self.certificate_admin.put("shop.example", apps=("shop.example",))
@@ -24,12 +24,12 @@ class CertificateTests(ApiCase):
         self.assertFalse([name for name in schema["properties"] if "key" in name.lower()])
         self.assertEqual(self.ask("GET", f"{PATH}/shop.example").value, one)
 
-    def test_unknown(self) -> None:
+    def test_name_without_a_certificate_is_not_found(self) -> None:
         """Every operation on a name without a certificate gets 404."""
         for method, path in (("GET", ""), ("POST", "/renew"), ("POST", "/revoke"), ("DELETE", "")):
             self.assertEqual(self.ask(method, f"{PATH}/x.example{path}").status, 404)
 
-    def test_add(self) -> None:
+    def test_certificate_is_added_by_file_paths(self) -> None:
         """A certificate is added by file paths. A bad request's faults are all reported."""
         body = {"cert": "/etc/x.example.pem", "key": "/etc/x.key"}
         added = self.ask("POST", PATH, json=body)
@@ -51,14 +51,12 @@ class CertificateTests(ApiCase):
             body = {"cert": "/etc/x.example.pem", "key": "/etc/x.key", "chain": empty}
             self.assertEqual(self.ask("POST", PATH, json=body).status, 201, empty)
 
-    def test_renew(self) -> None:
-        """Renewal moves the expiry date forward."""
+    def test_renewal_moves_the_expiry_date_forward(self) -> None:
         before = self.certificate_admin.put("shop.example")
         after = self.ask("POST", f"{PATH}/shop.example/renew").value
         self.assertGreater(after["notAfter"], before.not_after)
 
-    def test_remove(self) -> None:
-        """Only unused certificates can be removed."""
+    def test_only_unused_certificates_can_be_removed(self) -> None:
         self.certificate_admin.put("used.example", apps=("shop.example",))
         self.certificate_admin.put("old.example")
         self.assertEqual(self.ask("DELETE", f"{PATH}/old.example").status, 204)
@@ -70,6 +68,6 @@ class CertificateTests(ApiCase):
         self.treq = StubTreq(Api(self.controller, TOKEN).root)
         self.assertEqual(self.ask("GET", PATH).status, 503)
 
-    def test_interface(self) -> None:
+    def test_fake_provides_the_admin_interface(self) -> None:
         """The in-memory fake provides ``ICertificateAdmin``."""
         verifyObject(ICertificateAdmin, self.certificate_admin)

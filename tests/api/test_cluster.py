@@ -13,7 +13,7 @@ ROOT = "/api/v1/cluster"
 class ClusterRouteTests(ApiCase):
     """A machine that starts out standalone."""
 
-    def test_alone(self) -> None:
+    def test_standalone_machine_suggests_creating_a_cluster(self) -> None:
         """On a standalone machine, cluster routes get 404 with a hint to create a cluster."""
         for method, path in (
             ("GET", ""),
@@ -26,7 +26,7 @@ class ClusterRouteTests(ApiCase):
             self.assertEqual(answer.status, 404)
             self.assertIn("ood cluster create", answer.error["hint"])
 
-    def test_create(self) -> None:
+    def test_cluster_can_be_created_only_once(self) -> None:
         """Creation passes its options on. Afterwards, create, join and restore get 409."""
         order = {"name": "server1", "etcd": ["https://10.0.0.9:2379"]}
         self.assertEqual(self.ask("POST", ROOT, json=order).value, {"renewed": True})
@@ -36,7 +36,7 @@ class ClusterRouteTests(ApiCase):
         for path in ("", "/join", "/restore"):
             self.assertEqual(self.ask("POST", ROOT + path, json={}).status, 409)
 
-    def test_join(self) -> None:
+    def test_joining_requires_a_host_and_a_token(self) -> None:
         """Joining requires a host and a token, and rejects unknown or mistyped keys."""
         order = {"host": "10.0.0.1", "token": "a-token", "witness": True}
         for wrong in ({"host": "10.0.0.1"}, {**order, "wittness": True}, {**order, "witness": 1}):
@@ -45,8 +45,7 @@ class ClusterRouteTests(ApiCase):
         wanted = NewMember(host="10.0.0.1", token="a-token", witness=True)
         self.assertEqual(self.cluster.orders, [wanted])
 
-    def test_failed(self) -> None:
-        """A failed creation can be retried."""
+    def test_failed_creation_can_be_retried(self) -> None:
         self.cluster.failures.append(UnavailableError("no etcd"))
         self.assertEqual(self.ask("POST", ROOT, json={}).status, 503)
         self.assertEqual(self.ask("POST", ROOT, json={}).status, 201)
@@ -65,7 +64,7 @@ class ClusterRouteTests(ApiCase):
             (place.name, content.values), ("server9", {"certs/shop.example": b"a key"})
         )
 
-    def test_leave(self) -> None:
+    def test_leaving_is_forced_only_on_request(self) -> None:
         """Leaving is forced only by ``force=true``, and an invalid value is rejected."""
         self.cluster.machines = (HERE, OTHER)
         self.assertEqual(self.ask("POST", f"{ROOT}/leave?force=perhaps").status, 400)

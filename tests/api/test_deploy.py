@@ -20,7 +20,7 @@ def lines(answer: Answer) -> list[dict[str, Any]]:
 class DeployTests(ApiCase):
     """Creating, listing, rolling back and purging releases."""
 
-    def test_lines(self) -> None:
+    def test_each_step_is_streamed_as_a_line(self) -> None:
         """Each step is streamed as a line, and the last line is the app's status."""
         answer = self.ask("POST", f"{APP}/deploy", json={"source": "/srv/new"})
         self.assertEqual(answer.status, 200)
@@ -30,7 +30,7 @@ class DeployTests(ApiCase):
         self.assertEqual(second["line"], "added 3 packages")
         self.assertEqual(last["app"]["release"], "20260102-030400-0000")
 
-    def test_init(self) -> None:
+    def test_init_creates_and_deploys_an_app_once(self) -> None:
         """``init`` creates and deploys an app. Repeating it changes nothing."""
         body = {"source": "/srv/blog", "ref": "main", "config": {"instances": 2}}
         for changed in (True, False):
@@ -53,8 +53,7 @@ class DeployTests(ApiCase):
             self.assertEqual(last["app"]["running"], failure is None)
             self.patch(self.controller, "start", start)
 
-    def test_question(self) -> None:
-        """A question is reported with its suggested answers."""
+    def test_question_is_reported_with_suggested_answers(self) -> None:
         choices = (Choice("apps/web", "Next.js"), Choice("apps/api", "Express"))
         self.controller.failure = QuestionError("Which one?", "directory", choices)
         *_, last = lines(self.ask("POST", f"{APP}/deploy", json={}))
@@ -62,14 +61,14 @@ class DeployTests(ApiCase):
         self.assertEqual((error["code"], error["option"]), ("question", "directory"))
         self.assertEqual(error["choices"][0], {"value": "apps/web", "text": "Next.js"})
 
-    def test_failure(self) -> None:
+    def test_late_failure_appears_in_the_last_line(self) -> None:
         """A failure after the first step appears in the last line, with the command's output."""
         self.controller.failure = ReleaseError("npm failed", "see above", ("ENOENT",))
         *_, last = lines(self.ask("POST", f"{APP}/deploy", json={}))
         wanted = {"code": "release", "message": "npm failed", "hint": "see above"}
         self.assertEqual(last, {"error": {**wanted, "log": ["ENOENT"]}})
 
-    def test_refused(self) -> None:
+    def test_early_rejection_gets_an_http_error_status(self) -> None:
         """A request rejected before the first step gets an HTTP error status."""
         for path, body, status in (
             ("/api/v1/apps/none/deploy", {}, 404),
@@ -83,7 +82,7 @@ class DeployTests(ApiCase):
         ):
             self.assertEqual(self.ask("POST", path, json=body).status, status, (path, body))
 
-    def test_service_stops(self) -> None:
+    def test_shutdown_ends_the_stream_without_a_result(self) -> None:
         """On shutdown the stream ends without a result, and later deployments get 503."""
         self.controller.held = []
         sent = self.send("POST", f"{APP}/deploy", json={})
@@ -92,7 +91,7 @@ class DeployTests(ApiCase):
         self.assertEqual([line["step"] for line in lines(self.finish(sent))][-1], "installing")
         self.assertEqual(self.ask("POST", f"{APP}/deploy", json={}).status, 503)
 
-    def test_releases(self) -> None:
+    def test_releases_are_listed_and_rolled_back_newest_first(self) -> None:
         """Releases are listed newest first, and a rollback selects the previous release."""
         for _ in range(2):
             self.ask("POST", f"{APP}/deploy", json={})
@@ -102,7 +101,7 @@ class DeployTests(ApiCase):
         listed = self.ask("GET", f"{APP}/releases").value["releases"]
         self.assertEqual([one["current"] for one in listed], [False, True])
 
-    def test_purge(self) -> None:
+    def test_deleted_app_is_purged_only_on_request(self) -> None:
         """Only ``purge=true`` purges a deleted app. Invalid values and parameters get 400."""
         self.assertEqual(self.ask("DELETE", f"{APP}?purge=yes").status, 400)
         self.assertEqual(self.ask("DELETE", f"{APP}?lines=1").status, 400)

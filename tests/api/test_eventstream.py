@@ -98,23 +98,21 @@ class EventTests(WatchCase):
         )
         self.assertTrue(number.endswith(f".{data['id']}"))
 
-    def test_filters(self) -> None:
-        """Events are filtered by kind and app."""
+    def test_events_are_filtered_by_kind_and_app(self) -> None:
         reader = self.read("?kinds=death,errored&app=shop")
         for kind, app in (("death", "blog"), ("errored", "shop"), ("worker", "shop")):
             self.bus.publish(kind, "text", app)
         self.clock.advance(1)
         self.assertEqual(reader.kinds(), ["errored"])
 
-    def test_last(self) -> None:
-        """``last`` replays the most recent events."""
+    def test_last_replays_the_most_recent_events(self) -> None:
         for number in range(5):
             self.bus.publish("death", f"{number}", "shop")
         texts = [data["text"] for _, data, _ in self.read("?kinds=death&last=2").events()]
         self.assertEqual(texts, ["3", "4"])
         self.assertEqual(self.read("?kinds=death").events(), [])
 
-    def test_seconds(self) -> None:
+    def test_seconds_ends_the_stream_after_that_time(self) -> None:
         """``seconds`` ends the stream after that time. With 0, only past events are sent."""
         self.bus.publish("death", "before", "shop")
         self.assertEqual(self.read("?last=9&seconds=2").kinds(), ["death", "status"])
@@ -135,8 +133,7 @@ class EventTests(WatchCase):
     def resume(self, last_seen: str) -> list[tuple[str, Any, str]]:
         return self.read("?kinds=death", f"Last-Event-ID: {last_seen}").events()
 
-    def test_resumes(self) -> None:
-        """``Last-Event-ID`` resumes the stream after that event."""
+    def test_last_event_id_resumes_the_stream(self) -> None:
         first = self.read()
         for number in range(3):
             self.bus.publish("death", f"{number}", "shop")
@@ -150,7 +147,7 @@ class EventTests(WatchCase):
         self.bus.publish("death", "missed", "shop")
         self.assertEqual([data["text"] for _, data, _ in self.resume(seen)], ["missed"])
 
-    def test_reset(self) -> None:
+    def test_unusable_event_id_causes_a_reset(self) -> None:
         """An id that is too old, malformed or from another run of the service causes a reset."""
         reader = self.read()
         self.bus.publish("death", "first", "shop")
@@ -162,8 +159,7 @@ class EventTests(WatchCase):
             kinds = [kind for kind, _, _ in self.resume(last_seen)]
             self.assertEqual(kinds, ["reset"], last_seen)
 
-    def test_refused(self) -> None:
-        """Invalid parameters and unknown apps are rejected."""
+    def test_invalid_parameters_and_unknown_apps_are_rejected(self) -> None:
         for query, status in (
             ("?kinds=deaths", 400),
             ("?kinds=", 400),
@@ -177,13 +173,13 @@ class EventTests(WatchCase):
             self.assertIn(f" {status} ", self.read(query).head.splitlines()[0], query)
         self.assertEqual(len(self.streams), 0)
 
-    def test_bounded(self) -> None:
+    def test_readers_beyond_the_limit_get_503(self) -> None:
         """Readers beyond ``STREAMS_MAX`` get 503."""
         for _ in range(eventstream.STREAMS_MAX):
             self.read("?kinds=death")
         self.assertIn(" 503 ", self.read().head.splitlines()[0])
 
-    def test_head(self) -> None:
+    def test_head_opens_no_stream(self) -> None:
         """HEAD returns the content type without opening a stream."""
         reader = self.read(method="HEAD")
         self.assertIn("text/event-stream", reader.head)
@@ -223,14 +219,13 @@ class StatusTests(WatchCase):
         self.assertEqual(self.asked, 2)
         self.bus.publish("death", "to nobody")
 
-    def test_not_wanted(self) -> None:
+    def test_status_is_not_polled_without_a_subscriber(self) -> None:
         """A reader that doesn't subscribe to the status causes no polling."""
         self.read("?kinds=death")
         self.clock.advance(5)
         self.assertEqual(self.asked, 0)
 
-    def test_one_app(self) -> None:
-        """A reader that filters by app gets no status of other apps."""
+    def test_app_filter_hides_the_status_of_other_apps(self) -> None:
         reader = self.read("?app=shop")
         self.successResultOf(self.controller.start("blog"))
         self.clock.advance(1)
@@ -240,14 +235,14 @@ class StatusTests(WatchCase):
         self.clock.advance(1)
         self.assertEqual(set(self.changes(reader)[-1]["apps"]), {"shop"})
 
-    def test_heartbeat(self) -> None:
+    def test_idle_stream_gets_a_heartbeat(self) -> None:
         """An idle stream gets a periodic heartbeat comment."""
         reader = self.read("?kinds=death")
         before = reader.text()
         self.clock.pump([1] * eventstream.HEARTBEAT_TICKS)
         self.assertEqual(reader.text(), before + ":\n\n")
 
-    def test_slow_reader(self) -> None:
+    def test_slow_reader_is_disconnected(self) -> None:
         """A reader whose backlog exceeds the limit is disconnected."""
         slow, quick = self.read(), self.read()
         slow.transport.producer.pauseProducing()
@@ -279,7 +274,7 @@ class StatusTests(WatchCase):
         self.clock.advance(1)
         self.assertEqual(len(self.changes(reader)), 2)
 
-    def test_stop(self) -> None:
+    def test_stopping_ends_open_streams_and_refuses_new_ones(self) -> None:
         """Stopping the API ends open streams and refuses new ones."""
         reader = self.read()
         self.site.api.stop()
@@ -319,21 +314,18 @@ class SnapshotTests(SynchronousTestCase):
         """A change in uptime alone is not reported."""
         self.assertIsNone(self.change(app(worker(0)), app(worker(0, uptime_ms=5))))
 
-    def test_fields(self) -> None:
-        """Only changed fields of changed workers are included."""
+    def test_only_changed_fields_of_changed_workers_are_included(self) -> None:
         before = app(worker(0), worker(1, 8))
         now = app(worker(0), worker(1, 8, cpu_percent=2.5, uptime_ms=9), version="2")
         expected = {"version": "2", "workers": {"1": {"cpuPercent": 2.5}}}
         self.assertEqual(self.change(before, now), expected)
 
-    def test_other_workers(self) -> None:
-        """When the set of workers changes, the whole list is sent."""
+    def test_whole_list_is_sent_when_the_set_of_workers_changes(self) -> None:
         change = self.change(app(worker(0)), app(worker(0, 9)))
         self.assertEqual([one["pid"] for one in change["workers"]], [9])
         self.assertEqual(self.change(app(worker(0)), app()), {"workers": []})
 
-    def test_only(self) -> None:
-        """``only`` restricts an update to one app."""
+    def test_update_can_be_restricted_to_one_app(self) -> None:
         change = {"full": False, "apps": {"a": {}, "b": {}}, "removed": ["c"]}
         self.assertEqual(only(change, "a"), {"full": False, "apps": {"a": {}}, "removed": []})
         self.assertEqual(only(change, "c"), {"full": False, "apps": {}, "removed": ["c"]})

@@ -18,7 +18,7 @@ SETTINGS = "/api/v1/settings"
 
 
 class TokenTests(ApiCase):
-    def test_every_route(self) -> None:
+    def test_every_path_except_the_public_ones_requires_the_token(self) -> None:
         """Every path except the public ones requires the token, even unknown paths."""
         paths = {operation.path for operation in OPERATIONS if operation.role != Role.ANYBODY}
         for path in (*paths, "/", "/nothing", "/api/v1", "/api/v1/health/"):
@@ -27,14 +27,13 @@ class TokenTests(ApiCase):
             self.assertIn("Bearer", answer.header("www-authenticate") or "")
             self.assertIn("api-token", answer.error["hint"])
 
-    def test_wrong(self) -> None:
+    def test_wrong_or_malformed_token_gets_401(self) -> None:
         """Wrong tokens and malformed Authorization headers get 401."""
         for given in ("Bearer wrong", "Bearer", f"Basic {TOKEN}", TOKEN, f"Bearer {TOKEN}x", "é"):
             answer = self.ask("GET", SETTINGS, headers={"Authorization": given})
             self.assertEqual(answer.status, 401, given)
 
-    def test_right(self) -> None:
-        """The authentication scheme is case-insensitive."""
+    def test_authentication_scheme_is_case_insensitive(self) -> None:
         answer = self.ask("GET", SETTINGS, headers={"Authorization": f"bearer {TOKEN}"})
         self.assertEqual(answer.status, 200)
 
@@ -48,20 +47,19 @@ class TokenTests(ApiCase):
 class HostTests(ApiCase):
     """Protection against requests from other sites' pages."""
 
-    def test_own_names(self) -> None:
+    def test_loopback_names_are_accepted(self) -> None:
         """Loopback names with the API's port are accepted."""
         for host in ("127.0.0.1:2016", "localhost:2016", "LOCALHOST:2016", "[::1]:2016"):
             self.assertEqual(self.ask("GET", SETTINGS, headers={"Host": host}).status, 200, host)
 
-    def test_foreign(self) -> None:
+    def test_foreign_host_is_refused(self) -> None:
         """Any other Host is refused, even on public paths, to prevent DNS rebinding."""
         for host in ("evil.example:2016", "127.0.0.1", "localhost:80", "", "127.0.0.1:2016.evil"):
             for path in (SETTINGS, "/openapi.json"):
                 answer = self.ask("GET", path, headers={"Host": host})
                 self.assertEqual((answer.status, answer.error["code"]), (403, "forbidden"), host)
 
-    def test_origin(self) -> None:
-        """Only the API's own origin is accepted."""
+    def test_only_own_origin_is_accepted(self) -> None:
         for origin, status in (
             ("http://127.0.0.1:2016", 200),
             ("http://localhost:2016", 200),
@@ -74,7 +72,7 @@ class HostTests(ApiCase):
             self.assertEqual(answer.status, status, origin)
             self.assertIsNone(answer.header("access-control-allow-origin"))
 
-    def test_headers(self) -> None:
+    def test_responses_forbid_caching_and_content_sniffing(self) -> None:
         """Successes and errors alike forbid caching and content sniffing."""
         for path in (SETTINGS, "/nothing", "/openapi.json"):
             answer = self.ask("GET", path)
@@ -94,14 +92,13 @@ class RefusalTests(ApiCase):
             answer = self.ask("GET", path, headers=headers)
             self.assertEqual((answer.status, answer.error["code"]), (404, "no_route"), path)
 
-    def test_no_route(self) -> None:
+    def test_unknown_path_gets_404(self) -> None:
         """Unknown paths get 404 with the code ``no_route``."""
         for path in ("/", "/api", "/api/v2/apps", "/api/v1/apps/a/b", "/api/v1/"):
             answer = self.ask("GET", path)
             self.assertEqual((answer.status, answer.error["code"]), (404, "no_route"), path)
 
-    def test_method(self) -> None:
-        """An unsupported method gets 405 with an Allow header."""
+    def test_unsupported_method_gets_405_with_allow_header(self) -> None:
         answer = self.ask("PUT", "/api/v1/apps/shop.example")
         self.assertEqual((answer.status, answer.error["code"]), (405, "method_not_allowed"))
         self.assertEqual(answer.header("allow"), "DELETE, GET, HEAD, PATCH")
@@ -113,7 +110,7 @@ class RefusalTests(ApiCase):
             answer = self.ask("GET", path)
             self.assertEqual((answer.status, answer.error["code"]), (400, "bad_request"))
 
-    def test_media_type(self) -> None:
+    def test_body_without_json_content_type_gets_415(self) -> None:
         """A body without the JSON content type gets 415, which blocks cross-site forms."""
         for kind in (
             None,
@@ -127,8 +124,7 @@ class RefusalTests(ApiCase):
         headers = {"Content-Type": "Application/JSON; charset=utf-8"}
         self.assertEqual(self.ask("PATCH", SETTINGS, data=b"{}", headers=headers).status, 200)
 
-    def test_not_json(self) -> None:
-        """A body that isn't a JSON object gets 400."""
+    def test_body_that_is_no_json_object_gets_400(self) -> None:
         headers = {"Content-Type": "application/json"}
         deep = b"[" * 200_000
         for body in (b"", b"{", b"[]", b"1", b"null", b"\xff", b'{"a": \xc3\x28}', b"NaN", deep):
@@ -178,19 +174,17 @@ class RawTests(ApiCase):
         answer, _ = self.converse(self.head("Transfer-Encoding: chunked"), *pieces)
         self.assertTrue(answer.startswith(b"HTTP/1.1 413"), answer[:200])
 
-    def test_endless_body(self) -> None:
-        """An endless body causes a disconnect."""
+    def test_endless_body_causes_a_disconnect(self) -> None:
         chunk = b"%x\r\n" % (1 << 20) + b" " * (1 << 20) + b"\r\n"
         pieces = [chunk] * (BODY_DISCARDED_BYTES_MAX // (1 << 20) + 2)
         _, transport = self.converse(self.head("Transfer-Encoding: chunked"), *pieces)
         self.assertFalse(transport.connected)
 
-    def test_two_hosts(self) -> None:
-        """A request with two Host headers is refused as ambiguous."""
+    def test_two_host_headers_are_refused_as_ambiguous(self) -> None:
         answer, _ = self.converse(self.head("Host: evil.example", "Content-Length: 0"))
         self.assertIn(answer[:12], (b"HTTP/1.1 403", b"HTTP/1.1 400"))
 
-    def test_broken_form(self) -> None:
+    def test_malformed_multipart_body_gets_415(self) -> None:
         """A malformed multipart body gets 415, like any other non-JSON body."""
         head = self.head("Content-Length: 5").replace(b"application/json", b"multipart/form-data")
         head = head.replace(b"PATCH /api/v1/settings", b"POST /api/v1/apps")
@@ -212,13 +206,12 @@ class MountTests(ApiCase):
         mount = Mount(self.Services(), token_header="X-AUTH-TOKEN")
         self.treq = StubTreq(Api(self.controller, TOKEN, {"services": mount}).root)
 
-    def test_reached(self) -> None:
+    def test_paths_below_the_segment_go_to_the_mount(self) -> None:
         """Paths below the mount's segment go to the mount, and the rest to the API."""
         self.assertEqual(self.ask("GET", "/services/a/b").body, b"services:a/b")
         self.assertEqual(self.ask("GET", SETTINGS).status, 200)
 
-    def test_token_header(self) -> None:
-        """A mount's own token header is accepted for that mount only."""
+    def test_token_header_of_a_mount_is_accepted_only_there(self) -> None:
         headers = {"Authorization": None, "X-Auth-Token": TOKEN}
         self.assertEqual(self.ask("GET", "/services", headers=headers).status, 200)
         self.assertEqual(self.ask("GET", SETTINGS, headers=headers).status, 401)
@@ -226,8 +219,7 @@ class MountTests(ApiCase):
         self.assertEqual(self.ask("GET", "/services", headers=headers).status, 401)
         self.assertEqual(self.ask("GET", "/services", headers={"Host": "x"}).status, 403)
 
-    def test_own_check(self) -> None:
-        """A mount that checks tokens itself skips the token check but not the Host check."""
+    def test_mount_that_checks_tokens_itself_keeps_the_host_check(self) -> None:
         mount = Mount(self.Services(), checks_token=True)
         self.treq = StubTreq(Api(self.controller, TOKEN, {"services": mount}).root)
         bare = {"Authorization": None}

@@ -43,7 +43,7 @@ class MetricsTests(SynchronousTestCase):
             for sample in family.samples
         }
 
-    def test_text(self) -> None:
+    def test_output_follows_the_exposition_format(self) -> None:
         """Counters end in ``_total``, labels are escaped, and each name forms one family."""
         metrics = [
             Metric("ood_x", "X.", 3, {"app": 'a"b\n'}, total=True),
@@ -56,7 +56,7 @@ class MetricsTests(SynchronousTestCase):
             {("ood_x_total", 'a"b\n'): 3, ("ood_x_total", "c"): 4, ("ood_y", ""): 1.5},
         )
 
-    def test_apps(self) -> None:
+    def test_instance_has_one_series_while_its_worker_is_replaced(self) -> None:
         """While a worker is being replaced, its instance has only one series."""
         status = AppStatus(
             name="shop",
@@ -72,8 +72,7 @@ class MetricsTests(SynchronousTestCase):
         self.assertEqual(found["ood_app_workers_wanted", "shop"], 2)
         self.assertEqual(found["ood_worker_requests_total", "shop,0"], 1)
 
-    def test_upstreams(self) -> None:
-        """Each upstream has its own series."""
+    def test_each_upstream_has_its_own_series(self) -> None:
         upstreams = (
             UpstreamStatus(address="a:1", state="online", requests=5),
             UpstreamStatus(address="b:1", state="errored", failures=2),
@@ -88,8 +87,7 @@ class MetricsTests(SynchronousTestCase):
         self.assertEqual(found["ood_upstream_requests_total", "api,a:1"], 5)
         self.assertEqual(found["ood_upstream_failures_total", "api,b:1"], 2)
 
-    def test_jobs(self) -> None:
-        """A job's metrics describe its last run."""
+    def test_job_metrics_describe_its_last_run(self) -> None:
         last = JobRun(started="1970-01-02T00:00:00.000Z", duration_ms=1500, outcome="succeeded")
         status = AppStatus(
             name="report", state="scheduled", running=True, wanted=0, port=0, user="",
@@ -100,14 +98,13 @@ class MetricsTests(SynchronousTestCase):
         self.assertEqual(found["ood_job_started_seconds", "report"], 86400)
         self.assertEqual(found["ood_job_duration_seconds", "report"], 1.5)
 
-    def test_proxy(self) -> None:
-        """Each status code has its own series."""
+    def test_each_status_code_has_its_own_series(self) -> None:
         counters = Totals(handed_off=5, statuses={200: 2, 404: 1})
         found = self.parsed(proxy_metrics(counters))
         self.assertEqual(found["ood_http_handed_off_total", ""], 5)
         self.assertEqual(found["ood_http_proxied_responses_total", "404"], 1)
 
-    def test_traffic(self) -> None:
+    def test_requests_are_counted_by_app_mode_and_status_class(self) -> None:
         """Requests are counted by app, forwarding mode and status class. Buckets are cumulative."""
         clock = Clock()
         traffic = Traffic(clock)
@@ -148,8 +145,7 @@ class AccessTests(ApiCase):
         options = {} if token else {"Authorization": None}
         return self.ask("GET", "/metrics", headers={**options, "Host": host}).status
 
-    def test_token(self) -> None:
-        """Scraping requires the token unless the metrics are configured to be open."""
+    def test_scraping_requires_the_token_unless_metrics_are_open(self) -> None:
         self.assertEqual((self.scrape(False), self.scrape(True)), (401, 200))
         self.open = True
         self.assertEqual((self.scrape(False), self.scrape(True)), (200, 200))
@@ -158,7 +154,7 @@ class AccessTests(ApiCase):
             self.ask("GET", "/api/v1/apps", headers={"Authorization": None}).status, 401
         )
 
-    def test_passed_on(self) -> None:
+    def test_forwarded_request_always_requires_the_token(self) -> None:
         """A request forwarded by a local proxy requires the token even if the metrics are open."""
         self.open = True
         for name in ("X-Forwarded-For", "Forwarded", "Via"):

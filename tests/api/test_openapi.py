@@ -35,20 +35,18 @@ def references(value: Any) -> Iterator[str]:
 
 
 class DocumentTests(ApiCase):
-    def test_served(self) -> None:
+    def test_document_is_served(self) -> None:
         """``/openapi.json`` serves the document."""
         served = self.ask("GET", "/openapi.json").value
         self.assertEqual(served, json.loads(json.dumps(openapi_document())))
         self.assertEqual(served["openapi"], "3.1.0")
 
-    def test_references(self) -> None:
-        """Every reference resolves, and every schema is used."""
+    def test_every_reference_resolves_and_every_schema_is_used(self) -> None:
         document = openapi_document()
         schemas = {f"#/components/schemas/{name}" for name in document["components"]["schemas"]}
         self.assertEqual(set(references(document)), schemas)
 
-    def test_complete(self) -> None:
-        """Every operation and every key is described."""
+    def test_every_operation_and_key_is_described(self) -> None:
         document = openapi_document()
         found = {
             operation["operationId"]
@@ -67,8 +65,7 @@ class DocumentTests(ApiCase):
         described = schemas["WorkerStatus"]["properties"]["uptimeMs"]["description"]
         self.assertEqual(described, "milliseconds since its start.")
 
-    def test_answers_match(self) -> None:
-        """Responses have exactly the documented properties."""
+    def test_responses_have_exactly_the_documented_properties(self) -> None:
         self.ask("POST", "/api/v1/apps/shop.example/start")
         self.controller.log("shop.example", "hello")
         schemas = openapi_document()["components"]["schemas"]
@@ -89,7 +86,7 @@ class DocumentTests(ApiCase):
         inner = schemas["Error"]["properties"]["error"]
         self.assertEqual(set(error), set(inner["required"]))
 
-    def test_balancer(self) -> None:
+    def test_balancer_routes_return_only_documented_properties(self) -> None:
         """Every balancer route exists and returns only documented properties."""
         memory = Memory()
         mount = Mount(Layer4Routes(memory, TOKEN), checks_token=True)

@@ -41,7 +41,7 @@ class PageFilesTests(ApiCase):
         sent |= {name.replace("_", "-"): value for name, value in headers.items()}
         return self.ask(method, path, headers=sent, allow_redirects=False)
 
-    def test_index(self) -> None:
+    def test_index_is_never_cached_and_allows_only_its_own_files(self) -> None:
         """The index page is never cached, and its CSP allows only its own files."""
         answer = self.get("/ui/")
         self.assertEqual(answer.status, 200)
@@ -55,7 +55,7 @@ class PageFilesTests(ApiCase):
         ):
             self.assertEqual(answer.header(name), value)
 
-    def test_no_inline(self) -> None:
+    def test_html_has_no_inline_code_or_external_urls(self) -> None:
         """The HTML has no inline code or external URLs, which its CSP would block."""
         for path in FILES.rglob("*.html"):
             text = path.read_text()
@@ -70,8 +70,7 @@ class PageFilesTests(ApiCase):
             self.assertEqual((answer.status, answer.body), (200, path.read_bytes()), path)
             self.assertEqual(answer.header("content-type"), TYPES[path.suffix])
 
-    def test_compressed(self) -> None:
-        """A file is compressed only for clients that accept gzip."""
+    def test_file_is_compressed_only_for_clients_that_accept_gzip(self) -> None:
         agent = RequestTraversalAgent(self.api.root)  # treq would decompress it
         for accepted, encoding, decode in (
             ("br, gzip", ["gzip"], gzip.decompress),
@@ -86,7 +85,7 @@ class PageFilesTests(ApiCase):
             body = self.successResultOf(content(response))
             self.assertEqual(decode(body), (FILES / "page.js").read_bytes())
 
-    def test_size(self) -> None:
+    def test_files_stay_within_their_size_budgets(self) -> None:
         """The compressed total and the files of the first view stay within their size budgets."""
         assets = Assets(FILES)
         names = [str(path.relative_to(FILES)) for path in FILES.rglob("*") if path.is_file()]
@@ -97,12 +96,12 @@ class PageFilesTests(ApiCase):
         first = {"index.html", "page.css", "theme.js", "icon.svg", *imported("page.js")}
         self.assertLess(sum((FILES / name).stat().st_size for name in first), FIRST_BYTES_MAX)
 
-    def test_event_kinds(self) -> None:
+    def test_page_subscribes_to_every_event_kind(self) -> None:
         """The page subscribes to every event kind, because EventSource drops unlisted kinds."""
         listed = (FILES / "js/live.js").read_text().split("EVENT_KINDS = [")[1].split("]")[0]
         self.assertEqual(set(re.findall(r"\w+", listed)), set(KINDS))
 
-    def test_etag(self) -> None:
+    def test_matching_etag_gets_304(self) -> None:
         """A matching If-None-Match gets 304."""
         first = self.get("/ui/page.js")
         tag = first.header("etag") or ""
@@ -111,7 +110,7 @@ class PageFilesTests(ApiCase):
         self.assertEqual((again.status, again.body), (304, b""))
         self.assertEqual(self.get("/ui/page.js", If_None_Match='W/"x"').status, 200)
 
-    def test_nothing_else(self) -> None:
+    def test_only_files_of_the_page_are_served(self) -> None:
         """Path traversal fails, and only the page's own files are served."""
         for path in (
             "/ui/nothing.js",
@@ -127,8 +126,7 @@ class PageFilesTests(ApiCase):
             answer = self.get(path)
             self.assertIn(answer.status, (401, 404), path)
 
-    def test_methods(self) -> None:
-        """HEAD is allowed, and methods that write get 405."""
+    def test_head_is_allowed_and_writing_methods_get_405(self) -> None:
         head = self.get("/ui/page.js", "HEAD")
         self.assertEqual((head.status, head.body), (200, b""))
         self.assertEqual(self.get("/ui/page.js", "POST").status, 405)
@@ -143,8 +141,7 @@ class PageFilesTests(ApiCase):
 
 
 class AssetsTests(ApiCase):
-    def test_changed(self) -> None:
-        """A cached file is reloaded when it changes."""
+    def test_cached_file_is_reloaded_when_it_changes(self) -> None:
         directory = Path(self.mktemp())
         directory.mkdir()
         file = directory / "a.css"

@@ -16,8 +16,7 @@ APP = "/api/v1/apps/shop.example"
 class AppTests(ApiCase):
     """Listing, adding, changing and deleting apps."""
 
-    def test_list(self) -> None:
-        """Apps are listed with their live state."""
+    def test_apps_are_listed_with_their_live_state(self) -> None:
         answer = self.ask("GET", "/api/v1/apps")
         self.assertEqual(answer.status, 200)
         [app] = answer.value["apps"]
@@ -25,7 +24,7 @@ class AppTests(ApiCase):
             (app["name"], app["state"], app["workers"]), ("shop.example", "stopped", [])
         )
 
-    def test_init(self) -> None:
+    def test_creating_an_app_returns_its_configuration_and_location(self) -> None:
         """Creating an app returns its configuration, its port and a Location header."""
         answer = self.ask("POST", "/api/v1/apps", json={"name": "blog", "cwd": "/srv/blog"})
         self.assertEqual(answer.status, 201)
@@ -49,16 +48,15 @@ class AppTests(ApiCase):
             answer = self.ask("POST", "/api/v1/apps", json=body)
             self.assertEqual((answer.status, answer.error["faults"][0]["key"]), (400, "name"))
 
-    def test_init_twice(self) -> None:
-        """A duplicate name gets 409."""
+    def test_duplicate_name_gets_409(self) -> None:
         answer = self.ask("POST", "/api/v1/apps", json={"name": "shop.example", "cwd": "/srv"})
         self.assertEqual((answer.status, answer.error["code"]), (409, "conflict"))
 
-    def test_get(self) -> None:
+    def test_app_is_returned_by_its_name(self) -> None:
         answer = self.ask("GET", APP)
         self.assertEqual((answer.status, answer.value["name"]), (200, "shop.example"))
 
-    def test_change(self) -> None:
+    def test_patch_changes_several_keys_at_once(self) -> None:
         """PATCH changes several keys at once, including single variables. Null resets a key."""
         answer = self.ask("PATCH", APP, json={"instances": "3", "env.MODE": "x", "user": "www"})
         self.assertEqual(answer.status, 200)
@@ -74,29 +72,27 @@ class AppTests(ApiCase):
         self.assertEqual(answer.status, 400)
         self.assertEqual(self.ask("GET", f"{APP}/config").value["instances"], 1)
 
-    def test_internal_key(self) -> None:
+    def test_patch_cannot_set_running(self) -> None:
         """PATCH can't set ``running``, which belongs to start and stop."""
         answer = self.ask("PATCH", APP, json={"running": True})
         self.assertEqual((answer.status, answer.error["code"]), (400, "invalid"))
 
-    def test_config(self) -> None:
-        """The configuration includes default values."""
+    def test_configuration_includes_default_values(self) -> None:
         answer = self.ask("GET", f"{APP}/config")
         self.assertEqual((answer.value["cwd"], answer.value["killTimeout"]), ("/srv/shop", 30000))
 
-    def test_delete(self) -> None:
-        """Deleting an app returns 204 and removes the app."""
+    def test_deleting_an_app_returns_204_and_removes_it(self) -> None:
         answer = self.ask("DELETE", APP)
         self.assertEqual((answer.status, answer.body), (204, b""))
         self.assertEqual(self.ask("GET", APP).status, 404)
 
-    def test_spellings(self) -> None:
+    def test_app_names_ignore_case_and_a_trailing_dot(self) -> None:
         """Like host names, app names ignore case and a trailing dot."""
         for name in ("Shop.Example", "shop.example."):
             found = self.ask("GET", APP.replace("shop.example", name))
             self.assertEqual((found.status, found.value["name"]), (200, "shop.example"))
 
-    def test_unknown_app(self) -> None:
+    def test_every_route_gets_404_for_an_unknown_app(self) -> None:
         """Every per-app route gets 404 for an unknown app, with the known apps as a hint."""
         for operation in OPERATIONS:
             new_here = operation.name in {"init_app_from", "move_app", "continue_move"}
@@ -118,7 +114,7 @@ class AppTests(ApiCase):
 class CommandTests(ApiCase):
     """Commands respond once they have taken effect."""
 
-    def test_commands(self) -> None:
+    def test_commands_answer_with_the_state_of_the_app(self) -> None:
         """Start, restart, scale and stop answer with the app's state."""
         self.assertEqual(self.ask("POST", f"{APP}/start").value["state"], "online")
         self.assertEqual(self.ask("POST", f"{APP}/restart").value["state"], "online")
@@ -126,19 +122,19 @@ class CommandTests(ApiCase):
         verbs = [call[0] for call in self.controller.calls]
         self.assertEqual(verbs, ["start", "restart", "stop"])
 
-    def test_scale(self) -> None:
+    def test_worker_count_can_be_absolute_or_relative(self) -> None:
         """The worker count can be absolute or relative, and a number or a string."""
         for wanted, workers in (("3", 3), ("+2", 5), ("-1", 4), (2, 2)):
             answer = self.ask("POST", f"{APP}/scale", json={"instances": wanted})
             self.assertEqual((answer.status, answer.value["wanted"]), (200, workers))
 
-    def test_scale_faults(self) -> None:
+    def test_invalid_worker_count_is_rejected(self) -> None:
         """A missing or non-numeric count, or an extra key, is rejected."""
         for body in ({}, {"instances": True}, {"instances": "many"}, {"instances": 1, "x": 2}):
             answer = self.ask("POST", f"{APP}/scale", json=body)
             self.assertEqual((answer.status, answer.error["code"]), (400, "invalid"), body)
 
-    def test_signal(self) -> None:
+    def test_signal_is_given_by_name_or_number(self) -> None:
         """A signal can be given by name or number. SIGKILL is rejected."""
         for wanted in ("USR2", "sigusr2", "12"):
             self.assertEqual(self.ask("POST", f"{APP}/signal", json={"signal": wanted}).status, 200)
@@ -157,12 +153,11 @@ class CommandTests(ApiCase):
             {"code": "worker", "message": "it died", "hint": "look", "log": ["SyntaxError: x"]},
         )
 
-    def test_unavailable(self) -> None:
-        """``UnavailableError`` becomes 503."""
+    def test_unavailable_error_becomes_503(self) -> None:
         self.controller.failure = UnavailableError("not now")
         self.assertEqual(self.ask("POST", f"{APP}/start").status, 503)
 
-    def test_unexpected_failure(self) -> None:
+    def test_internal_error_is_logged_but_not_revealed(self) -> None:
         """An internal error is logged, and the response doesn't reveal its details."""
         self.controller.failure = RuntimeError("secret detail")
         answer = self.ask("POST", f"{APP}/start")
@@ -170,14 +165,12 @@ class CommandTests(ApiCase):
         self.assertNotIn(b"secret", answer.body)
         self.assertEqual(len(self.flushLoggedErrors(RuntimeError)), 1)
 
-    def test_full_disk(self) -> None:
-        """ENOSPC is reported as a full disk."""
+    def test_enospc_is_reported_as_a_full_disk(self) -> None:
         self.controller.failure = OSError(errno.ENOSPC, "No space left on device")
         answer = self.ask("POST", f"{APP}/start")
         self.assertEqual((answer.status, answer.error["message"]), (503, "the disk is full"))
 
-    def test_waits(self) -> None:
-        """The response is delayed until the command finishes."""
+    def test_response_is_delayed_until_the_command_finishes(self) -> None:
         self.controller.held = []
         sent = self.send("POST", f"{APP}/start")
         self.treq.flush()
@@ -213,7 +206,7 @@ class CommandTests(ApiCase):
 class OtherTests(ApiCase):
     """Settings, versions, health and the document."""
 
-    def test_settings(self) -> None:
+    def test_settings_can_be_read_changed_and_reset(self) -> None:
         """Settings can be read, changed, and reset to their defaults."""
         self.assertEqual(self.ask("GET", "/api/v1/settings").value["httpPort"], 8080)
         answer = self.ask("PATCH", "/api/v1/settings", json={"httpPort": "81"})
@@ -221,31 +214,28 @@ class OtherTests(ApiCase):
         answer = self.ask("PATCH", "/api/v1/settings", json={"httpPort": None})
         self.assertEqual(answer.value["httpPort"], 8080)
 
-    def test_settings_fault(self) -> None:
-        """The error for an invalid setting names its key."""
+    def test_error_for_an_invalid_setting_names_its_key(self) -> None:
         answer = self.ask("PATCH", "/api/v1/settings", json={"httpPort": 70000})
         self.assertEqual(answer.error["faults"][0]["key"], "httpPort")
 
-    def test_version(self) -> None:
+    def test_version_of_ood_is_reported(self) -> None:
         self.assertIn("ood", self.ask("GET", "/api/v1/version").value)
 
-    def test_public(self) -> None:
+    def test_health_check_and_openapi_document_need_no_token(self) -> None:
         """The health check and the OpenAPI document need no token."""
         for path, key in (("/api/v1/health", "status"), ("/openapi.json", "openapi")):
             answer = self.ask("GET", path, headers={"Authorization": None})
             self.assertEqual(answer.status, 200)
             self.assertIn(key, answer.value)
 
-    def test_no_visitors(self) -> None:
-        """The health check fails while no process accepts connections."""
+    def test_health_check_fails_while_nothing_accepts_connections(self) -> None:
         self.controller.obstacle = lambda: "nobody takes connections"
         answer = self.ask("GET", "/api/v1/health")
         self.assertEqual(
             (answer.status, answer.error["message"]), (503, "nobody takes connections")
         )
 
-    def test_head(self) -> None:
-        """HEAD is GET without a body."""
+    def test_head_is_get_without_a_body(self) -> None:
         answer = self.ask("HEAD", APP)
         self.assertEqual((answer.status, answer.body), (200, b""))
         self.assertEqual(self.ask("HEAD", f"{APP}/log?follow=true").status, 200)
@@ -257,20 +247,18 @@ class LogTests(ApiCase):
         for number in range(60):
             self.controller.log("shop.example", f"line {number}", "err" if number % 2 else "out")
 
-    def test_default(self) -> None:
+    def test_last_50_lines_are_returned_by_default(self) -> None:
         """By default the last 50 lines are returned, oldest first."""
         lines = self.ask("GET", f"{APP}/log").value["lines"]
         self.assertEqual(len(lines), 50)
         self.assertEqual(lines[-1]["text"], "line 59")
 
-    def test_query(self) -> None:
-        """``lines`` and ``stream`` select the number of lines and the stream."""
+    def test_query_selects_the_number_of_lines_and_the_stream(self) -> None:
         lines = self.ask("GET", f"{APP}/log?lines=2&stream=out").value["lines"]
         self.assertEqual([line["text"] for line in lines], ["line 56", "line 58"])
         self.assertEqual(self.ask("GET", f"{APP}/log?lines=0").value["lines"], [])
 
-    def test_bad_query(self) -> None:
-        """The error for an invalid or unknown query parameter names the parameter."""
+    def test_error_names_the_invalid_query_parameter(self) -> None:
         for query, key in (
             ("lines=-1", "lines"),
             ("lines=", "lines"),
@@ -287,7 +275,6 @@ class LogTests(ApiCase):
 
 
 class FakeTests(ApiCase):
-    def test_pass(self) -> None:
-        """The in-memory controller starts without apps."""
+    def test_in_memory_controller_starts_without_apps(self) -> None:
         self.assertEqual(MemoryController().status(None), [])
         self.assertIsInstance(self.ask("GET", "/api/v1/version"), Answer)

@@ -110,7 +110,7 @@ class ServiceTests(TestCase):
         await client.until(b"\r\n\r\n")
         return client
 
-    async def test_tls(self) -> None:
+    async def test_tls_on_the_plain_port_gets_a_handshake_failure_alert(self) -> None:
         """A client that tries TLS on the plain port gets a handshake failure alert."""
         endpoint = wrapClientTLS(
             optionsForClientTLS("localhost"), TCP4ClientEndpoint(reactor, "127.0.0.1", self.port)
@@ -119,7 +119,7 @@ class ServiceTests(TestCase):
         [failure] = await client.lost
         self.assertIn("handshake failure", str(failure.value))
 
-    async def test_follow(self) -> None:
+    async def test_follower_gets_past_lines_then_new_ones(self) -> None:
         """Past lines are sent first, then new ones. Disconnecting unsubscribes the reader."""
         self.controller.log("shop.example", "old")
         client = await self.follow()
@@ -135,8 +135,7 @@ class ServiceTests(TestCase):
         self.clients.remove(client)
         await self._until(lambda: self.controller.followers == 0)
 
-    async def test_stream_filter(self) -> None:
-        """Only lines of the requested stream are sent."""
+    async def test_only_lines_of_the_requested_stream_are_sent(self) -> None:
         client = await self.connect()
         client.ask("GET", f"{LOG}&stream=err&lines=0", self.port)
         await client.until(b"\r\n\r\n")
@@ -155,7 +154,7 @@ class ServiceTests(TestCase):
         self.assertEqual(self.controller.followers, 0)
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
-    async def test_deployer_leaves(self) -> None:
+    async def test_disconnecting_cancels_a_deployment_unless_detached(self) -> None:
         """A deployment is cancelled when its client disconnects, unless it is detached."""
         self.controller.held = []
         ended: list[str] = []
@@ -244,7 +243,7 @@ class ServiceTests(TestCase):
         late = [client.received.index(b"late %d" % number) for number in range(3)]
         self.assertEqual(late, sorted(late))
 
-    async def test_followers_bounded(self) -> None:
+    async def test_followers_beyond_the_limit_get_503(self) -> None:
         """Followers beyond ``FOLLOWERS_MAX`` get 503."""
         for _ in range(FOLLOWERS_MAX):
             await self.follow()

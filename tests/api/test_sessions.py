@@ -38,33 +38,30 @@ class SessionsTests(SynchronousTestCase):
         self.assertIsNotNone(self.sessions.use_code(code))
         self.assertIsNone(self.sessions.use_code(code))
 
-    def test_code_ends(self) -> None:
-        """A login code expires after a minute."""
+    def test_login_code_expires_after_a_minute(self) -> None:
         first, second = self.sessions.make_code(), self.sessions.make_code()
         self.clock.advance(CODE_SECONDS - 1)
         self.assertIsNotNone(self.sessions.use_code(first))
         self.clock.advance(1)
         self.assertIsNone(self.sessions.use_code(second))
 
-    def test_codes_bounded(self) -> None:
+    def test_oldest_code_is_dropped_beyond_the_limit(self) -> None:
         """Beyond ``CODES_MAX``, the oldest code is dropped."""
         codes = [self.sessions.make_code() for _ in range(CODES_MAX + 1)]
         self.assertIsNone(self.sessions.use_code(codes[0]))
         self.assertIsNotNone(self.sessions.use_code(codes[1]))
 
-    def test_token(self) -> None:
-        """Only the exact token logs in."""
+    def test_only_the_exact_token_logs_in(self) -> None:
         for wrong in ("", TOKEN[:-1], TOKEN + "x", "\udcff", "é"):
             self.assertIsNone(self.sessions.use_token(wrong))
 
-    def test_both_secrets(self) -> None:
-        """A session needs both its cookie and its own key."""
+    def test_session_needs_both_its_cookie_and_its_key(self) -> None:
         one, other = self.log_in(), self.log_in()
         self.assertTrue(self.sessions.authenticate(one.cookie, one.key))
         for cookie, key in ((one.cookie, ""), (one.cookie, other.key), ("", one.key), ("", "")):
             self.assertFalse(self.sessions.authenticate(cookie, key))
 
-    def test_idle(self) -> None:
+    def test_session_expires_when_idle(self) -> None:
         """A session expires when idle, and each use extends it."""
         made = self.log_in()
         for _ in range(3):
@@ -76,7 +73,7 @@ class SessionsTests(SynchronousTestCase):
         self.assertFalse(self.sessions.authenticate(made.cookie, made.key))
         self.assertEqual(len(self.sessions), 0)
 
-    def test_bounded(self) -> None:
+    def test_least_recently_used_session_is_dropped_beyond_the_limit(self) -> None:
         """Beyond ``SESSIONS_MAX``, the least recently used session is dropped."""
         made = []
         for _ in range(SESSIONS_MAX):
@@ -131,7 +128,7 @@ class BrowserCase(ApiCase):
 
 
 class LogInTests(BrowserCase):
-    def test_by_link(self) -> None:
+    def test_link_logs_in_once(self) -> None:
         """A link logs in once, setting a strict HttpOnly cookie and a key in the URL fragment."""
         made = self.ask("POST", "/api/v1/login-code")
         self.assertEqual((made.status, made.value["seconds"]), (201, 60))
@@ -153,7 +150,7 @@ class LogInTests(BrowserCase):
         self.enter()
         self.assertEqual(self.page("POST", "/api/v1/login-code").status, 201)
 
-    def test_by_form(self) -> None:
+    def test_form_logs_in_with_the_token(self) -> None:
         """The form logs in with the token. A wrong token redirects to an error on the page."""
         answer = self.form({"token": f" {TOKEN}\n"}, Accept="text/html,*/*")
         self.assertEqual(answer.status, 303)
@@ -162,8 +159,7 @@ class LogInTests(BrowserCase):
         answer = self.form({"token": "wrong"}, Accept="text/html")
         self.assertEqual((answer.status, answer.header("location")), (303, "/ui/#refused"))
 
-    def test_by_script(self) -> None:
-        """A script that logs in gets the key as JSON."""
+    def test_script_that_logs_in_gets_the_key_as_json(self) -> None:
         answer = self.form({"token": TOKEN}, Accept="*/*")
         self.take(answer)
         self.key = answer.value["key"]
@@ -178,8 +174,7 @@ class LogInTests(BrowserCase):
         self.assertEqual((answer.status, answer.header("set-cookie")), (403, None))
         self.assertEqual(self.visit("/ui/", headers={"Host": "evil.example"}).status, 403)
 
-    def test_log_out(self) -> None:
-        """Logging out clears the cookie and invalidates the session."""
+    def test_logging_out_clears_the_cookie_and_invalidates_the_session(self) -> None:
         self.enter()
         answer = self.page("POST", "/ui/logout")
         self.assertEqual(answer.status, 204)
@@ -188,7 +183,7 @@ class LogInTests(BrowserCase):
         self.assertEqual(self.page("GET", SETTINGS).status, 401)
         self.assertEqual(self.page("GET", "/ui/logout").status, 405)
 
-    def test_stale(self) -> None:
+    def test_session_of_an_earlier_run_gets_401(self) -> None:
         """A session from an earlier run of the service gets 401 with a hint to run ``ood web``."""
         self.cookie, self.key = "stale", "stale"
         answer = self.page("GET", SETTINGS)
@@ -203,7 +198,7 @@ class PageTests(BrowserCase):
         super().setUp()
         self.enter()
 
-    def test_every_sign(self) -> None:
+    def test_wrong_cookie_key_or_origin_header_is_refused(self) -> None:
         """A request is refused if its cookie, key or any same-origin header is wrong."""
         self.assertEqual(self.page("GET", SETTINGS).status, 200)
         for name, value, status in (
@@ -278,7 +273,7 @@ class PageTests(BrowserCase):
         clock.advance(1)
         self.assertTrue(transport.value().endswith(b"0\r\n\r\n"))
 
-    def test_balancer(self) -> None:
+    def test_mount_is_given_the_token_for_a_valid_session(self) -> None:
         """A mount that checks tokens itself is given the token on behalf of a valid session."""
         resource = Layer4Routes(Memory(), TOKEN)
         mount = Mount(resource, "X-AUTH-TOKEN", checks_token=True)

@@ -90,7 +90,7 @@ class TlsTests(TestCase):
         fields = {"Authorization": f"Bearer {TOKEN}", **headers}
         return deferToThread(self._ask, files, fields)
 
-    async def test_both_proofs(self) -> None:
+    async def test_client_needs_the_token_as_well_as_a_certificate(self) -> None:
         """A client with a valid certificate is served only if it also has the token."""
         client = self.ours.make("client")
         status, settings = await self.ask(client)
@@ -98,7 +98,7 @@ class TlsTests(TestCase):
         status, _ = await self.ask(client, Authorization="Bearer wrong")
         self.assertEqual(status, 401)
 
-    async def test_without_certificate(self) -> None:
+    async def test_client_without_a_trusted_certificate_gets_no_response(self) -> None:
         """A client with no certificate, or one from another CA, gets no HTTP response."""
         for files in (None, self.others.make("stranger")):
             try:
@@ -131,7 +131,7 @@ class TlsTests(TestCase):
         self.assertEqual(await deferToThread(ask), 200)
         self.assertIs(client.sock, used)
 
-    async def test_hosts(self) -> None:
+    async def test_host_must_be_a_name_in_the_certificate(self) -> None:
         """Host must be a name in the server's certificate, and Origin must match it."""
         client = self.ours.make("client")
         for host, origin, expected in (
@@ -161,7 +161,7 @@ class SettingTests(SynchronousTestCase):
             "clientCa": self.ours.file,
         }
 
-    def test_parse(self) -> None:
+    def test_setting_is_an_object_or_its_json_text(self) -> None:
         """The setting is an object or its JSON text. Missing and invalid fields are rejected."""
         parsed = API_TLS.parse(self.values)
         self.assertEqual(API_TLS.parse(json.dumps(self.values)), parsed)
@@ -183,8 +183,7 @@ class SettingTests(SynchronousTestCase):
         for value in ("{", [], "7", {"address": "127.0.0.1:7"}):
             self.assertRaises(ValueError, API_TLS.parse, value)
 
-    def test_files(self) -> None:
-        """The error for an unusable file names the file and the reason."""
+    def test_error_for_an_unusable_file_names_file_and_reason(self) -> None:
         garbage = self.directory / "garbage"
         garbage.write_text("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n")
         _, other_key = self.ours.make("other")
@@ -202,7 +201,7 @@ class SettingTests(SynchronousTestCase):
             self.assertIn(text, error.message)
             self.assertIn("config.json", error.hint)
 
-    def test_start(self) -> None:
+    def test_unusable_file_or_address_prevents_the_start(self) -> None:
         """An unusable file or address stops the service from starting, with a message."""
         home = self.directory / "home"
         home.mkdir(mode=0o700)

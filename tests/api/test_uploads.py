@@ -38,7 +38,7 @@ class UploadTests(ApiCase):
         path = f"/api/v1/uploads/{upload}?offset={offset}"
         return self.ask("PUT", path, headers=headers, data=data)
 
-    def test_pieces(self) -> None:
+    def test_chunks_are_assembled_into_a_private_file(self) -> None:
         """Chunks are assembled into a file that only its owner can read."""
         made = self.begin("Meine Seite (1).zip").value
         self.assertEqual(self.piece(made["upload"], 0, b"abc").value, {"received": 3})
@@ -50,7 +50,7 @@ class UploadTests(ApiCase):
         self.api.stop()
         self.assertFalse(self.place.exists())
 
-    def test_certificate(self) -> None:
+    def test_uploaded_certificate_is_kept_until_removed_or_replaced(self) -> None:
         """An uploaded certificate is kept until removed or replaced. A rejected one is deleted."""
         admin, kept = MemoryCertificateAdmin(), self.directory / "kept"
         page = PageFiles(uploads=self.place, certificates=kept)
@@ -76,7 +76,7 @@ class UploadTests(ApiCase):
         self.assertEqual(self.ask("DELETE", f"{path}/site").status, 204)
         self.assertEqual(list(kept.iterdir()), [])
 
-    def test_wrong_pieces(self) -> None:
+    def test_wrong_chunks_are_rejected_and_change_nothing(self) -> None:
         """Repeated, out-of-order and oversized chunks are rejected and change nothing."""
         made = self.begin().value
         self.piece(made["upload"], 0, b"abc")
@@ -87,8 +87,7 @@ class UploadTests(ApiCase):
         self.assertEqual(Path(made["path"]).read_bytes(), b"abc")
         self.assertEqual(self.piece("0" * 24, 0, b"a").status, 404)
 
-    def test_refused(self) -> None:
-        """Unsafe names and sizes out of range are rejected."""
+    def test_unsafe_names_and_sizes_out_of_range_are_rejected(self) -> None:
         for name, size in (
             ("../x", 1),
             ("..", 1),
@@ -100,7 +99,7 @@ class UploadTests(ApiCase):
             self.assertEqual(self.begin(name, size).status, 400, name)
         self.assertFalse(self.place.exists())
 
-    def test_bounded(self) -> None:
+    def test_uploads_are_limited_in_number_and_age(self) -> None:
         """Beyond ``UPLOADS_MAX`` the oldest upload is deleted. Unused ones expire after an hour."""
         files = [Path(self.begin().value["path"])]
         for _ in range(UPLOADS_MAX):
@@ -111,8 +110,7 @@ class UploadTests(ApiCase):
         self.begin()
         self.assertEqual(len(list(self.place.iterdir())), 1)
 
-    def test_no_room(self) -> None:
-        """A file system error gets 503."""
+    def test_file_system_error_gets_503(self) -> None:
         self.place.write_text("in the way")
         answer = self.begin()
         self.assertEqual((answer.status, answer.error["code"]), (503, "unavailable"))

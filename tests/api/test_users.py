@@ -93,7 +93,7 @@ class UserTests(BrowserCase):
             self.key = answer.value["key"]
         return answer
 
-    def test_log_in(self) -> None:
+    def test_user_logs_in_with_name_and_password(self) -> None:
         """A user logs in with name and password, even after a restart of the service."""
         self.assertEqual(self.put("ann", password=SECRET).value, {"name": "ann", "readOnly": False})
         self.assertNotIn(SECRET, self.file.read_text())
@@ -106,12 +106,12 @@ class UserTests(BrowserCase):
         answer = self.page("GET", "/api/v1/session")
         self.assertEqual(answer.value, {"name": "ann", "readOnly": False})
 
-    def test_hash(self) -> None:
+    def test_password_of_a_site_is_hashed_for_forms(self) -> None:
         """The API hashes a site's password for use by the page's forms."""
         answer = self.ask("POST", "/api/v1/password-hash", json={"password": SECRET})
         self.assertTrue(verify(answer.value["hash"], SECRET.encode()))
 
-    def test_read_only(self) -> None:
+    def test_read_only_user_can_view_but_not_change(self) -> None:
         """A read-only user can view apps and logs, but can't make changes or read build output."""
         self.put("bob", password=SECRET, readOnly=True)
         self.log_in("bob")
@@ -131,7 +131,7 @@ class UserTests(BrowserCase):
         self.assertEqual(self.controller.calls, [])
         self.assertEqual(self.page("POST", "/ui/logout").status, 204)
 
-    def test_roles(self) -> None:
+    def test_read_only_user_can_call_only_the_listed_operations(self) -> None:
         """A read-only user can call only the listed operations, however the path is spelled."""
         self.put("bob", password=SECRET, readOnly=True)
         self.log_in("bob")
@@ -143,12 +143,11 @@ class UserTests(BrowserCase):
                 allowed = operation.name in FOR_VIEWERS | PUBLIC
                 self.assertEqual(refused, not allowed, f"{method} {written}")
 
-    def test_public(self) -> None:
+    def test_only_operations_that_reveal_nothing_need_no_login(self) -> None:
         """Only operations that reveal nothing about the server need no login."""
         self.assertEqual({one.name for one in OPERATIONS if one.role == Role.ANYBODY}, PUBLIC)
 
-    def test_releases(self) -> None:
-        """A release's configuration is hidden from read-only users."""
+    def test_release_configuration_is_hidden_from_read_only_users(self) -> None:
         release = Release(name="1", time="", source="/srv", found={"env": {"KEY": "hidden"}})
         self.controller.made["shop.example"] = [release]
         self.put("bob", password=SECRET, readOnly=True)
@@ -158,7 +157,7 @@ class UserTests(BrowserCase):
         self.assertEqual(answer.value["releases"][0]["name"], "1")
         self.assertNotIn(b"hidden", answer.body)
 
-    def test_change(self) -> None:
+    def test_role_change_ends_the_sessions_of_the_user(self) -> None:
         """Role and password change independently, and a role change ends the user's sessions."""
         self.put("ann", password=SECRET)
         self.log_in("ann")
@@ -171,8 +170,7 @@ class UserTests(BrowserCase):
         self.assertEqual(self.log_in("ann", "another secret").status, 200)
         self.assertTrue(self.page("GET", "/api/v1/session").value["readOnly"])
 
-    def test_remove(self) -> None:
-        """Removing a user ends their session immediately."""
+    def test_removing_a_user_ends_their_session_immediately(self) -> None:
         self.put("ann", password=SECRET)
         self.log_in("ann")
         self.assertEqual(self.ask("DELETE", "/api/v1/users/ann").status, 204)
@@ -181,7 +179,7 @@ class UserTests(BrowserCase):
         self.assertEqual(self.ask("DELETE", "/api/v1/users/ann").status, 404)
         self.assertEqual(self.ask("GET", "/api/v1/users").value, {"users": []})
 
-    def test_refused(self) -> None:
+    def test_invalid_user_is_rejected_and_not_stored(self) -> None:
         """The error names the invalid field, and nothing is stored."""
         for name, values, key in (
             ("ann", {}, "password"),
@@ -198,12 +196,11 @@ class UserTests(BrowserCase):
             self.assertEqual([fault["key"] for fault in answer.error["faults"]], [key])
         self.assertFalse(self.file.exists())
 
-    def test_umlauts(self) -> None:
-        """Names can contain spaces and non-ASCII letters."""
+    def test_names_can_contain_spaces_and_non_ascii_letters(self) -> None:
         self.assertEqual(self.put("J%C3%BCrgen%20M.", password=SECRET).value["name"], "Jürgen M.")
         self.assertEqual(self.log_in("Jürgen M.").status, 200)
 
-    def test_bounded(self) -> None:
+    def test_users_and_pending_login_attempts_are_limited(self) -> None:
         """The numbers of users and of pending login attempts are limited."""
         entry = f'{{"password": "{self.stored()}"}}'
         users = ", ".join(f'"u{number}": {entry}' for number in range(USERS_MAX))
@@ -371,7 +368,7 @@ class UserTests(BrowserCase):
         self.put("ann", password=SECRET)
         return self.file.read_text().split('"password": "')[1].split('"')[0]
 
-    def test_damaged(self) -> None:
+    def test_invalid_users_file_prevents_the_start(self) -> None:
         """An invalid users file causes a startup error that names the file."""
         self.file.write_text('{"ann": {"password": 3}}')
         self.assertIn(str(self.file), str(self.assertRaises(StartupError, self.restart)))
