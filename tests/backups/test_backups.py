@@ -53,7 +53,7 @@ class BackupTests(BackupCase):
         (saved,) = await here.backups.saved("", "")
         self.assertEqual([site.name for site in saved.sites], ["blog", "shop"])
 
-    async def test_kept(self) -> None:
+    async def test_old_backups_follow_the_retention_settings(self) -> None:
         """All backups from the last day are kept; older ones follow the retention settings."""
         here = self.machine()
         await here.change({"backupDaily": 2, "backupWeekly": 0, "backupMonthly": 0})
@@ -81,7 +81,7 @@ class BackupTests(BackupCase):
         names = [saved.name for saved in await here.backups.saved("", "")]
         self.assertEqual([name for name in names if name.startswith("20260304")], [])
 
-    async def test_new_machine(self) -> None:
+    async def test_recovery_key_restores_everything_on_a_new_machine(self) -> None:
         """The recovery key restores everything on a new machine, which takes over the backups."""
         old, new = self.machine(), self.machine()
         place = str(Path(self.mktemp()).absolute())
@@ -106,7 +106,7 @@ class BackupTests(BackupCase):
         self.assertEqual((new.home / "users.json").stat().st_mode & 0o777, 0o600)
         await new.make(hours=1)
 
-    async def test_during_deployment(self) -> None:
+    async def test_site_is_not_restored_during_a_deployment(self) -> None:
         """A site isn't restored under a deployment, whose migration may have run."""
         here = self.machine()
         await here.sites.add("shop", SHOP)
@@ -115,8 +115,7 @@ class BackupTests(BackupCase):
             with self.assertRaises(ConflictError):
                 await here.restore("shop")
 
-    async def test_routes(self) -> None:
-        """Sites are restored in the dependency order of their routes."""
+    async def test_sites_are_restored_in_dependency_order_of_their_routes(self) -> None:
         here = self.machine()
         for name in ("api", "blog", "shop"):
             await here.sites.add(name, SHOP)
@@ -155,7 +154,7 @@ class BackupTests(BackupCase):
         found = [[site.name for site in one.sites] for one in await here.backups.saved("", "")]
         self.assertEqual(found, [["shop"], ["blog"]])
 
-    async def test_stale_mount(self) -> None:
+    async def test_disk_error_is_recorded_as_a_failure(self) -> None:
         """An error of the disk is a failure like any other: it is recorded, and so retried."""
 
         async def stale(*_: object) -> None:
@@ -167,7 +166,7 @@ class BackupTests(BackupCase):
             await self.assertFailure(work(here.steps.append), BackupError)
             self.assertEqual(here.backups.status().state, FAILED)
 
-    async def test_killed_restic(self) -> None:
+    async def test_stale_lock_does_not_block_the_next_backup(self) -> None:
         """The stale lock of a killed restic does not block the next backup."""
         here = self.machine()
         await here.sites.add("shop", SHOP)
@@ -195,8 +194,7 @@ class BackupTests(BackupCase):
         self.assertEqual(os.listdir(place / "locks"), [])
         self.assertFalse(half.exists())
 
-    async def test_check(self) -> None:
-        """The check detects a backup that can't be restored."""
+    async def test_check_detects_a_backup_that_cannot_be_restored(self) -> None:
         here = self.machine()
         await here.sites.add("shop", {"about": "without its page"})
         await here.make()
@@ -211,7 +209,7 @@ class BackupTests(BackupCase):
         self.assertEqual(here.backups.status().state, GOOD)
 
     @unittest.skipIf(is_missing(), "sshd or ssh is not installed (openssh-server)")
-    async def test_sftp(self) -> None:
+    async def test_backups_work_over_sftp(self) -> None:
         """Backups work over SFTP, and a rejected login suggests ssh-copy-id."""
         here, server = self.machine(), SshServer()
         self.addCleanup(server.stop)
@@ -230,7 +228,7 @@ class BackupTests(BackupCase):
         await here.restore("shop")
 
     @unittest.skipUnless(os.geteuid() == 0, "others can't make a file that nobody can read")
-    async def test_unreadable(self) -> None:
+    async def test_unreadable_file_fails_the_backup_by_name(self) -> None:
         """An unreadable file is named in the error, and the incomplete backup is not listed."""
         here = self.machine()
         directory = Path(self.mktemp()).absolute()

@@ -124,7 +124,7 @@ class MoveTests(SynchronousTestCase):
     def moved(self, *arguments: Any, **options: Any) -> tuple[Deferred[MoveState], ...]:
         return self.successResultOf(Deferred.fromCoroutine(move(*arguments, **options)))
 
-    def test_whole(self) -> None:
+    def test_whole_site_arrives_with_its_latest_changes(self) -> None:
         """The whole site arrives, including changes made after the first copy."""
         verifyObject(IMoves, self.old.moves)
         data = self.old.apps / "shop/data"
@@ -148,13 +148,12 @@ class MoveTests(SynchronousTestCase):
         self.assertEqual((left.type, left.upstreams[0].address), ("proxy", "192.0.2.1:80"))
         self.assertEqual(self.new.left(), ["apps", "databases", "keys"])
 
-    def test_locked(self) -> None:
-        """A site can't be deployed while it leaves."""
+    def test_site_cannot_be_deployed_while_it_leaves(self) -> None:
         busy = self.old.deployments.busy
         self.moved(self.old, self.new, between=lambda: self.assertEqual(busy, {"shop"}))
         self.assertEqual(busy, set())
 
-    def test_back(self) -> None:
+    def test_moved_site_can_move_back(self) -> None:
         """A moved site can move back, and the copy from before the move can be restored."""
         before = self.old.state()
         self.moved(self.old, self.new)
@@ -170,7 +169,7 @@ class MoveTests(SynchronousTestCase):
         done(self.old.sites.take_back("shop", [("shop", first.name)]))
         self.assertEqual(self.old.state(), before)
 
-    def test_broken_off(self) -> None:
+    def test_disconnect_before_the_commit_changes_neither_machine(self) -> None:
         """If the CLI disconnects before the commit point, both machines are unchanged."""
         before, document = self.old.state(), self.new.store.document
         for last in range(EXPECTED + 1):
@@ -221,7 +220,7 @@ class MoveTests(SynchronousTestCase):
             ending.cancel()
         self.assertEqual(self.new.state(), before)
 
-    def test_refused(self) -> None:
+    def test_taken_name_and_steps_out_of_order_are_refused(self) -> None:
         """A move is refused if the name is taken, and steps are refused out of order."""
         self.new.make()
         refused = self.new.moves.begin("shop", MoveOrder(arriving=True), lambda _: None)
@@ -232,8 +231,7 @@ class MoveTests(SynchronousTestCase):
         leaving.addErrback(lambda _: None)
         leaving.cancel()
 
-    def test_routes(self) -> None:
-        """Sites linked by a route can't be moved separately."""
+    def test_sites_linked_by_a_route_cannot_be_moved_separately(self) -> None:
         self.old.make("stock", port=3002)
         self.old.make(release=NEW, routes={"/stock": Route("stock")})
         for name in ("shop", "stock"):
@@ -256,7 +254,7 @@ class MoveTests(SynchronousTestCase):
             self.successResultOf(side)
         self.assertFalse(self.new.store.document.inherits_guards("shop"))
 
-    def test_silence(self) -> None:
+    def test_target_removes_the_partial_site_if_the_cli_goes_silent(self) -> None:
         """If the CLI goes silent, the target times out and removes the partial site."""
         *_, arriving = self.moved(self.old, self.new, last=5)
         self.assertIn("shop", self.new.store.document.apps)
@@ -264,7 +262,7 @@ class MoveTests(SynchronousTestCase):
         self.failureResultOf(arriving, OodError)
         self.assertEqual(self.new.left(), [])
 
-    def test_killed(self) -> None:
+    def test_one_machine_has_the_complete_site_after_any_kill(self) -> None:
         """One machine has the complete site, whichever file operation both are killed at."""
         before = self.old.state()
 

@@ -158,7 +158,7 @@ class KeyTests(SynchronousTestCase):
 
 
 class LockTests(SynchronousTestCase):
-    def test_abandoned(self) -> None:
+    def test_lock_is_abandoned_when_old_or_its_process_is_gone(self) -> None:
         """A local lock is abandoned when its process is gone, any other when it is old."""
         lock = Lock(time=MONDAY, hostname="a", pid=7)
         soon, late = MONDAY + timedelta(minutes=1), MONDAY + timedelta(hours=1)

@@ -70,14 +70,14 @@ class ScheduleTests(SynchronousTestCase):
     def told(self) -> list[str]:
         return [event.text for event in self.events.after(0) or ()]
 
-    def test_each_night(self) -> None:
+    def test_backups_run_nightly_and_are_verified_weekly(self) -> None:
         """Backups run nightly at a machine-specific time and are verified weekly."""
         self.wait(8 * DAY)
         self.assertEqual([(one.hour, one.minute) for one in self.made], [(1, 35)] * 8)
         self.assertEqual([one.day for one in self.checked], [5, 12])
         self.assertEqual(self.told(), [])
 
-    def test_missed(self) -> None:
+    def test_missed_nights_result_in_a_single_backup(self) -> None:
         """Nights missed while the machine was off result in a single catch-up backup."""
         self.wait(DAY)
         self.successResultOf(self.schedule.stop())
@@ -85,7 +85,7 @@ class ScheduleTests(SynchronousTestCase):
         self.schedule = self.begin()
         self.assertEqual(len(self.made), 2)
 
-    def test_killed(self) -> None:
+    def test_unfinished_backup_is_retried(self) -> None:
         """A backup that the previous service did not finish is retried."""
         self.successResultOf(self.schedule.stop())
         self.record.change(begun=True)
@@ -93,7 +93,7 @@ class ScheduleTests(SynchronousTestCase):
         self.wait(RETRY_SECONDS[0])
         self.assertEqual(len(self.made), 1)
 
-    def test_failures(self) -> None:
+    def test_failed_backup_is_retried_then_reported(self) -> None:
         """A failed backup is retried, then reported; recovery is reported too."""
         self.fault = "the NAS is off"
         self.wait(DAY)
@@ -108,15 +108,13 @@ class ScheduleTests(SynchronousTestCase):
         self.wait(8 * DAY)
         self.assertEqual([time.day for time in self.checked], [5, 12])
 
-    def test_second_night(self) -> None:
-        """Each night has all its attempts."""
+    def test_each_night_has_all_its_attempts(self) -> None:
         self.fault = "the NAS is off"
         self.wait(2 * DAY)
         self.assertEqual(len(self.made), 2 * (1 + len(RETRY_SECONDS)))
         self.assertEqual(len(self.told()), 2)
 
-    def test_turned_off(self) -> None:
-        """Turning backups off ends the retries."""
+    def test_turning_backups_off_ends_the_retries(self) -> None:
         self.fault = "the NAS is off"
         while not self.made:
             self.wait(300)
@@ -126,8 +124,7 @@ class ScheduleTests(SynchronousTestCase):
 
 
 class StateTests(SynchronousTestCase):
-    def test_states(self) -> None:
-        """The state is good only after a recent successful backup."""
+    def test_state_is_good_only_after_a_recent_successful_backup(self) -> None:
         for expected, record in (
             (WAITING, BackupRecord(since=BEGIN)),
             (LATE, BackupRecord(since=BEGIN - timedelta(days=2))),
