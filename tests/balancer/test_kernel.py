@@ -62,7 +62,7 @@ class BatchTests(SynchronousTestCase):
 
 
 class PersistenceTests(SynchronousTestCase):
-    def test_weight_zero(self):
+    def test_quiescing_a_server_releases_its_persistent_clients(self):
         """Quiescing a server of a persistent service tells the kernel to release its clients."""
         setting = Path(self.mktemp())
         for timeout, told in ((0, False), (300, True)):
@@ -102,8 +102,7 @@ class UnavailableTests(SynchronousTestCase):
             NetlinkChannel(Scripted(acknowledgement(1, 2)), "IPVS")
         self.assertIn("load the module ip_vs", str(caught.exception))
 
-    def test_silence(self):
-        """A kernel that does not answer causes an error instead of a hang."""
+    def test_silent_kernel_causes_an_error_instead_of_a_hang(self):
         with self.assertRaises(IpvsUnavailableError) as caught:
             NetlinkChannel(Scripted(), "IPVS")
         self.assertIn("did not answer", str(caught.exception))

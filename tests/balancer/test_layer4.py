@@ -52,8 +52,7 @@ class Layer4Tests(SynchronousTestCase):
     def ports(self):
         return sorted(key.port for key in self.kernel.services)
 
-    def test_both(self):
-        """A change is in the store and in the kernel when its Deferred fires."""
+    def test_change_is_in_store_and_kernel_when_its_deferred_fires(self):
         self.successResultOf(self.layer4.replace(services(80, 81)))
         self.assertEqual(([s.port for s in self.layer4.services()], self.ports()), ([80, 81],) * 2)
         self.assertIn("tcp-10_0_0_1-80", self.successResultOf(self.layer4.statistics()))
@@ -74,7 +73,7 @@ class Layer4Tests(SynchronousTestCase):
         self.assertIn("nothing was changed: add tcp 10.0.0.1:81 (wrr)", str(failure.value))
         self.assertEqual((self.kept, self.ports()), (services(80), [80]))
 
-    def test_open_forwarders(self):
+    def test_server_without_a_forwarder_gets_a_supported_one(self):
         """A server with no forwarder specified gets one that the engine supports."""
         for balancer, forwarder in ((self.balancer, "m"), (UserspaceBalancer(), "r")):
             layer4 = Layer4(balancer, lambda: (), self.commit)
@@ -103,8 +102,7 @@ class Layer4Tests(SynchronousTestCase):
         self.successResultOf(self.layer4.replace(relayed + services(81)))
         self.assertEqual(self.kept, relayed + services(81))
 
-    def test_old_troubles(self):
-        """A service that was already failing does not block changes to others."""
+    def test_failing_service_does_not_block_changes_to_others(self):
         schedulers = self.patch(testing, "SCHEDULERS", ("rr",))
         broken = services(81, scheduler="wrr")
         self.successResultOf(self.balancer.configure(broken))

@@ -60,20 +60,18 @@ class FramingTests(SynchronousTestCase):
         found = [(message.type, message.payload) for message in messages(data)]
         self.assertEqual(found, sent)
 
-    def test_acknowledgements(self):
-        """An acknowledgement carries its sequence number and errno."""
+    def test_acknowledgement_carries_its_sequence_number_and_errno(self):
         (message,) = messages(acknowledgement(9, 17))
         self.assertEqual((message.type, message.sequence, message.error), (ERROR, 9, 17))
 
     @given(st.dictionaries(st.integers(0, 0x3FFF), st.binary(max_size=20)))
-    def test_attributes(self, values):
+    def test_attributes_of_any_length_round_trip(self, values):
         """Attributes of any length round-trip, with or without padding."""
         data = b"".join(attribute(kind, value) for kind, value in values.items())
         self.assertEqual(attributes(data), values)
 
     @given(st.binary(max_size=200))
-    def test_junk(self, data):
-        """Arbitrary bytes raise nothing but NetlinkError."""
+    def test_arbitrary_bytes_raise_only_netlink_error(self, data):
         with contextlib.suppress(NetlinkError):
             list(messages(data))
         with contextlib.suppress(NetlinkError):
@@ -82,13 +80,12 @@ class FramingTests(SynchronousTestCase):
 
 class IpvsTests(SynchronousTestCase):
     @given(virtual_keys(), virtual_settings)
-    def test_services(self, key, settings):
-        """A service is read as it was written."""
+    def test_service_is_read_as_it_was_written(self, key, settings):
         record = ipvs.read_service(ipvs.service_fields(key, settings))
         self.assertEqual((record.key, record.settings), (key, settings))
 
     @given(server_keys, server_settings, st.builds(Counts, u32, u32, u32))
-    def test_servers(self, key, settings, counts):
+    def test_server_is_read_as_it_was_written(self, key, settings, counts):
         """A server, its connections and its statistics are read as they were written."""
         traffic = TrafficCounts(*range(2**40, 2**40 + 10))
         body = ipvs.server_fields(key, settings)[4:]
@@ -112,7 +109,7 @@ class IpvsTests(SynchronousTestCase):
         )
         self.assertEqual(ipvs.server_fields(key, settings), attribute(2, by_one))
 
-    def test_narrow_statistics(self):
+    def test_32_bit_counters_are_used_without_64_bit_ones(self):
         """The 32-bit counters are used on kernels without 64-bit ones."""
         narrow = b"".join(
             attribute(kind, (kind * 7).to_bytes(4, "little")) for kind in range(1, 11)

@@ -7,7 +7,7 @@ from ood.balancer.report import service_metrics
 
 
 class MeasureTests(SynchronousTestCase):
-    def test_numbers(self):
+    def test_counters_are_labelled_by_id(self):
         """Services and servers have counters labelled by ID; only servers have a weight."""
         server = {**TrafficCounts(connections=2)._asdict(), "weight_in_use": 0}
         service = {**TrafficCounts(connections=3, bytes_in=9)._asdict(), "servers": {"a-1": server}}

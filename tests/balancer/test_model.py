@@ -57,7 +57,7 @@ class ReadingTests(SynchronousTestCase):
             },
         )
 
-    def test_defaults(self):
+    def test_missing_or_empty_fields_get_defaults(self):
         """Missing or empty fields default to tcp, wlc, g and weight 1."""
         for empty in ({}, {"type": "", "scheduler": "", "netmask": ""}):
             read = read_service(service(servers=[server(forwarder="")], **empty))
@@ -131,8 +131,7 @@ class FaultTests(SynchronousTestCase):
             )
         read_service(service(servers=[server(forwarder="m", port=81)]))
 
-    def test_other_family(self):
-        """Only a relay can connect IPv4 to IPv6."""
+    def test_only_a_relay_can_connect_ipv4_to_ipv6(self):
         for host, other in (("fd00::9", "10.0.0.1"), ("10.0.0.9", "fd00::1")):
             plain = {"host": other, "port": 80}
             (found,) = read_service(service(host=host, servers=[plain])).servers
@@ -143,7 +142,7 @@ class FaultTests(SynchronousTestCase):
             ):
                 self.assertEqual(list(self.faults(wrong)), ["servers[0].host"])
 
-    def test_doubles(self):
+    def test_duplicate_ids_are_rejected(self):
         """Duplicate service IDs, and duplicate server IDs within a service, are rejected."""
         self.assertEqual(
             self.faults([service(), service()], read_services),
@@ -152,7 +151,7 @@ class FaultTests(SynchronousTestCase):
         raw = service(servers=[server(), server()])
         self.assertEqual(list(self.faults(raw)), ["servers[1]"])
 
-    def test_contradicting_spellings(self):
+    def test_contradicting_spellings_are_an_error(self):
         """Giving both spellings with different values is an error."""
         raw = server(upper_threshold=3, UpperThreshold=4)
         value = read_service(service())
@@ -160,8 +159,7 @@ class FaultTests(SynchronousTestCase):
             self.faults(raw, read_server, value), {"upper_threshold": "contradicts UpperThreshold"}
         )
 
-    def test_netmasks(self):
-        """A netmask must be valid for the service's address family."""
+    def test_netmask_must_be_valid_for_the_address_family(self):
         for good in ("255.255.255.0", "255.255.255.255", "128.0.0.0"):
             read_service(service(netmask=good))
         for bad in ("255.0.255.0", "0.0.0.0", "24", "x"):
@@ -175,8 +173,7 @@ class FaultTests(SynchronousTestCase):
         for host in ("::ffff:10.0.0.1", "fe80::1%eth0"):
             self.assertEqual(list(self.faults(service(host=host))), ["host"])
 
-    def test_firewall_marks(self):
-        """A mark has no address and no port of its own."""
+    def test_firewall_mark_has_no_address_and_no_port(self):
         read = read_service({"type": "fwmark", "mark": 7, "servers": [server(port=0)]})
         self.assertEqual((read.id, read.family), ("fwmark-7", 4))
         six = read_service({"type": "fwmark", "mark": 7, "host": "::"})
@@ -184,8 +181,7 @@ class FaultTests(SynchronousTestCase):
         wrong = {"type": "fwmark", "host": "10.0.0.1", "port": 80}
         self.assertEqual(set(self.faults(wrong)), {"mark", "host", "port"})
 
-    def test_apps(self):
-        """A server that refers to an ood app has a name instead of an address."""
+    def test_server_for_an_app_has_a_name_instead_of_an_address(self):
         read = read_service(service(servers=[{"app": "example.com", "weight": 3}]))
         (one,) = read.servers
         self.assertEqual((one.id, one.forwarder), ("app-example.com", "m"))
@@ -214,7 +210,7 @@ class FaultTests(SynchronousTestCase):
         read = read_service(service(servers=apps[2:]))
         self.assertIs(read.resolved({}.get), read)
 
-    def test_checks(self):
+    def test_faults_in_a_health_check_are_reported_by_key(self):
         """Faults in a health check are reported by key, like all others."""
         raw = service(check={"type": "script", "interval": 0, "path": "up", "on_failure": "panic"})
         keys = {"check.interval", "check.script", "check.path", "check.on_failure"}
@@ -222,7 +218,7 @@ class FaultTests(SynchronousTestCase):
 
 
 class IdTests(SynchronousTestCase):
-    def test_known_ids(self):
+    def test_ids_have_the_format_that_clients_construct(self):
         """IDs have the format that clients of the seed system construct themselves."""
         self.assertEqual(Service(host="127.0.0.3", port=1234).id, "tcp-127_0_0_3-1234")
         self.assertEqual(Server(host="192.168.0.1", port=8080).id, "192_168_0_1-8080")

@@ -99,7 +99,7 @@ class PartTests(SynchronousTestCase):
         self.assertEqual([event.text for event in told], texts)
         self.assertEqual([event.data["up"] for event in told], [False, True])
 
-    def test_late(self):
+    def test_no_engine_starts_without_services(self):
         """No engine starts without services, even when the document changes."""
         self.store.update(lambda _: check_document({"settings": {"apiPort": 2017}}))
         self.assertEqual(list(self.part), [])
@@ -117,7 +117,7 @@ class PartTests(SynchronousTestCase):
         self.store.update(lambda _: check_document({"services": [SERVICE]}))
         self.assertEqual(self.statistics(), {NAME: True})
 
-    def test_moved(self):
+    def test_filter_for_local_services_can_change_at_any_time(self):
         """The filter for locally served services can change before and after services exist."""
         self.part.serve(lambda _: False)
         self.store.update(lambda _: check_document({"services": [SERVICE]}))
@@ -125,8 +125,7 @@ class PartTests(SynchronousTestCase):
         self.part.serve(lambda _: True)
         self.assertEqual(self.statistics(), {NAME: True})
 
-    def test_apps(self):
-        """An app's server receives connections only while the app is running."""
+    def test_app_receives_connections_only_while_it_is_running(self):
         app = {"cwd": "/", "port": 3001, "running": True}
         service = {**SERVICE, "servers": [{"app": "shop.example"}]}
         document = check_document({"apps": {"shop.example": app}, "services": [service]})
@@ -142,7 +141,7 @@ class PartTests(SynchronousTestCase):
         (service,) = self.successResultOf(balancer.engine.read()).values()
         return sum(server.settings.weight > 0 for server in service.servers.values())
 
-    def test_own_addresses(self):
+    def test_service_on_an_address_of_ood_is_rejected(self):
         """A service on an address that ood listens on is rejected and not stored."""
         status, answer = self.send("POST", "/services", {**SERVICE, "port": 80})
         self.assertEqual((status, answer), (400, {"error": "Socket in use: '127.0.0.1:80'"}))
@@ -189,7 +188,7 @@ class SplitTests(SynchronousTestCase):
         self.successResultOf(self.balancer.configure(self.services()))
         self.assertEqual(self.carried(), [[0, 7], []])
 
-    def test_served_elsewhere(self):
+    def test_machine_applies_only_the_services_it_serves(self):
         """A machine applies only the services it serves and reports the others as not applied."""
         here = {7}
         self.balancer.serves = lambda service: service.mark in here
@@ -202,8 +201,7 @@ class SplitTests(SynchronousTestCase):
         self.successResultOf(self.balancer.refilter())
         self.assertEqual(self.carried(), [[0, 7], []])
 
-    def test_relayed(self):
-        """Services that the kernel can't carry go to the relay."""
+    def test_services_that_the_kernel_cannot_carry_go_to_the_relay(self):
         for server, fields in (
             ({"forwarder": "r"}, {}),
             ({"host": "127.0.0.2", "forwarder": "m"}, {"proxy_protocol": 1}),
@@ -217,7 +215,7 @@ class SplitTests(SynchronousTestCase):
         (fault,) = self.kernel.refusals(read_services([{**SERVICE, "host": "0.0.0.0"}]))
         self.assertIn("one address, not all", str(fault))
 
-    def test_itself(self):
+    def test_relay_with_itself_as_a_server_is_rejected(self):
         """A relay with itself as a server is rejected, because it would loop forever."""
         for host in (SERVICE["host"], "0.0.0.0"):
             itself = {"host": "127.0.0.1", "port": SERVICE["port"], "forwarder": "r"}
@@ -225,7 +223,7 @@ class SplitTests(SynchronousTestCase):
             error = self.assertRaises(InvalidError, self.balancer.check, wanted)
             self.assertIn("would loop", str(error))
 
-    def test_refusals(self):
+    def test_gatewaying_cannot_be_mixed_with_an_app(self):
         """Only the kernel supports gatewaying, so such a server can't be mixed with an app."""
         both = self.services({"app": "shop.example"}, {"host": "10.0.0.9", "port": PORT})
         error = self.assertRaises(InvalidError, self.balancer.check, both)

@@ -160,18 +160,18 @@ class DrainTests(SynchronousTestCase):
         self.assertEqual(self.leaving(110.0, over, UDP).steps, ())
         self.assertEqual(self.leaving(110.0, Counts(), UDP).steps, (RemoveServer(UDP, ONE),))
 
-    def test_quiet_first(self):
+    def test_idle_server_is_quiesced_first(self):
         """Even an idle server is quiesced first, since a connection may be in flight."""
         actual = {TCP: standing((ONE, PLAIN), counts=Counts())}
         self.assertEqual(plan({TCP: wanted()}, actual).steps, (EditServer(TCP, ONE, QUIET),))
 
-    def test_quiet_again(self):
+    def test_draining_server_with_raised_weight_is_quiesced_again(self):
         """A draining server whose weight was raised externally is quiesced again, not removed."""
         actual = {TCP: standing((ONE, HEAVY), counts=Counts())}
         made = plan({TCP: wanted()}, actual, draining=self.draining, now=140.0)
         self.assertEqual(made.steps, (EditServer(TCP, ONE, QUIET),))
 
-    def test_at_once(self):
+    def test_server_is_removed_at_once_if_dead_or_without_drain_time(self):
         """A server is removed immediately if it is dead or the drain time is 0."""
         actual = {TCP: standing((ONE, PLAIN))}
         for desired in (wanted(drain=0), wanted(dead=[ONE])):
@@ -186,8 +186,7 @@ class DrainTests(SynchronousTestCase):
         second = plan({}, quiet, {TCP: 30}, first.draining)
         self.assertEqual(second.steps, (RemoveServer(TCP, ONE), RemoveService(TCP)))
 
-    def test_coming_back(self):
-        """A draining server that is configured again gets its weight back."""
+    def test_draining_server_configured_again_gets_its_weight_back(self):
         actual = {TCP: standing((ONE, QUIET))}
         made = plan({TCP: wanted((ONE, PLAIN))}, actual, draining=self.draining)
         self.assertEqual(made.steps, (EditServer(TCP, ONE, PLAIN),))
@@ -196,7 +195,7 @@ class DrainTests(SynchronousTestCase):
 
 class ArrivalTests(SynchronousTestCase):
     @given(desired_states, actual_states)
-    def test_plans_arrive(self, desired, actual):
+    def test_repeated_planning_converges_from_any_state(self, desired, actual):
         """Repeated planning converges from any state to the desired one as time passes."""
         owned = dict.fromkeys(actual, 30)
         draining, now = {}, 0.0
@@ -220,7 +219,7 @@ class ArrivalTests(SynchronousTestCase):
 
 
 class DesiredTests(SynchronousTestCase):
-    def test_dead_servers(self):
+    def test_dead_server_is_removed_or_quiesced(self):
         """A dead server is removed, or gets weight 0 if the check says to quiesce it."""
         server = {"host": "10.0.1.1", "port": 80, "forwarder": "m"}
         for action, present in (("remove", {}), ("quiesce", {ONE: QUIET})):

@@ -23,7 +23,7 @@ WEIGHT = ServerSettings(0, 4)
 
 
 class WordsTests(SynchronousTestCase):
-    def test_steps(self):
+    def test_every_step_has_a_description_that_names_its_service(self):
         """Every kind of step has a readable description that names its service."""
         for step, words in (
             (AddService(SIX, VirtualSettings("rr")), "add udp [::1]:53 (rr)"),

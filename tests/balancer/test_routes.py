@@ -94,7 +94,7 @@ class ServicesTests(RoutesCase):
     def test_an_empty_list(self):
         self.assertEqual(self.send("GET", "/services"), (200, []))
 
-    def test_adding(self):
+    def test_added_service_is_returned_with_defaults(self):
         """Adding a service returns it with defaults filled in; services are listed in order."""
         status, first = self.add(server())
         self.assertEqual((status, first["id"], first["persistence"]), (200, ID, 0))
@@ -114,7 +114,7 @@ class ServicesTests(RoutesCase):
             self.assertEqual(status, 200)
             self.assertNotIn("s3cret", json.dumps(shown))
 
-    def test_adding_again(self):
+    def test_adding_a_service_again_is_a_no_op_unless_it_differs(self):
         """Re-adding a service is a no-op; a different one gets a 409 listing the differences."""
         self.add(server(weight=3), drain=5)
         _, standing = self.send("GET", f"/services/{ID}")
@@ -130,7 +130,7 @@ class ServicesTests(RoutesCase):
             text = f"{ID} exists and is different: {what} {how}"
             self.refused(409, text, "POST", "/services", service(**other))
 
-    def test_interface(self):
+    def test_address_of_a_named_interface_becomes_the_host(self):
         """A service may name a local interface, whose address becomes the host."""
         wanted = {"interface": "lo", "port": 81}
         for host in ({}, {"host": ""}, {"host": "10.0.0.9"}):
@@ -142,7 +142,7 @@ class ServicesTests(RoutesCase):
             *("POST", "/services", {"interface": "none0", "port": 81}),
         )
 
-    def test_resetting(self):
+    def test_put_replaces_the_whole_list(self):
         """PUT replaces the whole list in the given order; repeating it is a no-op."""
         self.add()
         wanted = [service(port=82), service(port=81)]
@@ -158,7 +158,7 @@ class ServicesTests(RoutesCase):
         self.assertEqual(status, 400)
         self.assertEqual([one.port for one in self.layer4.kept], [80])
 
-    def test_doubles(self):
+    def test_last_entry_wins_if_a_list_repeats_an_id(self):
         """If a list repeats a service or server ID, the last entry wins."""
         wanted = [service(), service(port=81), service(scheduler="sh")]
         _, answer = self.send("PUT", "/services", wanted)
@@ -167,7 +167,7 @@ class ServicesTests(RoutesCase):
         _, answer = self.send("PUT", f"/services/{ID}/servers", [server(), server(weight=7)])
         self.assertEqual([one["weight"] for one in answer], [7])
 
-    def test_replacing_one(self):
+    def test_service_is_replaced_in_place(self):
         """A service is replaced in place; an unknown ID gets 404 and a malformed one 400."""
         self.add()
         self.add(port=81)
@@ -187,8 +187,7 @@ class ServicesTests(RoutesCase):
         self.assertEqual(status, 409)
         self.assertEqual([one.port for one in self.layer4.kept], [82, 81])
 
-    def test_deleting(self):
-        """Deleting a service is idempotent."""
+    def test_deleting_a_service_is_idempotent(self):
         self.add()
         for _ in range(2):
             self.assertEqual(self.send("DELETE", f"/services/{ID}"), (200, {"msg": "Success"}))
@@ -211,12 +210,12 @@ class ServersTests(RoutesCase):
             self.assertEqual(answer, (200, {"msg": "Success"}))
         self.refused(404, "No Server Found", "GET", f"{self.path}/10_0_1_1-80")
 
-    def test_adding_again(self):
+    def test_adding_a_server_again_is_a_no_op_unless_it_differs(self):
         self.add(server())
         self.assertEqual(self.send("POST", self.path, server())[0], 200)
         self.assertEqual(self.send("POST", self.path, server(weight=9))[0], 409)
 
-    def test_changing_one(self):
+    def test_server_is_replaced_in_place(self):
         """A server is replaced in place; its address can change unless the new one is taken."""
         self.add(server(), server(2))
         path = f"{self.path}/10_0_1_1-80"
@@ -226,7 +225,7 @@ class ServersTests(RoutesCase):
         self.refused(404, "No Server Found", "PUT", path, server())
         self.assertEqual(self.send("PUT", f"{self.path}/10_0_1_3-80", server(2))[0], 409)
 
-    def test_open_forwarder(self):
+    def test_missing_forwarder_is_chosen_by_ood(self):
         """A missing, empty or auto forwarder is chosen by ood; repeating the request is a no-op."""
         self.add()
         for wanted in ({}, {"forwarder": ""}, {"forwarder": "auto"}):
@@ -237,8 +236,7 @@ class ServersTests(RoutesCase):
                 self.assertEqual((status, one["forwarder"]), (200, "r"))
         self.assertEqual(self.layer4.changes, 2)
 
-    def test_resetting(self):
-        """Replacing the server list is atomic."""
+    def test_replacing_the_server_list_is_atomic(self):
         self.add(server())
         self.assertEqual(self.send("PUT", self.path, [server(2), server(3, weight=-1)])[0], 400)
         self.assertEqual([one.host for one in self.layer4.kept[0].servers], ["10.0.1.1"])
@@ -253,7 +251,7 @@ class ServersTests(RoutesCase):
 
 
 class MessageTests(RoutesCase):
-    def test_known_texts(self):
+    def test_error_messages_match_those_that_clients_compare_against(self):
         """Error messages match the strings that existing clients compare against."""
         for body, text in (
             (service(type="sctp"), "Unsupported Protocol - 'sctp'"),
@@ -269,14 +267,13 @@ class MessageTests(RoutesCase):
             self.refused(400, text, "POST", "/services", body)
         self.assertEqual(self.add(host="10.0.0.1", port=2016)[0], 200)
 
-    def test_bad_json(self):
+    def test_bad_json_gets_400_with_its_position(self):
         for raw in (b"", b"{", b"[" * 100_000, b"\xff"):
             status, answer = self.send("POST", "/services", raw=raw)
             self.assertEqual((status, answer["error"]), (400, "Bad JSON syntax received in body"))
             self.assertTrue(answer["detail"].startswith("line 1, column "), answer)
 
-    def test_several_faults(self):
-        """Every fault is reported with its path."""
+    def test_every_fault_is_reported_with_its_path(self):
         _, answer = self.send("PUT", "/services", [service(scheduler="best", port=0)])
         self.assertIn("[0].port: 0 is not valid", answer["error"])
         self.assertIn("[0].scheduler: Invalid Service Scheduler", answer["error"])
@@ -288,8 +285,7 @@ class MessageTests(RoutesCase):
         self.layer4.answer = lambda: succeed(None)
         self.assertEqual(self.add()[0], 200)
 
-    def test_statistics(self):
-        """Statistics are included only on request."""
+    def test_statistics_are_included_only_on_request(self):
         self.add(server())
         _, (one,) = self.send("GET", "/services?statistics=true")
         self.assertEqual(one["statistics"], {"connections": 7})
@@ -298,7 +294,7 @@ class MessageTests(RoutesCase):
 
 
 class DrainingTests(RoutesCase):
-    def test_what_remains(self):
+    def test_draining_servers_are_listed_even_without_their_service(self):
         """Draining servers are listed, even if their service has been deleted."""
         self.assertEqual(self.send("GET", "/services/draining"), (200, []))
         self.layer4.leaving = [DrainingServer(ID, "10_0_1_1-80", 3, 25)]
@@ -313,7 +309,7 @@ class TokenTests(RoutesCase):
         for name in ("X-AUTH-TOKEN", "X-NANOBOX-TOKEN"):
             self.assertEqual(self.send("GET", f"/services?{name}={TOKEN}", headers={})[0], 200)
 
-    def test_without(self):
+    def test_missing_or_wrong_token_gets_401_and_changes_nothing(self):
         """A missing or wrong token gets 401 with an empty body and changes nothing."""
         for headers in ({}, {"X-AUTH-TOKEN": "wrong"}, {"X-AUTH-TOKEN": ""}):
             answer = self.send("POST", "/services", service(), headers=headers)
@@ -330,13 +326,12 @@ class TokenTests(RoutesCase):
 
 
 class MethodTests(RoutesCase):
-    def test_head(self):
+    def test_head_acts_like_get_and_requires_the_token(self):
         """HEAD acts like GET without a body and also requires the token."""
         self.assertEqual(self.send("HEAD", "/services"), (200, None))
         self.assertEqual(self.send("HEAD", "/services", headers={}), (401, None))
 
-    def test_others(self):
-        """Unsupported methods get 405."""
+    def test_unsupported_methods_get_405(self):
         self.assertEqual(self.status("PATCH", "/services"), 405)
         self.assertEqual(self.status("POST", f"/services/{ID}"), 405)
 

@@ -42,8 +42,7 @@ def opened(made, count, **fields):
 
 
 class CountingTests(SynchronousTestCase):
-    def test_rr(self):
-        """rr cycles through the servers, newest first."""
+    def test_rr_cycles_through_the_servers_newest_first(self):
         self.assertEqual(opened(pool("rr", 1, 5, 2), 6), [3, 2, 1, 3, 2, 1])
 
     def test_rr_keeps_its_place(self):
@@ -55,7 +54,7 @@ class CountingTests(SynchronousTestCase):
         made.add(key(4), ServerSettings(0, 1))
         self.assertEqual(opened(made, 3), [4, 3, 1])
 
-    def test_wrr(self):
+    def test_wrr_interleaves_servers_by_weight(self):
         """Weights 1:2:3 split 60 connections 10/20/30, interleaved within each round.
 
         The current weight starts at 1, left over from adding the first server.
@@ -72,7 +71,7 @@ class CountingTests(SynchronousTestCase):
         expected = {n: w * 3 for n, w in enumerate(weights, 1) if w}
         self.assertEqual(found, expected or Counter())
 
-    def test_overhead(self):
+    def test_active_connection_counts_as_256_inactive_ones(self):
         """One active connection counts as exactly 256 inactive ones."""
         made = pool("lc", 1, 1)
         one, two = made.targets[1], made.targets[0]
@@ -80,8 +79,7 @@ class CountingTests(SynchronousTestCase):
         self.assertEqual(opened(made, 1), [2])  # a tie goes to the first in the list
         self.assertEqual(opened(made, 1), [1])
 
-    def test_wlc(self):
-        """wlc distributes open connections in proportion to the weights."""
+    def test_wlc_distributes_open_connections_by_weight(self):
         made = pool("wlc", 1, 2, 3)
         for _ in range(12):
             made.open(flow()).established()
@@ -109,7 +107,7 @@ class CountingTests(SynchronousTestCase):
             found.append(number(connection))
         self.assertEqual(found, [2, 2, 2, 2, 3, 3])
 
-    def test_nobody(self):
+    def test_connections_are_refused_while_no_server_is_usable(self):
         """Every scheduler refuses connections while no server is usable, and then recovers."""
         for scheduler in SCHEDULERS:
             made = pool(scheduler)
@@ -121,7 +119,7 @@ class CountingTests(SynchronousTestCase):
 
 
 class HashingTests(SynchronousTestCase):
-    def test_sip_hash(self):
+    def test_hash_matches_that_of_the_kernel(self):
         """The hash matches the value observed in the kernel (see the differential test)."""
         self.assertEqual(half_sip_hash(0x01020304, 2654435761), 0x4452D6A7)
 
@@ -132,7 +130,7 @@ class HashingTests(SynchronousTestCase):
         found = Counter(number(made.open(Flow(n.to_bytes(4, "big"), 1, VIP))) for n in range(2000))
         self.assertLess(abs(found[2] / found[1] - 3), 0.5)
 
-    def test_sh_fallback(self):
+    def test_sh_refuses_clients_of_a_quiesced_server_without_fallback(self):
         """Without sh-fallback, a client whose server is quiesced is refused."""
         for flags, expected in ((), {None, 1}), (("sh-fallback",), {1}):
             made = pool("sh", 1, 1, flags=flags)
@@ -140,7 +138,7 @@ class HashingTests(SynchronousTestCase):
             found = {number(made.open(flow(last))) for last in range(40)}
             self.assertEqual(found, expected)
 
-    def test_sh_port(self):
+    def test_sh_port_spreads_connections_by_source_port(self):
         """With sh-port, a client's connections are spread by source port."""
         made = pool("sh", 1, 1, flags=["sh-port"])
         self.assertEqual({number(made.open(flow(port=p))) for p in range(1000, 1050)}, {1, 2})
@@ -150,8 +148,7 @@ class HashingTests(SynchronousTestCase):
         self.assertEqual(VirtualSettings("mh", 0x18).flag_names(), ("mh-fallback", "mh-port"))
         self.assertEqual(VirtualSettings("rr", 0x1C).flag_names(), ("one-packet",))
 
-    def test_dh(self):
-        """dh picks the server by destination address alone."""
+    def test_dh_picks_the_server_by_destination_address_alone(self):
         made = pool("dh", 1, 1, 1)
         expected = [3, 2, 1][bucket_of(VIP) % 3]
         self.assertEqual(set(opened(made, 5)), {expected})
@@ -172,7 +169,7 @@ class HashingTests(SynchronousTestCase):
         )
         self.assertLess(moved, MAGLEV_SLOTS * 0.35)
 
-    def test_fold(self):
+    def test_ipv6_addresses_are_folded_to_32_bits(self):
         """IPv6 addresses are folded to the 32 bits that are hashed."""
         self.assertEqual(fold(bytes(15) + b"\x01"), 1)
         self.assertEqual(fold(bytes([0, 0, 0, 3] * 4)), 0)
@@ -256,7 +253,7 @@ class PersistenceTests(SynchronousTestCase):
         self.assertEqual({number(self.pool.open(flow(last))) for last in range(9)}, {3})
         self.assertEqual(self.pool.counts(key(3)).persistent, 1)
 
-    def test_it_expires(self):
+    def test_network_is_rescheduled_after_the_timeout(self):
         """A network is rescheduled once the timeout has passed since its last connection."""
         self.pool.open(flow()).release()
         self.pool.open(flow(time=299)).release()
@@ -284,14 +281,14 @@ class PersistenceTests(SynchronousTestCase):
         self.pool.remove(key(2))
         self.assertEqual(opened(self.pool, 1), [1])
 
-    def test_masks(self):
+    def test_addresses_are_masked_by_netmask_or_prefix_length(self):
         """IPv4 addresses are masked by netmask, IPv6 addresses by prefix length."""
         self.assertEqual(masked(bytes([10, 1, 2, 3]), 0xFFFF0000), bytes([10, 1, 0, 0]))
         self.assertEqual(masked(bytes([255] * 16), 64), bytes([255] * 8 + [0] * 8))
 
 
 class MembershipTests(SynchronousTestCase):
-    def test_counts_resume(self):
+    def test_server_added_again_keeps_its_connection_counts(self):
         """A server that is removed and added again keeps its open connections in its counts."""
         made = pool("rr", 1)
         connection = made.open(flow())
@@ -313,8 +310,7 @@ class MembershipTests(SynchronousTestCase):
         made.add(key(1), ServerSettings(0, 1))
         self.assertIsNot(made.targets[0], connection.target)
 
-    def test_another_scheduler(self):
-        """A service's scheduler can be changed while it has connections."""
+    def test_scheduler_can_be_changed_while_there_are_connections(self):
         made = pool("rr", 1, 1)
         opened(made, 1)
         made.edit(VirtualSettings("fo"))

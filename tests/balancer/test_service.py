@@ -106,8 +106,7 @@ class ServiceCase(SynchronousTestCase):
 
 
 class ConvergenceTests(ServiceCase):
-    def test_it_applies(self):
-        """The configuration is in the kernel by the time the Deferred fires."""
+    def test_configuration_is_in_the_kernel_when_the_deferred_fires(self):
         self.configure(1, 2)
         self.assertEqual(self.weights(), {1: 1, 2: 1})
 
@@ -185,7 +184,7 @@ class ConvergenceTests(ServiceCase):
         self.kernel.lose_answers()
         raise BlockingIOError(11, "Resource temporarily unavailable")
 
-    def test_refusals(self):
+    def test_unsupported_service_is_rejected_with_the_reason(self):
         """A service that the engine does not support is rejected with the reason."""
         (service,) = read_services(documents(1))
         SplitBalancer(self.start()).check([service])
@@ -239,7 +238,7 @@ class HealthTests(ServiceCase):
         expected = [(*names, False, "connection refused"), (*names, True, "")]
         self.assertEqual(self.told, expected)
 
-    def test_quiescing(self):
+    def test_quiesced_dead_server_stays_with_weight_0(self):
         """With on_failure set to quiesce, a dead server stays in the table with weight 0."""
         self.configure(1, 2, check={**self.check, "on_failure": "quiesce"})
         self.prober.dead["10.0.1.1"] = "status 503"
@@ -270,8 +269,7 @@ class HealthTests(ServiceCase):
         self.assertEqual(self.weights(), {})
         self.assertGreater(len(self.flushLoggedErrors(ValueError)), 1)
 
-    def test_probing_stops(self):
-        """Stopping the service stops all probes."""
+    def test_stopping_the_service_stops_all_probes(self):
         self.configure(1, check=self.check)
         self.seconds(3)
         self.successResultOf(self.service.stopService())
