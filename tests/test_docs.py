@@ -10,6 +10,7 @@ import re
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import click
 from twisted.trial.unittest import SynchronousTestCase
@@ -96,11 +97,12 @@ def parse(arguments: list[str]) -> click.Context | None:
     return None
 
 
-def examples_of(name: str) -> Iterator[tuple[Path, click.Context]]:
+def config_examples() -> Iterator[tuple[Path, dict[str, Any]]]:
+    """Yield the parameters of each ``ood config``, with its page."""
     for page in PAGES:
-        for context in map(parse, ood_commands(page)):
-            if context is not None and context.command_path.split() == [name]:
-                yield page, context
+        for arguments in ood_commands(page):
+            if arguments[0] == "config" and (context := parse(arguments)):
+                yield page, context.params
 
 
 class ReferenceTests(SynchronousTestCase):
@@ -168,10 +170,9 @@ class ReferenceTests(SynchronousTestCase):
 
     def test_examples_of_ood_config_have_valid_keys_and_values(self) -> None:
         refused = []
-        examples = list(examples_of("config"))
+        examples = list(config_examples())
         self.assertTrue(examples)
-        for page, context in examples:
-            given = context.params
+        for page, given in examples:
             keys = APP_KEYS if given["app"] else SETTINGS_KEYS
             changes = {**dict(given["changes"]), **dict.fromkeys((*given["unset"], given["get"]))}
             for key, value in changes.items():
