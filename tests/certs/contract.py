@@ -19,7 +19,7 @@ class CaContract:
     fail.
     """
 
-    def test_issue(self: Any) -> Deferred[None]:
+    def test_certificate_matches_the_names_and_the_key(self: Any) -> Deferred[None]:
         """The certificate matches the names and the key, and no challenge is left behind."""
 
         async def work() -> None:
@@ -32,9 +32,7 @@ class CaContract:
 
         return Deferred.fromCoroutine(work())
 
-    def test_refused(self: Any) -> Deferred[None]:
-        """A name that another server answers for fails with a readable error."""
-
+    def test_name_that_another_server_answers_for_fails_readably(self: Any) -> Deferred[None]:
         async def work() -> None:
             self.spoil(NAMES[0])
             with self.assertRaises(AcmeError) as caught:
@@ -45,7 +43,7 @@ class CaContract:
 
         return Deferred.fromCoroutine(work())
 
-    def test_resumed(self: Any) -> Deferred[None]:
+    def test_earlier_order_is_resumed_or_placed_again(self: Any) -> Deferred[None]:
         """An earlier order is resumed, and an order that no longer exists is placed again."""
 
         async def work() -> None:

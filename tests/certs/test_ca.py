@@ -36,7 +36,7 @@ class MemoryTests(CaContract, TestCase):
     def spoil(self, name: str) -> None:
         self.ca.bad.add(name)
 
-    async def test_another_name(self) -> None:
+    async def test_client_rejects_a_name_it_did_not_order(self) -> None:
         """The client rejects a name it did not order, so a CA can't choose what goes into DNS."""
         honest = self.ca._authz
 

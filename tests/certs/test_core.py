@@ -33,13 +33,13 @@ DAY = 86_400.0
 class NameTests(SynchronousTestCase):
     """Which names are eligible for a public CA."""
 
-    def test_public(self) -> None:
+    def test_internet_names_are_public(self) -> None:
         """Internet names are public, including wildcards and punycode."""
         for name in ("example.com", "*.example.com", "xn--bcher-kva.example", "a.b.c.de"):
             self.assertEqual(why_not_public(name), "", name)
             self.assertFalse(is_local(name), name)
 
-    def test_not_public(self) -> None:
+    def test_private_and_unsignable_names_are_rejected_with_a_reason(self) -> None:
         """Private names and names that no CA would sign are rejected with a reason."""
         for name, reason in (
             ("localhost", "single word"),
@@ -60,15 +60,14 @@ class NameTests(SynchronousTestCase):
         ):
             self.assertIn(reason, why_not_public(name), name)
 
-    def test_local(self) -> None:
+    def test_local_ca_covers_private_network_names(self) -> None:
         """The local CA covers private-network names, but not single words or wildcards."""
         for name in ("localhost", "shop.localhost", "a.b.test", "nas.home.arpa"):
             self.assertTrue(is_local(name), name)
         for name in ("intranet", "*.localhost", "mylocalhost", "192.168.0.1"):
             self.assertFalse(is_local(name), name)
 
-    def test_covers(self) -> None:
-        """A wildcard matches exactly one label."""
+    def test_wildcard_matches_exactly_one_label(self) -> None:
         names = ("example.com", "*.example.com")
         self.assertTrue(covers(names, "example.com"))
         self.assertTrue(covers(names, "a.example.com"))
@@ -80,7 +79,7 @@ class NameTests(SynchronousTestCase):
 
 
 class PlanTests(SynchronousTestCase):
-    def test_plan(self) -> None:
+    def test_public_names_of_running_apps_are_ordered(self) -> None:
         """Public names of running apps are ordered; other names are local or have a reason."""
         hosts = {
             "shop.example.com": ("shop.example.com", "*.shop.example.com", "shop.localhost"),
@@ -100,7 +99,7 @@ class PlanTests(SynchronousTestCase):
 class ScheduleTests(SynchronousTestCase):
     """Renewal times, retry delays and rate limits."""
 
-    def test_ninety_days(self) -> None:
+    def test_90_day_certificate_is_due_with_30_days_left(self) -> None:
         """A 90-day certificate is due with 30 days left and overdue with 15."""
         validity = Validity(0, 90 * DAY)
         for day, expected in (
@@ -114,7 +113,7 @@ class ScheduleTests(SynchronousTestCase):
             self.assertEqual(renewal_state(validity, day * DAY), expected, day)
         self.assertEqual(next_change(validity), 60 * DAY)
 
-    def test_short(self) -> None:
+    def test_short_certificate_is_due_with_a_third_of_its_life_left(self) -> None:
         """Shorter certificates are due with a third of their life left, overdue with a sixth."""
         for days in (64, 45, 6):
             validity = Validity(0, days * DAY)
@@ -122,7 +121,7 @@ class ScheduleTests(SynchronousTestCase):
             self.assertEqual(renewal_state(validity, days * DAY * 0.68), RenewalState.REISSUE)
             self.assertEqual(renewal_state(validity, days * DAY * 0.84), RenewalState.PANIC)
 
-    def test_window(self) -> None:
+    def test_window_of_the_ca_can_only_bring_renewal_forward(self) -> None:
         """The CA's window can only bring renewal forward, and not into the first hours."""
         validity = Validity(0, 90 * DAY)
         window = Window(20 * DAY, 30 * DAY, 25 * DAY, 0)
@@ -139,13 +138,13 @@ class ScheduleTests(SynchronousTestCase):
         life=st.floats(60, 400 * DAY),
         now=st.floats(-DAY, 500 * DAY),
     )
-    def test_next_change(self, life: float, now: float) -> None:
+    def test_certificate_stays_valid_until_the_next_change(self, life: float, now: float) -> None:
         """A certificate stays valid until exactly the time that next_change returns."""
         validity = Validity(0, life)
         valid = renewal_state(validity, now) is RenewalState.VALID
         self.assertEqual(valid, now < next_change(validity))
 
-    def test_pauses(self) -> None:
+    def test_backoff_grows_from_a_minute_to_a_day(self) -> None:
         """Backoff as in CertMagic: 1, 2, 2, 5, 10 minutes, up to 6 hours; daily after 30 days."""
         minutes = [pause_after(count) / 60 for count in range(1, 8)]
         self.assertEqual(minutes, [1, 2, 2, 5, 10, 20, 20])
@@ -155,14 +154,14 @@ class ScheduleTests(SynchronousTestCase):
         total = sum(pause_after(count) for count in range(1, len(FAILURE_PAUSES_SECONDS) + 117))
         self.assertLess(abs(total / DAY - 30), 1)
 
-    def test_retry_after(self) -> None:
+    def test_retry_after_can_lengthen_but_never_shorten_a_delay(self) -> None:
         """Retry-After can lengthen a delay up to a cap, but never shortens it."""
         self.assertEqual(pause_after(1, 7200), 7200)
         self.assertEqual(pause_after(12, 5), 6 * 3600)
         self.assertEqual(pause_after(1, 1e12), RETRY_AFTER_MAX_SECONDS)
 
     @given(st.lists(st.floats(0, 5), max_size=60))
-    def test_rate(self, steps: list[float]) -> None:
+    def test_no_window_contains_more_than_ten_orders(self, steps: list[float]) -> None:
         """No window contains more than ten orders, whenever they are requested."""
         rate, now, places = OrderRate(), 0.0, []
         for step in steps:
@@ -178,7 +177,7 @@ class ScheduleTests(SynchronousTestCase):
 class KeepingTests(SynchronousTestCase):
     """Whether a new certificate may replace the current one."""
 
-    def test_worse(self) -> None:
+    def test_fewer_names_or_an_earlier_start_make_a_certificate_worse(self) -> None:
         """Fewer names or an earlier start make a certificate worse, unless the old one expired."""
         old = Leaf(("a.de", "b.de"), Validity(0, 100))
         same = Leaf(("b.de", "a.de"), Validity(10, 110))
@@ -189,8 +188,7 @@ class KeepingTests(SynchronousTestCase):
         self.assertEqual(why_worse(old, Leaf(old.names, Validity(10, 90)), 50), "")
         self.assertEqual(why_worse(old, Leaf(("c.de",), Validity(100, 101)), 100), "")
 
-    def test_unfit(self) -> None:
-        """A certificate is unfit if it does not cover the name or has expired."""
+    def test_certificate_is_unfit_if_expired_or_for_another_name(self) -> None:
         facts = Leaf(("*.a.de",), Validity(0, 100))
         self.assertEqual(why_unfit(facts, ["x.a.de"], 50), "")
         self.assertIn("a.de", why_unfit(facts, ["a.de"], 50))
@@ -200,27 +198,26 @@ class KeepingTests(SynchronousTestCase):
 class ProblemTests(SynchronousTestCase):
     """Messages for ACME errors."""
 
-    def test_known(self) -> None:
+    def test_every_known_error_type_has_an_explanation(self) -> None:
         """Every known error type has an explanation, followed by the CA's detail."""
         for kind, meaning in MEANINGS.items():
             self.assertEqual(explain(kind, " no\n good "), f"{meaning}: no good")
 
-    def test_unknown(self) -> None:
+    def test_unknown_and_malformed_problems_are_handled(self) -> None:
         """Unknown types, very long details and malformed problem documents are handled."""
         self.assertEqual(explain("odd", "hm"), "the CA says: hm")
         self.assertLess(len(explain("dns", "x" * 10_000)), DETAIL_CHARACTERS + 60)
         for plain in (None, [], {"type": 7, "detail": {}}, {"subproblems": [1, {}]}):
             self.assertTrue(problem_of(plain, 500).message)
 
-    def test_account(self) -> None:
+    def test_unauthorized_refers_to_the_account_or_the_name(self) -> None:
         """An "unauthorized" response refers to the account; in a validation, to the name."""
         plain = {"type": "urn:ietf:params:acme:error:unauthorized", "detail": "no"}
         self.assertIn("rejects the account", problem_of(plain, 403).message)
         self.assertIn("a different server answers", problem_of(plain).message)
         self.assertEqual(problem_of(plain, 403).kind, "unauthorized")
 
-    def test_subproblems(self) -> None:
-        """Subproblems are included in the message."""
+    def test_subproblems_are_included_in_the_message(self) -> None:
         parts = [{"detail": "a is wrong"}, {"detail": "b too"}]
         error = problem_of({"type": "urn:ietf:params:acme:error:dns", "subproblems": parts})
         self.assertIn("a is wrong; b too", error.message)

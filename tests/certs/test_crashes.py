@@ -63,8 +63,7 @@ class CrashTests(IssuingCase):
         self.assertNotEqual(self.pem(), before)
         self.assertEqual(len(self.ca.orders), 2)
 
-    def test_forgotten_order(self) -> None:
-        """An order that the CA has forgotten is placed again."""
+    def test_forgotten_order_is_placed_again(self) -> None:
         self.ca.looks = 10_000
         self.machine.start(NAME)
         self.machine.turn(5)
@@ -77,7 +76,7 @@ class CrashTests(IssuingCase):
         self.assertIn(NAME, self.machine.issued.by_name)
         self.assertEqual(len(self.ca.orders), 2)
 
-    def test_disk(self) -> None:
+    def test_order_is_resumed_if_the_certificate_cannot_be_written(self) -> None:
         """If the certificate can't be written, the same order is resumed later."""
         blocked = self.directory / "acme" / f"{NAME}.pem"
         blocked.mkdir(parents=True)
@@ -92,7 +91,7 @@ class CrashTests(IssuingCase):
         self.assertIn(NAME, self.machine.issued.by_name)
         self.assertEqual(len(self.ca.orders), 1)
 
-    def test_damaged_files(self) -> None:
+    def test_corrupt_records_are_set_aside(self) -> None:
         """Corrupt records are set aside and the certificate is obtained again."""
         self.machine.start(NAME)
         self.machine.turn(10)
@@ -107,8 +106,7 @@ class CrashTests(IssuingCase):
 
 
 class AccountTests(IssuingCase):
-    def test_forgotten(self) -> None:
-        """The account is registered again if the CA has forgotten it."""
+    def test_forgotten_account_is_registered_again(self) -> None:
         self.machine.start(NAME)
         self.machine.turn(10)
         self.ca.refusals["place"] = [(400, "accountDoesNotExist", {})]

@@ -57,8 +57,7 @@ def saved(pem: bytes) -> dict[str, bytes]:
 
 
 class ReadTests(FormsCase):
-    def test_certificates(self) -> None:
-        """The same certificates are read from every format."""
+    def test_same_certificates_are_read_from_every_format(self) -> None:
         forms = saved(self.pem) | {
             "PKCS#7": pkcs7.serialize_certificates(self.certificates, DER),
             "PKCS#7 as PEM": pkcs7.serialize_certificates(self.certificates, PEM),
@@ -73,8 +72,7 @@ class ReadTests(FormsCase):
             with self.subTest(form):
                 self.assertEqual(read_certificates(content), self.chain[:1])
 
-    def test_keys(self) -> None:
-        """The same key is read from every format."""
+    def test_same_key_is_read_from_every_format(self) -> None:
         forms = saved(self.key) | {
             "DER": self.private.private_bytes(DER, PKCS8, PLAIN),
             "old PEM": self.private.private_bytes(PEM, OLD, PLAIN),
@@ -86,7 +84,7 @@ class ReadTests(FormsCase):
             with self.subTest(form):
                 self.assertEqual(read_key(content), self.key)
 
-    def test_locked(self) -> None:
+    def test_missing_and_wrong_passwords_get_distinct_errors(self) -> None:
         """Missing and wrong passwords get distinct errors, and the right one decrypts the key."""
         forms = {
             "PEM": self.private.private_bytes(PEM, PKCS8, LOCKED),
@@ -107,7 +105,7 @@ class ReadTests(FormsCase):
 
 
 class RefusedTests(FormsCase):
-    def test_certificates(self) -> None:
+    def test_file_without_a_certificate_is_described_in_the_error(self) -> None:
         """The error for a file without a usable certificate says what the file contains."""
         request = b"-----BEGIN CERTIFICATE REQUEST-----\nMA==\n-----END CERTIFICATE REQUEST-----\n"
         damaged = b"-----BEGIN CERTIFICATE-----\nMA==\n-----END CERTIFICATE-----\n"
@@ -125,7 +123,7 @@ class RefusedTests(FormsCase):
             with self.subTest(words), self.assertRaisesRegex(ValueError, words):
                 read_certificates(content)
 
-    def test_keys(self) -> None:
+    def test_file_without_a_key_is_described_in_the_error(self) -> None:
         """The error for a file without a usable key says what the file contains."""
         ssh = self.private.private_bytes(PEM, OPENSSH, PLAIN)
         public = self.private.public_key().public_bytes(

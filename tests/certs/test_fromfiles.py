@@ -57,7 +57,7 @@ class OwnCase(SynchronousTestCase):
 
 
 class AddTests(OwnCase):
-    def test_added(self) -> None:
+    def test_added_certificate_survives_a_restart(self) -> None:
         """An added certificate survives a restart, and its key is kept private."""
         self.assertEqual(self.add(), "shop.example.com")
         own = self.begin().certificates["shop.example.com"]
@@ -67,7 +67,7 @@ class AddTests(OwnCase):
         for path in (self.directory / "own").iterdir():
             self.assertEqual(path.stat().st_mode & 0o077, 0)
 
-    def test_neighbours(self) -> None:
+    def test_site_that_edits_the_files_cannot_gain_extra_names(self) -> None:
         """A site that can edit the files can't gain extra names, even after a restart."""
         self.add()
         listed = self.directory / "own" / "list.json"
@@ -87,7 +87,7 @@ class AddTests(OwnCase):
         shared = others.certificates["shop.example.com"]
         self.assertEqual(shared.certificate.names, ("shop.example.com",))
 
-    def test_refused(self) -> None:
+    def test_unusable_certificates_and_files_are_rejected(self) -> None:
         """Mismatched keys, expired certificates, unused names and bad files are rejected."""
         paths = self.write(["shop.example.com"])
         _, other = make_pair(["shop.example.com"], self.now)
@@ -106,13 +106,13 @@ class AddTests(OwnCase):
         gone = CertificatePaths(paths.cert, "/nowhere/key.pem")
         self.assertIn("/nowhere/key.pem can't be read: No such file", self.refused(gone))
 
-    def test_not_yet(self) -> None:
+    def test_certificate_that_is_not_yet_valid_is_rejected(self) -> None:
         """A certificate that only becomes valid tomorrow is rejected."""
         paths = self.write(["shop.example.com"])
         self.now -= timedelta(days=1)
         self.assertIn("not valid yet", self.refused(paths))
 
-    def test_encrypted(self) -> None:
+    def test_encrypted_key_is_rejected_as_encrypted(self) -> None:
         """An encrypted key is rejected with an error that says it is encrypted."""
         paths = self.write(["shop.example.com"])
         key = load_signer(Path(paths.key).read_bytes())
@@ -122,7 +122,7 @@ class AddTests(OwnCase):
         Path(paths.key).write_bytes(pem)
         self.assertIn(f"{paths.key}: the key is protected by a password", self.refused(paths))
 
-    def test_password_file(self) -> None:
+    def test_encrypted_key_is_accepted_with_a_password_file(self) -> None:
         """An encrypted key is accepted with a password file, and again after renewal."""
         password = self.files / "password"
         paths = self.write(["shop.example.com"])
@@ -141,7 +141,7 @@ class AddTests(OwnCase):
             own = self.own.certificates["shop.example.com"]
             self.assertEqual((own.problem, own.certificate.chain_pem), ("", cert))
 
-    def test_weak(self) -> None:
+    def test_weak_keys_are_rejected(self) -> None:
         """Keys that OpenSSL or browsers would refuse are rejected."""
         for key in (rsa.generate_private_key(65537, 1024), ec.generate_private_key(ec.SECP256K1())):
             paths = self.write(["shop.example.com"])
@@ -152,7 +152,7 @@ class AddTests(OwnCase):
             Path(paths.key).write_bytes(key_pem(key))
             self.assertIn("browsers would refuse it", self.refused(paths))
 
-    def test_weak_between(self) -> None:
+    def test_weak_intermediate_is_rejected_but_weak_root_is_not(self) -> None:
         """A weak intermediate is rejected; a weak root does not matter."""
         paths = self.write(["shop.example.com"])
         key = rsa.generate_private_key(65537, 1024)
@@ -166,15 +166,13 @@ class AddTests(OwnCase):
             else:
                 self.assertEqual(self.own.add(with_chain), "shop.example.com")
 
-    def test_pipe(self) -> None:
-        """A FIFO is rejected without blocking."""
+    def test_fifo_is_rejected_without_blocking(self) -> None:
         paths = self.write(["shop.example.com"])
         pipe = self.files / "pipe"
         os.mkfifo(pipe)
         self.assertIn("is not a file", self.refused(CertificatePaths(str(pipe), paths.key)))
 
-    def test_chain(self) -> None:
-        """Intermediates may come from a separate file."""
+    def test_intermediates_may_come_from_a_separate_file(self) -> None:
         paths = self.write(["shop.example.com"])
         between, _ = make_pair(["a CA"], self.now)
         chain = self.files / "chain.pem"
@@ -183,7 +181,7 @@ class AddTests(OwnCase):
         served = self.own.certificates["shop.example.com"].certificate.chain_pem
         self.assertEqual(served, Path(paths.cert).read_bytes() + between)
 
-    def test_forms(self) -> None:
+    def test_der_and_pkcs_formats_are_served_like_pem(self) -> None:
         """A DER or PKCS#7 chain, or a PKCS#12 bundle, is served the same as PEM."""
         authority = Authority("a CA")
         leaf, key = authority.pair("shop.example.com")
@@ -206,7 +204,7 @@ class AddTests(OwnCase):
             served = self.own.certificates[name].certificate
             self.assertEqual(served.chain_pem, leaf + authority.pem)
 
-    def test_order(self) -> None:
+    def test_chain_is_sorted_and_deduplicated(self) -> None:
         """The chain is sorted and deduplicated, whatever its order in the files."""
         root = Authority("root")
         high = Authority("high", issuer=root)
@@ -228,7 +226,7 @@ class AddTests(OwnCase):
             served = self.own.certificates["shop.example.com"].certificate.chain_pem
             self.assertEqual(served, leaf + low.pem + high.pem)
 
-    def test_signer_missing(self) -> None:
+    def test_missing_intermediate_gets_a_warning(self) -> None:
         """A publicly logged certificate without its intermediate gets a warning."""
         self.now = wall_time()
         low = Authority("low", issuer=Authority("root"))
@@ -246,7 +244,7 @@ class AddTests(OwnCase):
             self.assertEqual("its issuer CN=low is missing" in own.warning, missing)
             self.assertEqual(own.problem, "")
 
-    def test_relative(self) -> None:
+    def test_relative_paths_are_rejected(self) -> None:
         """Relative paths are rejected, since they would depend on the service's directory."""
         self.assertRaises(ConflictError, absolute, "cert.pem", "/key.pem", "")
 
@@ -254,8 +252,7 @@ class AddTests(OwnCase):
 class ChangeTests(OwnCase):
     """Files that change while they are served."""
 
-    def test_renewed(self) -> None:
-        """A new pair is picked up on the next refresh."""
+    def test_new_pair_is_picked_up_on_the_next_refresh(self) -> None:
         name = self.add()
         before = self.own.certificates[name].certificate
         self.assertEqual(self.own.refresh(), [])
@@ -266,7 +263,7 @@ class ChangeTests(OwnCase):
         self.assertNotEqual(after.certificate.fingerprint, before.fingerprint)
         self.assertGreater(after.certificate.not_after, before.not_after)
 
-    def test_half(self) -> None:
+    def test_old_pair_is_served_until_both_new_files_are_written(self) -> None:
         """The old pair is served until both the new certificate and the new key are written."""
         name = self.add()
         before = self.own.certificates[name].certificate
@@ -297,8 +294,7 @@ class ChangeTests(OwnCase):
         self.assertNotEqual(self.own.certificates[name].certificate, before)
         self.assertEqual(self.own.refresh(), [])
 
-    def test_no_copy(self) -> None:
-        """A new pair is served even if ood can't store its own copy."""
+    def test_new_pair_is_served_even_if_no_copy_can_be_stored(self) -> None:
         name = self.add()
         before = self.own.certificates[name].certificate
         copy = self.directory / "own" / f"{name}.pem"
@@ -308,7 +304,7 @@ class ChangeTests(OwnCase):
         self.own.refresh()
         self.assertNotEqual(self.own.certificates[name].certificate, before)
 
-    def test_lost_files(self) -> None:
+    def test_certificate_is_still_served_after_its_files_are_deleted(self) -> None:
         """The certificate is still served after its files are deleted, even across a restart."""
         name = self.add()
         before = self.own.certificates[name].certificate
@@ -321,8 +317,7 @@ class ChangeTests(OwnCase):
         own = self.begin()
         self.assertEqual(own.certificates[name].problem, "")
 
-    def test_removed(self) -> None:
-        """Removing a certificate leaves the user's files in place."""
+    def test_removing_a_certificate_leaves_its_files_in_place(self) -> None:
         name = self.add()
         paths = self.own.certificates[name].paths
         self.own.remove(name)
@@ -334,7 +329,7 @@ class ChangeTests(OwnCase):
 class LeavingTests(OwnCase):
     """A machine leaves a cluster whose other machines have certificates from files."""
 
-    def test_kept(self) -> None:
+    def test_certificates_are_served_without_access_to_their_files(self) -> None:
         """The machine keeps serving those certificates without access to the files."""
         self.add()
         one = self.own.certificates["shop.example.com"]

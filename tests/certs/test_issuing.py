@@ -41,7 +41,7 @@ class IssuingCase(SynchronousTestCase):
 class FirstTests(IssuingCase):
     """Names without a certificate."""
 
-    def test_fresh(self) -> None:
+    def test_certificate_is_ordered_at_once_and_stored_privately(self) -> None:
         """A certificate is ordered immediately and stored as key plus chain, owner-only."""
         self.machine.start(NAME)
         self.machine.turn(10)
@@ -53,7 +53,7 @@ class FirstTests(IssuingCase):
         self.assertEqual(self.machine.http.answers, {})
         self.assertNotIn("PRIVATE", repr(self.machine.issued.by_name[NAME]))
 
-    def test_kept(self) -> None:
+    def test_stored_certificate_is_used_after_a_restart(self) -> None:
         """After a restart the stored certificate is used without a new order."""
         self.machine.start(NAME)
         self.machine.turn(10)
@@ -64,7 +64,7 @@ class FirstTests(IssuingCase):
         self.assertEqual(self.pem(), before)
         self.assertEqual(len(self.ca.orders), 1)
 
-    def test_empty_file(self) -> None:
+    def test_empty_file_means_that_a_certificate_is_wanted(self) -> None:
         """An empty file means that a certificate is wanted, as in txacme."""
         self.successResultOf(self.machine.store.store(NAME, []))
         self.assertEqual(self.successResultOf(self.machine.store.as_dict()), {NAME: []})
@@ -85,8 +85,7 @@ class FirstTests(IssuingCase):
         self.assertEqual(self.machine.explained, ["bad.example.com"])
         self.assertTrue(problem.startswith("it leads elsewhere; "))
 
-    def test_together(self) -> None:
-        """Concurrent requests for the same name share one order."""
+    def test_concurrent_requests_for_a_name_share_one_order(self) -> None:
         service = self.machine.start()
         asked = [service.issue_cert(NAME) for _ in range(3)]
         self.machine.turn(10)
@@ -94,8 +93,7 @@ class FirstTests(IssuingCase):
             self.successResultOf(one)
         self.assertEqual(len(self.ca.orders), 1)
 
-    def test_rate(self) -> None:
-        """At most ten orders are placed in ten seconds."""
+    def test_at_most_ten_orders_are_placed_in_ten_seconds(self) -> None:
         self.machine.start(*(f"n{number}.example.com" for number in range(35)))
         self.machine.turn(60, 6000)
         moments = self.ca.asked("place")
@@ -103,7 +101,7 @@ class FirstTests(IssuingCase):
         for first, eleventh in zip(moments, moments[10:], strict=False):
             self.assertGreaterEqual(eleventh - first, 9.99)
 
-    def test_interfaces(self) -> None:
+    def test_store_and_responders_implement_their_interfaces(self) -> None:
         """The store and responders implement the txacme-style interfaces."""
         verifyObject(ICertificateStore, self.machine.store)
         verifyObject(IResponder, self.machine.http)
@@ -141,7 +139,7 @@ class FailureTests(IssuingCase):
             self.machine.turn(1)
         self.assertEqual(len(self.ca.asked("dir")), 1)
 
-    def test_retry_after(self) -> None:
+    def test_retry_after_is_honoured_as_seconds_and_as_a_date(self) -> None:
         """Retry-After on a 429 is honoured, both as seconds and as a date."""
         date = "Thu, 01 Jan 2026 05:00:00 GMT"
         self.ca.refusals["place"] = [
@@ -166,22 +164,21 @@ class FailureTests(IssuingCase):
         for before, after in pairwise(looks):
             self.assertGreaterEqual(after - before, 20)
 
-    def test_poll_limited(self) -> None:
-        """A transient error while polling does not abort the order."""
+    def test_transient_error_while_polling_does_not_abort_the_order(self) -> None:
         self.ca.refusals["order"] = [(429, "rateLimited", {"retry_after": "5"}), (503, "x", {})]
         self.machine.start(NAME)
         self.machine.turn(60)
         self.assertIn(NAME, self.machine.issued.by_name)
         self.assertEqual(len(self.ca.orders), 1)
 
-    def test_bad_nonces(self) -> None:
+    def test_client_keeps_retrying_through_bad_nonces(self) -> None:
         """The client keeps retrying through forty badNonce errors in a row."""
         self.ca.refusals["place"] = [(400, "badNonce", {})] * 40
         self.machine.start(NAME)
         self.machine.turn(10)
         self.assertIn(NAME, self.machine.issued.by_name)
 
-    def test_broken_ca(self) -> None:
+    def test_server_error_at_the_ca_does_not_discard_the_order(self) -> None:
         """A server error at the CA neither triggers a diagnosis nor discards the order."""
         self.ca.refusals["finalize"] = [(500, "serverInternal", {}), (502, "x", {})]
         self.machine.start(NAME)
@@ -189,7 +186,7 @@ class FailureTests(IssuingCase):
         self.assertIn(NAME, self.machine.issued.by_name)
         self.assertEqual((len(self.ca.orders), self.machine.explained), (1, []))
 
-    def test_never_ends(self) -> None:
+    def test_endless_validation_times_out_and_is_retried(self) -> None:
         """A validation that never finishes times out and is retried."""
         self.ca.looks = 10_000
         service = self.machine.start(NAME)
@@ -200,15 +197,14 @@ class FailureTests(IssuingCase):
         self.assertIn(NAME, self.machine.issued.by_name)
         self.assertEqual(len(self.ca.orders), 1)
 
-    def test_other_challenge(self) -> None:
-        """After a failure, the next challenge type is tried."""
+    def test_next_challenge_type_is_tried_after_a_failure(self) -> None:
         self.machine.responders = [Other("http-01"), Other("tls-alpn-01")]
         self.ca.bad.add(NAME)
         self.machine.start(NAME)
         self.machine.turn(5 * 60)
         self.assertEqual(self.ca.chosen, ["http-01", "tls-alpn-01", "http-01"])
 
-    def test_wildcard(self) -> None:
+    def test_wildcard_needs_a_dns_hook(self) -> None:
         """A wildcard needs dns-01; without a DNS hook, the error names the setting."""
         self.machine.start("*.example.com")
         self.machine.turn(5)
@@ -238,8 +234,7 @@ class FailureTests(IssuingCase):
         self.assertEqual(self.machine.clock.getDelayedCalls(), [])
         self.assertEqual(service.journal.entry(NAME).failures, 0)
 
-    def test_unknown_profile(self) -> None:
-        """The error for an unknown profile lists the profiles that the CA offers."""
+    def test_error_for_an_unknown_profile_lists_the_offered_ones(self) -> None:
         self.ca.profiles = {"classic": "x", "shortlived": "y"}
         self.machine.profile = "tiny"
         self.machine.start(NAME)
@@ -259,7 +254,7 @@ class RenewalTests(IssuingCase):
         self.machine.turn(10)
         self.assertEqual(len(self.ca.orders), 1)
 
-    def test_due(self) -> None:
+    def test_certificate_is_renewed_30_days_before_it_expires(self) -> None:
         """A certificate is renewed 30 days before it expires, and no earlier."""
         self.obtained(timedelta(days=100))
         self.machine.turn(69 * DAY)
@@ -268,15 +263,14 @@ class RenewalTests(IssuingCase):
         self.assertEqual(len(self.ca.orders), 2)
         self.assertGreater(self.machine.end_of(NAME), 160 * DAY)
 
-    def test_short_lifetime(self) -> None:
-        """A six-day certificate is renewed when a third of its lifetime is left."""
+    def test_six_day_certificate_is_renewed_with_a_third_left(self) -> None:
         self.obtained(timedelta(days=6))
         self.machine.turn(3.9 * DAY)
         self.assertEqual(len(self.ca.orders), 1)
         self.machine.turn(0.2 * DAY)
         self.assertEqual(len(self.ca.orders), 2)
 
-    def test_panic(self) -> None:
+    def test_failed_renewals_panic_only_in_the_last_15_days(self) -> None:
         """Failed renewals escalate to a panic only in the last 15 days."""
         self.obtained(timedelta(days=90))
         self.ca.down = True
@@ -290,7 +284,7 @@ class RenewalTests(IssuingCase):
         self.machine.turn(DAY)
         self.assertNotEqual(self.serial(), before)
 
-    def test_renewal_info(self) -> None:
+    def test_ca_can_request_early_renewal(self) -> None:
         """The CA can request early renewal; the new order names the certificate it replaces."""
         self.ca.window = (50 * DAY, 51 * DAY)
         self.obtained(timedelta(days=90))
@@ -310,7 +304,7 @@ class RenewalTests(IssuingCase):
         self.machine.turn(DAY, 2000)
         self.assertLessEqual(len(self.ca.orders), 5)
 
-    def test_nonsense(self) -> None:
+    def test_invalid_renewal_info_does_not_trigger_a_renewal(self) -> None:
         """An inverted window or an error response does not trigger a renewal.
 
         The CA is still polled occasionally.
@@ -370,7 +364,7 @@ class RenewalTests(IssuingCase):
         entry = service.journal.entry(NAME)
         self.assertEqual((entry.failures, entry.problem, entry.next_try), (0, "", 0.0))
 
-    def test_other_ca(self) -> None:
+    def test_changing_the_profile_reissues_immediately(self) -> None:
         """Changing the profile reissues immediately, even if the new lifetime is shorter."""
         self.obtained(timedelta(days=90))
         before = self.serial()
@@ -400,7 +394,7 @@ class WorseTests(IssuingCase):
         self.machine.start(NAME)
         self.machine.turn(10)
 
-    def test_shorter(self) -> None:
+    def test_certificate_that_expires_earlier_is_accepted(self) -> None:
         """A certificate that expires earlier is accepted, as the current one may be revoked."""
         before, self.ca.lifetime = self.pem(), timedelta(days=64)
         asked = self.machine.service.issue_cert(NAME)
@@ -408,18 +402,15 @@ class WorseTests(IssuingCase):
         self.successResultOf(asked)
         self.assertNotEqual(self.pem(), before)
 
-    def test_expired(self) -> None:
-        """An already expired certificate is rejected."""
+    def test_expired_certificate_is_rejected(self) -> None:
         self.ca.lifetime = timedelta(minutes=-1)
         self.refused("has expired")
 
-    def test_names(self) -> None:
-        """A certificate for another name is rejected."""
+    def test_certificate_for_another_name_is_rejected(self) -> None:
         self.ca.spoil = lambda request: request_for("other.example.com", request)
         self.refused(f"not valid for {NAME}")
 
-    def test_key(self) -> None:
-        """A certificate for another key is rejected."""
+    def test_certificate_for_another_key_is_rejected(self) -> None:
         self.ca.spoil = lambda _: request_for(NAME)
         self.refused("key does not belong")
 

@@ -20,7 +20,7 @@ class LocalTests(SynchronousTestCase):
         self.now = wall_time()
         self.local = LocalAuthority(self.directory, lambda: self.now)
 
-    def test_made_once(self) -> None:
+    def test_certificate_is_created_once_and_renewed_in_time(self) -> None:
         """A certificate is created on first use, survives a restart, and is renewed in time."""
         self.assertFalse(self.directory.exists())
         made = self.local.get("shop.localhost")
@@ -32,15 +32,14 @@ class LocalTests(SynchronousTestCase):
         for path in self.directory.iterdir():
             self.assertEqual(path.stat().st_mode & 0o077, 0, path)
 
-    def test_damaged(self) -> None:
-        """Corrupt files are regenerated."""
+    def test_corrupt_files_are_regenerated(self) -> None:
         made = self.local.get("localhost")
         for name in ("ca.pem", "ca.key", "localhost.pem"):
             (self.directory / name).write_bytes(b"rubbish")
             again = LocalAuthority(self.directory, lambda: self.now).get("localhost")
             self.assertEqual(again == made, name != "localhost.pem")
 
-    def test_limited(self) -> None:
+    def test_ca_cannot_sign_internet_names(self) -> None:
         """Name constraints prevent the CA from signing Internet names."""
         self.local.get("localhost")
         authority = x509.load_pem_x509_certificate(self.local.authority_file.read_bytes())
@@ -49,7 +48,7 @@ class LocalTests(SynchronousTestCase):
         permitted = [one.value for one in found.value.permitted_subtrees or ()]
         self.assertEqual(permitted, list(LOCAL_SUFFIXES))
 
-    def test_openssl_agrees(self) -> None:
+    def test_openssl_verifies_the_certificate_for_its_own_name_only(self) -> None:
         """OpenSSL verifies the certificate against the CA for its own name only."""
         self.local.get("shop.localhost")
         leaf = self.directory / "shop.localhost.pem"

@@ -99,14 +99,13 @@ class PartCase(SynchronousTestCase):
 class ServedTests(PartCase):
     """Which certificate serves which name."""
 
-    def test_interfaces(self) -> None:
+    def test_interfaces_for_api_and_proxy_are_provided(self) -> None:
         """The part and the edge's certificates provide the interfaces the API and proxy use."""
         verifyObject(ICertificates, EdgeCertificates(EdgeState(), lambda _: None))
         verifyObject(ICertificateAdmin, self.part)
         verifyObject(ICertificateCopies, self.part)
 
-    def test_copies(self) -> None:
-        """Copied certificates serve their names on a machine that has none for them."""
+    def test_copied_certificates_serve_names_that_have_none(self) -> None:
         self.keep(SHOP)
         self.begin(SHOP, "www.example.com")
         self.add("www.example.com")
@@ -119,7 +118,7 @@ class ServedTests(PartCase):
             self.assertEqual([self.find(name) for name in names], served)
         self.assertEqual([one and one.source for one in served], ["acme", "file", None])
 
-    def test_order(self) -> None:
+    def test_files_beat_the_ca_and_exact_names_beat_wildcards(self) -> None:
         """A certificate from files beats the CA's, exact beats wildcard, and expired beats none."""
         self.keep(SHOP)
         self.keep("*.example.com")
@@ -133,8 +132,7 @@ class ServedTests(PartCase):
         self.clock.advance(91 * 86_400)
         self.assertIsNotNone(self.find(SHOP))
 
-    def test_own_wildcard(self) -> None:
-        """A wildcard from files takes over the names it covers from the CA."""
+    def test_wildcard_from_files_takes_over_names_from_the_ca(self) -> None:
         self.keep(SHOP)
         self.begin(SHOP)
         self.assertEqual(self.source(SHOP), "acme")
@@ -163,7 +161,7 @@ class ServedTests(PartCase):
     def ends(self, name: str) -> str:
         return rfc3339(self.find(name).not_after)
 
-    def test_swapped(self) -> None:
+    def test_changed_file_is_served_after_the_next_check(self) -> None:
         """A changed file is served after the next check, and subscribers are notified."""
         self.add(SHOP)
         before, changes = self.find(SHOP), self.changes
@@ -173,7 +171,7 @@ class ServedTests(PartCase):
         self.assertGreater(self.changes, changes)
         self.assertEqual(self.events[-1][3]["outcome"], "read")
 
-    def test_refused_swap(self) -> None:
+    def test_invalid_file_is_reported_and_the_old_certificate_served(self) -> None:
         """An invalid file is reported, and the previous certificate is still served."""
         self.add(SHOP)
         before = self.find(SHOP)
@@ -185,7 +183,7 @@ class ServedTests(PartCase):
         self.assertEqual(self.events[-1][2], "shop")
         self.assertIn("there is no private key in it", self.part.app_certificate("shop").trouble[0])
 
-    def test_local(self) -> None:
+    def test_local_names_get_a_certificate_on_first_use(self) -> None:
         """Local names get a certificate on first use and a new one before it expires."""
         first = self.find("shop.localhost")
         self.assertEqual(self.source("localhost"), "self-signed")
@@ -219,7 +217,7 @@ class SaidTests(PartCase):
     def app(self) -> Any:
         return self.part.app_certificate("shop")
 
-    def test_terms(self) -> None:
+    def test_nothing_is_ordered_until_the_terms_are_accepted(self) -> None:
         """Until the terms are accepted nothing is ordered, and the status says why."""
         self.assertEqual(self.app().state, "terms")
         (status,) = self.part.certificates()
@@ -227,13 +225,11 @@ class SaidTests(PartCase):
         self.assertIn("acmeAgreeTos true", status.trouble)
         self.assertIn("acmeAgreeTos true", self.app().trouble[0])
 
-    def test_declined(self) -> None:
-        """Once the terms are declined, the status stops asking for them."""
+    def test_status_stops_asking_once_the_terms_are_declined(self) -> None:
         self.converge(SHOP, agreed=False)
         self.assertEqual((self.app().state, self.app().trouble), ("terms", ()))
 
-    def test_own(self) -> None:
-        """A name with a certificate from files needs no CA."""
+    def test_name_with_a_certificate_from_files_needs_no_ca(self) -> None:
         added = self.add(SHOP)
         self.assertEqual((added.source, added.apps, added.state), ("file", ("shop",), "valid"))
         self.assertEqual([one.source for one in self.part.certificates()], ["file"])
@@ -257,7 +253,7 @@ class SaidTests(PartCase):
             event = Event(id=1, time="", kind=kind, app=app, text=text, data=data)
             self.assertTrue(wants(NotifyTarget(webhook="https://example.com/"), event))
 
-    def test_expired(self) -> None:
+    def test_expired_certificate_from_files_needs_the_ca_again(self) -> None:
         """An expired certificate from files is shown as such, and the CA is needed again."""
         self.add(SHOP)
         self.clock.pump([FILE_CHECK_SECONDS, 91 * 86_400.0, FILE_CHECK_SECONDS])
@@ -275,8 +271,7 @@ class SaidTests(PartCase):
         names = {metric.labels["name"] for metric in self.part.metrics()}
         self.assertEqual(names, {SHOP})
 
-    def test_partial(self) -> None:
-        """The state is "partial" if only some of an app's names have a certificate."""
+    def test_state_is_partial_if_only_some_names_have_a_certificate(self) -> None:
         self.converge(SHOP, "www.example.com")
         self.add(SHOP)
         self.assertEqual((self.app().state, self.app().names), ("partial", (SHOP,)))
@@ -288,14 +283,13 @@ class SaidTests(PartCase):
         self.converge("intranet")
         self.assertIn("single word", self.app().trouble[0])
 
-    def test_passed_through(self) -> None:
-        """An app with TLS passthrough needs no certificate."""
+    def test_app_with_tls_passthrough_needs_no_certificate(self) -> None:
         app = App(cwd="/", port=3001, domains=(SHOP,), running=True, tls="passthrough")
         self.part.converge(Document(settings=Settings(https_port=443), apps={"shop": app}))
         self.assertIsNone(self.app())
         self.assertEqual(self.part.certificates(), [])
 
-    def test_stopped(self) -> None:
+    def test_stopped_app_needs_no_certificate(self) -> None:
         """A stopped app needs no certificate, but an existing one is shown."""
         self.converge(SHOP, running=False)
         self.assertEqual(self.app().state, "none")
@@ -316,7 +310,7 @@ class SaidTests(PartCase):
         self.converge("xn--bcher-kva.example")
         self.assertEqual(self.part.certificate("bücher.example").state, "pending")
 
-    def test_remove(self) -> None:
+    def test_certificate_that_a_running_app_needs_cannot_be_removed(self) -> None:
         """A stored certificate can be removed only if no running app needs it."""
         self.keep(SHOP)
         self.begin(SHOP)
@@ -373,7 +367,7 @@ class SaidTests(PartCase):
         self.clock.advance(FILE_CHECK_SECONDS)
         self.assertIn("it is empty", " ".join(self.app().trouble))
 
-    def test_renew(self) -> None:
+    def test_renewal_needs_a_ca_or_reloads_the_files(self) -> None:
         """Renewal fails without a CA; a certificate from files is reloaded immediately."""
         self.failureResultOf(self.part.renew_certificate(SHOP), ConflictError)
         self.add(SHOP)

@@ -91,7 +91,7 @@ class HookTests(TestCase):
 
         return Deferred.fromCoroutine(work())
 
-    def test_failure(self) -> Deferred[None]:
+    def test_last_output_of_the_hook_becomes_the_error_message(self) -> Deferred[None]:
         """The hook's last output becomes the error message, and a missing hook is named."""
 
         async def work() -> None:
@@ -106,9 +106,7 @@ class HookTests(TestCase):
 
         return Deferred.fromCoroutine(work())
 
-    def test_left_behind(self) -> Deferred[None]:
-        """Records left in DNS by a crash are removed on the next run."""
-
+    def test_records_left_by_a_crash_are_removed_on_the_next_run(self) -> Deferred[None]:
         async def work() -> None:
             challenge = Challenge("dns-01", "token", "thumb")
             await self.hook.start_responding("a.example.com", challenge, challenge)
@@ -120,7 +118,7 @@ class HookTests(TestCase):
 
         return Deferred.fromCoroutine(work())
 
-    def test_cancelled(self) -> Deferred[None]:
+    def test_cancelling_kills_a_slow_hook_and_waits_for_it(self) -> Deferred[None]:
         """Cancelling kills a slow hook and waits for it to exit."""
 
         async def work() -> None:
@@ -143,7 +141,7 @@ class DiagnosisTests(SynchronousTestCase):
         found = Deferred.fromCoroutine(diagnose(name, lambda _: succeed(addresses), ours))
         return self.successResultOf(found)
 
-    def test_reasons(self) -> None:
+    def test_name_that_does_not_resolve_to_this_machine_is_reported(self) -> None:
         """The diagnosis reports a name that doesn't resolve or points elsewhere, else nothing."""
         self.assertIn("doesn't resolve", self.said("a.de", []))
         elsewhere = self.said("a.de", ["203.0.113.7", "127.0.0.1"])
@@ -151,7 +149,7 @@ class DiagnosisTests(SynchronousTestCase):
         self.assertEqual(self.said("a.de", ["127.0.0.1"]), "")
         self.assertEqual(self.said("*.a.de", []), "")
 
-    def test_addresses(self) -> None:
+    def test_local_addresses_are_recognized(self) -> None:
         """Local addresses are recognized, and an invalid name resolves to nothing."""
         self.assertTrue(is_ours("127.0.0.1"))
         self.assertFalse(is_ours("203.0.113.7"))
@@ -161,7 +159,7 @@ class DiagnosisTests(SynchronousTestCase):
 
 
 class AccountTests(SynchronousTestCase):
-    def test_kept(self) -> None:
+    def test_key_and_account_url_survive_a_restart(self) -> None:
         """The key and account URL survive a restart; a new key has no account URL yet."""
         directory = Path(self.mktemp())
         files = AccountFiles(directory, "https://ca.example/dir")
@@ -207,7 +205,7 @@ class SettingsTests(SynchronousTestCase):
             self.make(**settings)
         return str(caught.exception)
 
-    def test_binding(self) -> None:
+    def test_account_binding_needs_both_settings_and_a_private_key_file(self) -> None:
         """External account binding needs both settings and a readable, private key file."""
         self.assertIn("go together", self.refused(acme_eab_kid="a"))
         secret = Path(self.mktemp()).absolute()
@@ -220,11 +218,10 @@ class SettingsTests(SynchronousTestCase):
         self.make(**pair)
         self.assertNotIn("c2VjcmV0", repr(ExternalAccountBinding("a", "c2VjcmV0")))
 
-    def test_roots(self) -> None:
-        """The error for a missing CA roots file names the file."""
+    def test_error_for_a_missing_roots_file_names_it(self) -> None:
         self.assertIn("/nowhere", self.refused(acme_ca_file="/nowhere"))
 
-    def test_plugin(self) -> None:
+    def test_responder_plugin_is_found_by_its_name(self) -> None:
         """A third-party responder plugin is found by its name."""
         directory = Path(self.mktemp()).absolute()
         directory.mkdir()
@@ -235,8 +232,7 @@ class SettingsTests(SynchronousTestCase):
         types = [one.challenge_type for one in acme.service.responders]
         self.assertEqual(types, ["http-01", "dns-01"])
 
-    def test_unknown_challenge(self) -> None:
-        """The error for an unknown challenge type names it."""
+    def test_error_for_an_unknown_challenge_type_names_it(self) -> None:
         with self.assertRaises(Exception) as caught:
             self.make(acme_challenges=("carrier-pigeon",))
         self.assertIn("carrier-pigeon", str(caught.exception))

@@ -67,7 +67,7 @@ class SharingTests(SynchronousTestCase):
         cert, key = write_pair(files, [name], self.now())
         return self.successResultOf(self.machines.parts[machine].add_certificate(cert, key, ""))
 
-    def test_joined(self) -> None:
+    def test_joining_merges_the_certificates_of_both_machines(self) -> None:
         """Joining merges both machines' certificates; for the same name, the newer one wins."""
         self.keep("one")
         self.keep("one", "old.example.com")
@@ -83,8 +83,7 @@ class SharingTests(SynchronousTestCase):
             self.assertEqual((acme / f"{SHOP}.pem").read_bytes(), newer)
         self.assertEqual(self.find("one"), self.find("two"))
 
-    def test_journals(self) -> None:
-        """The machines' issuing journals are merged."""
+    def test_issuing_journals_are_merged(self) -> None:
         for machine, name in (("one", "a.example.com"), ("two", "b.example.com")):
             journal = self.machines.home(machine) / "certs" / "journal.json"
             write_record(journal, {name: {"failures": 3}})
@@ -93,7 +92,7 @@ class SharingTests(SynchronousTestCase):
             content = (self.machines.home(machine) / "certs" / "journal.json").read_bytes()
             self.assertEqual(len(msgspec.json.decode(content)), 2)
 
-    def test_account(self) -> None:
+    def test_account_key_and_record_come_from_the_same_machine(self) -> None:
         """The account key and the account record always come from the same machine."""
         for machine in ("one", "two"):
             accounts = self.machines.home(machine) / "certs" / "accounts"
@@ -115,7 +114,7 @@ class SharingTests(SynchronousTestCase):
         part = self.start("two")
         self.assertRaises(NotFoundError, part.certificate, "old.example.com")
 
-    def test_no_majority(self) -> None:
+    def test_machine_without_a_majority_serves_but_refuses_changes(self) -> None:
         """Without a majority a machine keeps serving but refuses changes; it syncs up later."""
         self.start("one")
         self.add("one")
@@ -134,7 +133,7 @@ class SharingTests(SynchronousTestCase):
         self.start("two")
         self.assertEqual(self.find("two"), after)
 
-    def test_from_files(self) -> None:
+    def test_all_machines_serve_a_certificate_from_files_of_one(self) -> None:
         """All machines serve a certificate from one machine's files, and its renewals."""
         self.start("one")
         self.start("two")
@@ -183,8 +182,7 @@ class SharingTests(SynchronousTestCase):
         (status,) = self.machines.parts["one"].certificates()
         self.assertTrue(status.files[0].startswith("two:/"), status.files)
 
-    def test_local_names(self) -> None:
-        """All machines sign local names with the same CA."""
+    def test_all_machines_sign_local_names_with_the_same_ca(self) -> None:
         self.start("one", LOCAL)
         self.start("two", LOCAL)
         found = [self.find(machine, LOCAL) for machine in ("one", "two")]
@@ -207,8 +205,7 @@ class SharingTests(SynchronousTestCase):
         self.assertNotIn(authority.read_bytes(), before.chain_pem)
         self.assertIn(authority.read_bytes(), after.chain_pem)
 
-    def test_left(self) -> None:
-        """A machine that has left the cluster keeps serving the shared certificates."""
+    def test_machine_that_has_left_keeps_serving_shared_certificates(self) -> None:
         self.keep("one")
         self.start("one")
         self.start("two")
@@ -217,8 +214,7 @@ class SharingTests(SynchronousTestCase):
         self.start("two", alone=True)
         self.assertEqual(self.find("two"), served)
 
-    def test_addresses(self) -> None:
-        """A name may resolve to any machine in the cluster."""
+    def test_name_may_resolve_to_any_machine_in_the_cluster(self) -> None:
         home = self.machines.home("one")
         context = CertificateContext(home, None, self.clock, self.now, *[lambda *_: None] * 4)
         members, has = Members("one", {"two": None}), {"203.0.113.10"}.__contains__
@@ -227,8 +223,7 @@ class SharingTests(SynchronousTestCase):
         self.assertTrue(manager.is_ours("203.0.113.10"))
         self.assertFalse(manager.is_ours("203.0.113.11"))
 
-    def test_witness(self) -> None:
-        """A machine that takes no visitors serves no certificates."""
+    def test_machine_that_takes_no_visitors_serves_no_certificates(self) -> None:
         part = self.start("one", alone=True)
         part.disable()
         self.start("two")

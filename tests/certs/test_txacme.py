@@ -40,14 +40,13 @@ class TxacmeTests(SynchronousTestCase):
     if theirs is None:
         skip = "needs txacme 0.9.3 (ood[txacme])"
 
-    def test_responders(self) -> None:
+    def test_responders_provide_the_txacme_interface(self) -> None:
         """All three responders provide txacme's IResponder."""
         hook = DnsHookResponder(None, ("true",), Path(self.mktemp()))
         for responder in (HttpResponder(), TlsResponder(wall_time), hook):
             verifyObject(theirs.IResponder, responder)
 
-    def test_store(self) -> None:
-        """The store passes the same interface check as txacme's own store."""
+    def test_store_passes_the_interface_check_of_txacme(self) -> None:
         store = DirectoryStore(Path(self.mktemp()))
         self.assertTrue(theirs.ICertificateStore.providedBy(store))
         meant = without_self(theirs.ICertificateStore)
