@@ -53,18 +53,16 @@ class AccessTests(SynchronousTestCase):
         self.assertTrue(error.hint)
         return str(error)
 
-    def test_default_port(self) -> None:
-        """Without configuration, the default port is used."""
+    def test_default_port_is_used_without_configuration(self) -> None:
         access = find_access(self.home, self.sockets)
         self.assertEqual((access.port, access.token), (DEFAULT_PORT, "secret-token"))
 
-    def test_configured_port(self) -> None:
-        """The configured port is used if the service has announced none."""
+    def test_configured_port_is_used_if_none_is_announced(self) -> None:
         (self.home / "config.json").write_text(json.dumps({"settings": {"apiPort": 2100}}))
         self.listen(row("0100007F", 2100, os.geteuid()))
         self.assertEqual(find_access(self.home, self.sockets).port, 2100)
 
-    def test_announced_port(self) -> None:
+    def test_announced_port_overrides_the_configured_one(self) -> None:
         """The port announced by the running service overrides the configured one."""
         (self.home / "config.json").write_text(json.dumps({"settings": {"apiPort": 2100}}))
         (self.home / "run").mkdir()
@@ -72,7 +70,7 @@ class AccessTests(SynchronousTestCase):
         self.listen(row("0100007F", 2200, os.geteuid()))
         self.assertEqual(find_access(self.home, self.sockets).port, 2200)
 
-    def test_damaged_files(self) -> None:
+    def test_invalid_files_fall_back_to_the_default_port(self) -> None:
         """Invalid config.json and api.json files fall back to the default port."""
         for text in ("", "{", "[]", '{"settings": 1, "port": "x"}', '{"port": 99999}', "null"):
             (self.home / "config.json").write_text(text)
@@ -80,13 +78,13 @@ class AccessTests(SynchronousTestCase):
             (self.home / "run" / "api.json").write_text(text)
             self.assertEqual(find_access(self.home, self.sockets).port, DEFAULT_PORT)
 
-    def test_foreign_listener(self) -> None:
+    def test_token_is_not_sent_to_a_listener_of_another_user(self) -> None:
         """The token is not sent to another user's program that took the port."""
         stranger = os.geteuid() + 12345
         self.listen(row("0100007F", DEFAULT_PORT, stranger))
         self.assertIn("is held by a program of", self.refused())
 
-    def test_taken(self) -> None:
+    def test_listener_of_another_user_is_detected(self) -> None:
         """``is_taken`` detects another user's listener, as needed when a command outlives a
         restart.
         """
@@ -95,12 +93,12 @@ class AccessTests(SynchronousTestCase):
             self.listen(row("0100007F", DEFAULT_PORT, user))
             self.assertIs(is_taken(self.home, DEFAULT_PORT, self.sockets), taken)
 
-    def test_wildcard_listener(self) -> None:
+    def test_wildcard_listener_is_not_taken_for_the_service(self) -> None:
         """A wildcard listener is not taken for the service, which listens on 127.0.0.1."""
         self.listen(row("00000000", DEFAULT_PORT, os.geteuid()))
         self.assertIn("not running", self.refused())
 
-    def test_not_running(self) -> None:
+    def test_error_without_a_listener_says_how_to_start_the_service(self) -> None:
         """Without a listener, the error names the home and the command to start the service."""
         self.listen(row("0100007F", DEFAULT_PORT, os.geteuid(), "01"))
         text = self.refused()
@@ -112,8 +110,7 @@ class AccessTests(SynchronousTestCase):
         self.assertEqual(listening_user(1, self.sockets / "missing"), ANY_USER)
         self.assertEqual(find_access(self.home, self.sockets / "missing").token, "secret-token")
 
-    def test_no_home(self) -> None:
-        """A missing home is reported as a service that isn't running."""
+    def test_missing_home_is_reported_as_a_service_not_running(self) -> None:
         self.assertIn("not running", self.refused(self.home / "missing"))
 
     def test_settings_before_the_first_start(self) -> None:
@@ -126,19 +123,17 @@ class AccessTests(SynchronousTestCase):
         self.assertEqual(json.loads((default / "config.json").read_text())["settings"], change)
         self.assertFalse(other.exists())
 
-    def test_system_home(self) -> None:
-        """A user without a home of their own is pointed to the system home."""
+    def test_user_without_a_home_is_pointed_to_the_system_home(self) -> None:
         self.system_home.mkdir()
         self.assertIn(f"there is one in {self.system_home}", self.refused(self.home / "missing"))
 
-    def test_other_directory(self) -> None:
-        """A directory with unrelated content is not accepted as a home."""
+    def test_unrelated_directory_is_not_accepted_as_a_home(self) -> None:
         other = Path(self.mktemp()).absolute()
         other.mkdir()
         (other / "letters").mkdir()
         self.assertIn("is not a home of ood", self.refused(other))
 
-    def test_forbidden(self) -> None:
+    def test_unreadable_token_suggests_sudo(self) -> None:
         """An unreadable token causes an error that says who can read it and suggests sudo."""
         home = Path(tempfile.mkdtemp())
         self.addCleanup(shutil.rmtree, home)
@@ -153,13 +148,13 @@ class AccessTests(SynchronousTestCase):
 
 
 class HomeTests(SynchronousTestCase):
-    def test_named(self) -> None:
+    def test_home_can_be_absolute_relative_or_start_with_a_tilde(self) -> None:
         """An explicit home can be absolute, relative, or start with ``~``."""
         self.assertEqual(resolve_home("/a/b"), Path("/a/b"))
         self.assertEqual(resolve_home("x"), Path.cwd() / "x")
         self.assertEqual(resolve_home("~/x"), Path.home() / "x")
 
-    def test_default(self) -> None:
+    def test_default_home_depends_on_whether_the_user_is_root(self) -> None:
         """The default home is /var/lib/ood for root and ~/.ood for other users."""
         root = Path("/var/lib/ood")
         self.assertEqual(resolve_home(None), root if os.geteuid() == 0 else Path.home() / ".ood")

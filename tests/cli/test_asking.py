@@ -22,7 +22,7 @@ class Interrupted(io.StringIO):
 
 
 class AnsweringTests(SynchronousTestCase):
-    def test_interrupted(self) -> None:
+    def test_ctrl_c_aborts_a_prompt(self) -> None:
         """Ctrl-C aborts a prompt, even though the reactor has its own SIGINT handler."""
         noted: list[int] = []
         handler = lambda number, _: noted.append(number)  # noqa: E731 - compared below

@@ -15,7 +15,7 @@ NIGHT, LONG_AGO = "2026-03-04T02:00:00.000Z", "2026-02-28T12:00:00.000Z"
 
 
 class SentenceTests(SynchronousTestCase):
-    def test_sentences(self) -> None:
+    def test_each_state_has_its_own_message(self) -> None:
         """Each state has its own message. Failures only count if backups were explicitly wanted."""
         for expected, trouble, values in (
             (

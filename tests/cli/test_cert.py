@@ -25,7 +25,7 @@ from tests.cli.support import CliCase, Terminal
 
 
 class CertTests(CliCase):
-    def test_list(self) -> None:
+    def test_list_has_a_row_per_certificate(self) -> None:
         """The list has a row per certificate, followed by any problems, and supports JSON."""
         self.assertIn("no certificates", self.ood("cert", "list").out)
         self.certificate_admin.put("shop.example", apps=("shop.example",))
@@ -41,7 +41,7 @@ class CertTests(CliCase):
         listed = self.ood("--json", "cert", "list").value["certificates"]
         self.assertEqual([one["name"] for one in listed], ["shop.example", "bad.example"])
 
-    def test_narrow(self) -> None:
+    def test_nothing_is_truncated_at_80_columns(self) -> None:
         """At 80 columns, long names, many apps and a long issuer cause no truncation."""
         self.patch_environment("COLUMNS", "80")
         apps = tuple(f"app{number}.shop.example" for number in range(5))
@@ -52,7 +52,7 @@ class CertTests(CliCase):
         self.assertLessEqual({"assets.shop.example", "valid", "2027-01-31", *apps}, {*out.split()})
         self.assertNotIn("…", out)
 
-    def test_show(self) -> None:
+    def test_show_prints_details(self) -> None:
         """``show`` prints details. An unknown name is an error with a hint."""
         self.certificate_admin.put("shop.example", fingerprint="ab12")
         shown = self.ood("cert", "show", "shop.example").out
@@ -62,14 +62,14 @@ class CertTests(CliCase):
         self.assertEqual(missing.status, 1)
         self.assertIn("ood cert list", missing.err)
 
-    def test_add(self) -> None:
+    def test_paths_are_made_absolute(self) -> None:
         """Paths are made absolute, because the service has another working directory."""
         self.ood("cert", "add", "x.example.pem", "/etc/x.key", "--chain", "ca.pem")
         files = self.certificate_admin.kept["x.example"].files
         here = Path.cwd()
         self.assertEqual(files, (f"{here}/x.example.pem", "/etc/x.key", f"{here}/ca.pem"))
 
-    def test_add_locked(self) -> None:
+    def test_encrypted_key_is_added_with_a_password_file_or_prompt(self) -> None:
         """A password file is passed to the service. A typed password creates a decrypted copy."""
         directory = Path(self.mktemp()).absolute()
         directory.mkdir()
@@ -123,8 +123,7 @@ class CertTests(CliCase):
         self.assertIn("was removed", self.ood("cert", "remove", "shop.example").out)
         self.assertEqual(self.certificate_admin.kept, {})
 
-    def test_help(self) -> None:
-        """Every subcommand has its own help, with an example."""
+    def test_every_subcommand_has_help_with_an_example(self) -> None:
         for verb in ("list", "show", "add", "renew", "revoke", "remove"):
             out = self.ood("cert", verb, "--help").out
             self.assertIn(f"Usage: ood cert {verb} ", out)
@@ -152,7 +151,7 @@ class TermsTests(CliCase):
     def agreed(self) -> bool | None:
         return self.controller.document.settings.acme_agree_tos
 
-    def test_yes(self) -> None:
+    def test_acceptance_is_stored_and_not_asked_again(self) -> None:
         """Acceptance is stored, and the next start doesn't prompt."""
         asked = self.start("y\n")
         self.assertIn("Its terms: https://ca.example/terms\n", asked)
@@ -160,13 +159,13 @@ class TermsTests(CliCase):
         self.assertIs(self.agreed(), True)
         self.assertNotIn("accept", self.start(""))
 
-    def test_no(self) -> None:
+    def test_refusal_is_stored_and_not_asked_again(self) -> None:
         """Refusal is stored, and the next start doesn't prompt."""
         self.assertIn("acmeAgreeTos true", self.start("n\n"))
         self.assertIs(self.agreed(), False)
         self.assertNotIn("accept", self.start(""))
 
-    def test_nobody_there(self) -> None:
+    def test_no_prompt_without_a_terminal_or_need_for_a_certificate(self) -> None:
         """There is no prompt without a terminal, or if the app needs no certificate."""
         self.patch(sys, "stdin", io.StringIO(""))
         self.assertNotIn("accept them", self.ood("start", "shop.example", terminal=True).out)
@@ -176,8 +175,7 @@ class TermsTests(CliCase):
         self.assertNotIn("accept them", self.start(""))
         self.assertIsNone(self.agreed())
 
-    def test_status(self) -> None:
-        """``ood status`` shows the state of an app's certificates."""
+    def test_status_shows_the_state_of_certificates(self) -> None:
         status = self.controller.status
         good = AppCertificate(
             state="partial",

@@ -29,6 +29,6 @@ class SilentTests(TestCase):
     async def check(self) -> None:
         self.assertEqual(await self.ask(), "ood doesn't respond in time")
 
-    def test_silent(self) -> Deferred[None]:
+    def test_silence_is_reported_as_a_timeout(self) -> Deferred[None]:
         """The error reports a timeout, not a lost connection."""
         return Deferred.fromCoroutine(self.check())

@@ -23,14 +23,13 @@ class NoEtcdError(OodError):
 
 
 class StatusTests(CliCase):
-    def test_alone(self) -> None:
+    def test_standalone_machine_suggests_creating_a_cluster(self) -> None:
         """On a standalone machine, the error suggests ``ood cluster create``."""
         result = self.ood("cluster")
         self.assertEqual(result.status, 1)
         self.assertIn("ood cluster create", result.err)
 
-    def test_all_well(self) -> None:
-        """A healthy cluster reports how many machines can fail."""
+    def test_healthy_cluster_reports_how_many_machines_can_fail(self) -> None:
         self.cluster.machines = (
             HERE,
             OTHER,
@@ -41,7 +40,7 @@ class StatusTests(CliCase):
         self.assertIn("server1 (here)  10.0.0.1  server  online  1.0", result.out)
         self.assertIn("1 machine can fail", result.out)
 
-    def test_one_away(self) -> None:
+    def test_unreachable_machine_is_named_with_the_command_to_remove_it(self) -> None:
         """An unreachable machine is named with the command to remove it. The exit status is 3."""
         self.cluster.machines = (HERE, OTHER, AWAY)
         result = self.ood("cluster", "status")
@@ -50,7 +49,7 @@ class StatusTests(CliCase):
         self.assertIn("ood cluster remove server3", result.out)
         self.assertIn("If one more fails", result.out)
 
-    def test_no_majority(self) -> None:
+    def test_other_machines_are_unknown_without_a_majority(self) -> None:
         """Without a majority, the other machines' states are shown as unknown."""
         self.cluster.machines, self.cluster.majority = (HERE, OTHER, AWAY), False
         result = self.ood("cluster")
@@ -59,7 +58,7 @@ class StatusTests(CliCase):
         self.assertIn("nothing can be changed", result.out)
         self.assertIn("ood cluster leave --force", result.out)
 
-    def test_removed(self) -> None:
+    def test_removed_machine_suggests_leaving_by_force(self) -> None:
         """A machine that the others have removed reports that and suggests ``leave --force``."""
         self.cluster.machines, self.cluster.removed = (AWAY_HERE, OTHER), True
         for majority in (True, False):
@@ -70,7 +69,7 @@ class StatusTests(CliCase):
             self.assertIn("ood cluster leave --force", result.out)
             self.assertNotIn("ood cluster remove", result.out)
 
-    def test_too_few(self) -> None:
+    def test_fewer_than_three_machines_suggests_adding_more(self) -> None:
         """With fewer than three machines, the status suggests adding more."""
         self.cluster.machines = (HERE, OTHER)
         self.assertIn("add a third one", self.ood("cluster").out)
@@ -81,14 +80,13 @@ class StatusTests(CliCase):
 class FormingTests(CliCase):
     """Creating, joining and leaving a cluster."""
 
-    def test_create(self) -> None:
-        """``create`` prints the join command for the next machine."""
+    def test_create_prints_the_join_command_for_the_next_machine(self) -> None:
         result = self.ood("cluster", "create", "--name", "server1")
         self.assertEqual(result.status, 0, result.err)
         self.assertIn("  sudo ood cluster join 10.0.0.1 --token a-token\n", result.out)
         self.assertEqual(self.cluster.orders[0].name, "server1")
 
-    def test_join(self) -> None:
+    def test_token_can_be_read_from_stdin(self) -> None:
         """The token can be read from stdin, which keeps it out of the process list."""
         self.patch(sys, "stdin", piped("a-token\n"))
         result = self.ood("cluster", "join", "10.0.0.1", "--token", "-", "--witness")
@@ -97,7 +95,7 @@ class FormingTests(CliCase):
         [order] = self.cluster.orders
         self.assertEqual((order.host, order.token, order.witness), ("10.0.0.1", "a-token", True))
 
-    def test_question(self) -> None:
+    def test_question_becomes_an_error_without_a_terminal(self) -> None:
         """Without a terminal, a question becomes an error that names the option to pass."""
         choices = (Choice("10.0.0.1", "eth0"), Choice("192.0.2.1", "eth1"))
         self.cluster.failures.append(QuestionError("at which address?", "address", choices))
@@ -105,8 +103,7 @@ class FormingTests(CliCase):
         self.assertEqual(result.status, 1)
         self.assertIn("--address 10.0.0.1 or 192.0.2.1", result.err)
 
-    def test_question_answered(self) -> None:
-        """On a terminal, a question becomes a prompt."""
+    def test_question_becomes_a_prompt_on_a_terminal(self) -> None:
         choices = (Choice("10.0.0.1", "eth0"), Choice("192.0.2.1", "eth1"))
         self.cluster.failures.append(QuestionError("at which address?", "address", choices))
         with (
@@ -116,15 +113,13 @@ class FormingTests(CliCase):
             self.assertEqual(self.ood("cluster", "create").status, 0)
         self.assertEqual(self.cluster.orders[-1].address, "192.0.2.1")
 
-    def test_not_renewed(self) -> None:
-        """If the service can't reload itself, the user is told to restart it."""
+    def test_user_is_told_to_restart_a_service_that_cannot_reload(self) -> None:
         self.cluster.renewed = False
         result = self.ood("cluster", "create")
         self.assertEqual(result.status, 1)
         self.assertIn("restart", result.err)
 
-    def test_leave(self) -> None:
-        """``leave`` reports that the sites keep running."""
+    def test_leave_reports_that_the_sites_keep_running(self) -> None:
         self.cluster.machines = (HERE, OTHER)
         result = self.ood("cluster", "leave")
         self.assertEqual(result.status, 0, result.err)
@@ -139,7 +134,7 @@ class FormingTests(CliCase):
         result = self.ood("cluster", "leave", "--force")
         self.assertIn("ood cluster address 203.0.113.10", result.out)
 
-    def test_remove(self) -> None:
+    def test_only_unreachable_machines_can_be_removed(self) -> None:
         """Only unreachable machines can be removed. A running one must leave by itself."""
         self.cluster.machines = (HERE, OTHER, AWAY)
         self.assertIn("ood cluster leave", self.ood("cluster", "remove", "server2").err)
@@ -160,7 +155,7 @@ class BackupTests(CliCase):
         _, backup = self.cluster.orders[0]
         self.assertEqual(backup.values, {"certs/shop.example": b"a key"})
 
-    def test_floating_address(self) -> None:
+    def test_restore_says_how_to_take_over_the_floating_address(self) -> None:
         """``restore`` prints the command to take over the backup's floating address."""
         values = {"addresses/at/10.0.0.9": ""}
         backup = {"version": "1", "made": "", "document": {}, "values": values}
@@ -169,7 +164,7 @@ class BackupTests(CliCase):
         result = self.ood("cluster", "restore", str(path))
         self.assertIn("ood cluster address 10.0.0.9", result.out, result.err)
 
-    def test_refused(self) -> None:
+    def test_unwritable_target_and_invalid_backup_are_errors(self) -> None:
         """An unwritable target is an error, and an invalid backup is not sent to the service."""
         self.cluster.machines = (HERE,)
         self.assertIn("can't write", self.ood("cluster", "backup", "/proc/none").err)
@@ -189,7 +184,7 @@ class PackageTests(PackageCase):
             NoEtcdError("etcd is not installed", "apt install etcd-server")
         )
 
-    def test_installed(self) -> None:
+    def test_missing_etcd_is_installed_before_the_cluster_is_created(self) -> None:
         """etcd is installed, its system service is disabled, and the cluster is then created."""
         self.program(
             "apt-get", f"printf '' >{self.programs}/etcd; /bin/chmod 755 {self.programs}/etcd"
@@ -213,6 +208,6 @@ class PackageTests(PackageCase):
         self.assertIn("Unable to locate package etcd-server", result.err)
         self.assertIn("apt-get update", self.called.read_text())
 
-    def test_not_debian(self) -> None:
+    def test_missing_program_is_named_without_apt(self) -> None:
         """Without apt, the error names the missing program."""
         self.assertIn("etcd is not installed", self.ood("cluster", "create").err)

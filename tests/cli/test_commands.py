@@ -20,7 +20,7 @@ from tests.cli.support import CliCase, Terminal, WaitingCase
 class SeedTests(CliCase):
     """The examples that ood's help has always shown."""
 
-    def test_every_example(self) -> None:
+    def test_every_example_succeeds_and_is_stored(self) -> None:
         """Every example succeeds, and its changes are stored."""
         self.ood("init", "testapp", "--cwd", "/", "--script", "x.js")
         self.ood("init", "example.com", "--cwd", "/", "--script", "x.js")
@@ -54,7 +54,7 @@ class VerbTests(CliCase):
         self.assertIn("shop.example is online, 1 worker", self.ood("start", "shop.example").out)
         self.assertIn("shop.example is stopped.", self.ood("stop", "shop.example").out)
 
-    def test_several(self) -> None:
+    def test_failure_of_one_app_does_not_stop_the_rest(self) -> None:
         """Commands accept several apps or ``all``, and one failure doesn't stop the rest."""
         self.ood("init", "blog", "--cwd", "/", "--script", "x")
         result = self.ood("start", "blog", "lost", "shop.example")
@@ -66,13 +66,13 @@ class VerbTests(CliCase):
         self.assertEqual([one["name"] for one in stopped["apps"]], ["shop.example"])
         self.assertEqual(self.ood("start", "all").out.count("is online"), 2)
 
-    def test_scale(self) -> None:
+    def test_signed_count_is_not_parsed_as_an_option(self) -> None:
         """A count with a leading sign is parsed as a number, not as an option."""
         for wanted, workers in (("3", 3), ("+2", 5), ("-1", 4)):
             result = self.ood("scale", "shop.example", wanted, "--json")
             self.assertEqual(result.value["wanted"], workers)
 
-    def test_sleep_proposed(self) -> None:
+    def test_init_shows_the_advice_to_let_a_site_sleep(self) -> None:
         """``ood init`` shows the service's advice to let a new site sleep when idle."""
         status = self.controller.status
         advice = Advice(text="only 200 MB are free", key="instances", value="0-1")
@@ -80,7 +80,7 @@ class VerbTests(CliCase):
         said = self.ood("init", "blog", "--cwd", "/", "--script", "x").out
         self.assertIn("only 200 MB are free: ood config -a blog -s instances 0-1", said)
 
-    def test_scale_advice(self) -> None:
+    def test_scale_shows_advice_with_the_command_that_applies_it(self) -> None:
         """``ood scale`` shows the service's advice, with the command that applies it."""
         scale = self.controller.scale
         advice = Advice(text="it uses socket.io", key="sticky", value="cookie")
@@ -92,11 +92,11 @@ class VerbTests(CliCase):
         said = self.ood("scale", "shop.example", "2").out
         self.assertIn("socket.io: ood config -a shop.example -s sticky cookie\n", said)
 
-    def test_delete(self) -> None:
+    def test_delete_removes_the_app(self) -> None:
         self.assertEqual(self.ood("delete", "shop.example").status, 0)
         self.assertEqual(self.controller.document.apps, {})
 
-    def test_json_everywhere(self) -> None:
+    def test_json_option_works_with_every_command(self) -> None:
         """``--json`` works with every command, before or after the command name."""
         for line in (
             "--json status",
@@ -140,7 +140,7 @@ class InitTests(CliCase):
             (directory / name.replace("_", ".")).write_text(text)
         return str(directory)
 
-    def test_detects(self) -> None:
+    def test_start_command_is_detected_and_reported(self) -> None:
         """``init`` detects the start command, reports it and suggests the next step."""
         where = self.app(package_json='{"scripts": {"start": "node main.js 1"}}', main_js="")
         result = self.ood("init", "blog", "--cwd", where)
@@ -151,12 +151,12 @@ class InitTests(CliCase):
         self.assertEqual((app.script, app.args), ("main.js", ("1",)))
         self.assertEqual(app.cwd, str(Path(where).absolute()))
 
-    def test_current_directory(self) -> None:
+    def test_current_directory_is_inspected_by_default(self) -> None:
         """Without options, ``init`` inspects the current directory."""
         self.assertEqual(self.ood("init", "x").status, 1)  # the test directory has nothing to run
         self.assertEqual(list(self.controller.document.apps), ["shop.example"])
 
-    def test_home(self) -> None:
+    def test_app_in_the_home_directory_gets_a_backup_warning(self) -> None:
         """An app in the user's home directory gets a warning that backups include all of it."""
         home = Path(self.mktemp()).absolute()
         home.mkdir()
@@ -168,8 +168,7 @@ class InitTests(CliCase):
         self.assertEqual(changed.status, 0, changed.err)
         self.assertNotIn("backups save all", self.ood("init", "other", *line).out)
 
-    def test_options(self) -> None:
-        """Every option reaches the configuration."""
+    def test_every_option_reaches_the_configuration(self) -> None:
         line = (
             "init blog --cwd / --script run.sh --interpreter none --instances max"
             " --domain a.example --domain *.b.example"
@@ -182,25 +181,23 @@ class InitTests(CliCase):
         self.assertEqual((app.user, app.port, app.default), ("nobody", 4000, True))
         self.assertEqual((app.env, app.node), ({"A": "1", "B": "x=y"}, "system"))
 
-    def test_nothing_found(self) -> None:
+    def test_script_option_is_suggested_if_nothing_is_runnable(self) -> None:
         """If nothing runnable is found, the error suggests ``--script``."""
         result = self.ood("init", "blog", "--cwd", self.app())
         self.assertEqual(result.status, 1)
         self.assertIn("--script FILE", result.err)
         self.assertEqual(result.err.count("\n"), 1)
 
-    def test_bad_directory(self) -> None:
-        """A missing directory is named in the error."""
+    def test_missing_directory_is_named_in_the_error(self) -> None:
         result = self.ood("init", "blog", "--cwd", "/nowhere/at/all")
         self.assertEqual(result.status, 1)
         self.assertIn("/nowhere/at/all is not a directory", result.err)
 
-    def test_usage(self) -> None:
-        """Malformed options are usage errors."""
+    def test_malformed_options_are_usage_errors(self) -> None:
         for line in ("--env A", "--env =x", "--interpreter python3"):
             self.assertEqual(self.ood("init", "blog", "--cwd", "/", *line.split()).status, 2, line)
 
-    def test_dependencies(self) -> None:
+    def test_missing_dependencies_suggest_deploy(self) -> None:
         """If dependencies aren't installed, ``init`` suggests ``ood deploy``."""
         where = self.app(package_json='{"dependencies": {"socket.io": "4"}}', server_js="")
         said = self.ood("init", "blog", "--cwd", where).out
@@ -208,7 +205,7 @@ class InitTests(CliCase):
 
 
 class ConfigTests(CliCase):
-    def test_twice(self) -> None:
+    def test_repeated_command_reports_no_change(self) -> None:
         """In JSON output, ``changed`` is true at first and false when a command is repeated."""
         for line in (
             "config -a shop.example -s instances 2",
@@ -237,7 +234,7 @@ class ConfigTests(CliCase):
             done = self.ood("config", "-a", "shop.example", "-s", "env.A", "1")
             self.assertEqual("ood restart shop.example" in done.err, said, done.err)
 
-    def test_export(self) -> None:
+    def test_export_writes_non_default_settings_without_secrets(self) -> None:
         """``--export`` writes non-default settings without secrets, and backs up the old file."""
         file = Path(self.mktemp())
         self.ood("config", "-a", "shop.example", "-s", "instances", "2", "-s", "env.API_KEY", "x")
@@ -250,7 +247,7 @@ class ConfigTests(CliCase):
         self.assertIn('"instances": 2', file.with_name(file.name + "~").read_text())
         self.assertEqual(json.loads(self.ood(*export[:-1], "-").out), {"instances": 3})
 
-    def test_get(self) -> None:
+    def test_all_keys_or_only_the_requested_value_are_printed(self) -> None:
         """``config`` prints all keys, and ``-g`` prints only the requested value."""
         self.assertRegex(self.ood("config").out, r"(?m)^httpPort +8080$")
         self.assertEqual(self.ood("config", "-g", "httpPort").out, "8080\n")
@@ -277,7 +274,7 @@ class ConfigTests(CliCase):
         lines = [line for line in shown.splitlines() if not line.startswith("\x1b[2m")]
         self.assertEqual([line.split()[0] for line in lines], ["cwd", "port", "instances"])
 
-    def test_env_file(self) -> None:
+    def test_env_file_sets_all_variables_or_none(self) -> None:
         """``--env-file`` sets all variables or none, and doesn't print their values."""
         file = Path(self.mktemp())
         file.write_text("# the shop's\nDB=postgres://a:b@db/shop\nexport KEY='s3 #cret'\n")
@@ -313,7 +310,7 @@ class ConfigTests(CliCase):
         self.assertIn("colour", result.err)
         self.assertEqual(self.controller.document.apps["shop.example"].instances, 1)
 
-    def test_units(self) -> None:
+    def test_bare_number_is_echoed_with_its_unit(self) -> None:
         """A bare number is echoed with its unit, and an implausible one causes a warning."""
         for key, text, shown, doubt in (
             ("killTimeout", "30", "30 ms", "for seconds write 30s"),
@@ -334,14 +331,14 @@ class ConfigTests(CliCase):
         """App names ignore case and a trailing dot."""
         self.assertEqual(self.ood("start", "Shop.Example.").status, 0)
 
-    def test_unknown_key(self) -> None:
+    def test_mistyped_key_gets_a_suggestion(self) -> None:
         """A mistyped key gets a suggestion, with both ``-g`` and ``-s``."""
         for option in (("-g", "htpPort"), ("-s", "htpPort", "1")):
             result = self.ood("config", *option)
             self.assertEqual(result.status, 1)
             self.assertIn("did you mean httpPort?", result.err)
 
-    def test_usage(self) -> None:
+    def test_conflicting_or_incomplete_options_send_no_request(self) -> None:
         """Conflicting or incomplete options are rejected before any request is sent."""
         for line in ("-g a -s b c", "-s a", "-s a 1 -s a 2", "-s a 1 --unset a", "--unset"):
             self.assertEqual(self.ood("config", *line.split()).status, 2, line)
@@ -349,7 +346,7 @@ class ConfigTests(CliCase):
 
 
 class StatusTests(CliCase):
-    def test_plain(self) -> None:
+    def test_piped_rows_can_be_split_into_columns(self) -> None:
         """In piped output, each row repeats the app's name and can be split into columns."""
         self.ood("scale", "shop.example", "2")
         self.ood("start", "shop.example")
@@ -360,20 +357,17 @@ class StatusTests(CliCase):
         self.assertEqual(first[:5], ["shop.example", "1.2.3", "0", "4001", "online"])
         self.assertEqual(rows[1].split()[0], "shop.example")
 
-    def test_stopped(self) -> None:
-        """An app without workers still has a row."""
+    def test_app_without_workers_still_has_a_row(self) -> None:
         [_, row] = self.ood("status").out.splitlines()
         self.assertEqual(row.split()[:5], ["shop.example", "1.2.3", "-", "-", "stopped"])
 
-    def test_one(self) -> None:
-        """A single app is shown in detail."""
+    def test_single_app_is_shown_in_detail(self) -> None:
         self.ood("start", "shop.example")
         out = self.ood("status", "shop.example").out
         for text in ("/srv/shop", "http://127.0.0.1:3001/", "4001", "guard"):
             self.assertIn(text, out)
 
-    def test_several(self) -> None:
-        """Several apps are listed in the order of the arguments."""
+    def test_apps_are_listed_in_the_order_of_the_arguments(self) -> None:
         for name in ("blog", "api"):
             self.ood("init", name, "--cwd", "/", "--script", "x")
         lines = self.ood("status", "shop.example", "api").out.splitlines()
@@ -385,12 +379,12 @@ class StatusTests(CliCase):
         self.assertEqual((result.status, result.out), (1, ""))
         self.assertIn("there is no app blgo (did you mean blog?)", result.err)
 
-    def test_none(self) -> None:
+    def test_empty_list_shows_how_to_add_an_app(self) -> None:
         """Without apps, the output shows how to add one."""
         self.ood("delete", "shop.example")
         self.assertIn("ood init shop.example https:", self.ood("status").out)
 
-    def test_delete_asks(self) -> None:
+    def test_delete_asks_for_confirmation_on_a_terminal(self) -> None:
         """On a terminal, ``delete`` asks for confirmation unless the app doesn't exist."""
         self.patch(sys, "stdin", Terminal("n\n"))
         self.assertIn("Nothing was changed", self.ood("delete", "shop.example", terminal=True).err)
@@ -410,7 +404,7 @@ class StatusTests(CliCase):
         self.assertEqual(self.ood("rm", "shop.example", "--yes").status, 0)
         self.assertEqual(self.controller.document.apps, {})
 
-    def test_terminal(self) -> None:
+    def test_colours_are_used_only_on_terminals(self) -> None:
         """Colours are used only on terminals, and not with NO_COLOR."""
         self.ood("start", "shop.example")
         self.assertIn("\x1b[", self.ood("status", terminal=True).out)
@@ -418,7 +412,7 @@ class StatusTests(CliCase):
         self.patch_environment("NO_COLOR", "1")
         self.assertNotIn("\x1b[3", self.ood("status", terminal=True).out)
 
-    def test_narrow_terminal(self) -> None:
+    def test_narrow_terminal_drops_whole_columns(self) -> None:
         """On a narrow terminal, whole columns are dropped instead of truncated."""
         self.ood("start", "shop.example")
         self.patch_environment("COLUMNS", "60")
@@ -437,7 +431,7 @@ class LogTests(CliCase):
             self.controller.log("shop.example", f"shop {number}", "err" if number % 2 else "out")
             self.controller.log("blog", f"blog {number}")
 
-    def test_all(self) -> None:
+    def test_lines_of_all_apps_are_merged_in_time_order(self) -> None:
         """Without an app name, the lines of all apps are merged in time order."""
         lines = self.ood("log", "-n", "3").out.splitlines()
         self.assertEqual(
@@ -449,15 +443,14 @@ class LogTests(CliCase):
             ],
         )
 
-    def test_one(self) -> None:
-        """Lines can be filtered by app and stream."""
+    def test_lines_can_be_filtered_by_app_and_stream(self) -> None:
         lines = self.ood("log", "shop.example", "--err").out.splitlines()
         self.assertEqual(
             lines,
             ["2026-01-02T03:04:01.000Z 0 err shop 1", "2026-01-02T03:04:03.000Z 0 err shop 3"],
         )
 
-    def test_json(self) -> None:
+    def test_json_has_one_object_per_line(self) -> None:
         """``--json`` prints one object per line, including the app's name."""
         lines = self.ood("log", "shop.example", "-n", "1", "--json").out.splitlines()
         self.assertEqual(
@@ -465,7 +458,7 @@ class LogTests(CliCase):
             ["shop.example shop 3"],
         )
 
-    def test_control_characters(self) -> None:
+    def test_control_characters_are_escaped(self) -> None:
         """Control characters are escaped, so an app can't control the terminal or forge lines."""
         self.controller.log("blog", "\x1b]0;title\x07\x9b2J\r\x1b[31mred\x1b[0m\nfake\u202e")
         for terminal in (False, True):
@@ -474,7 +467,7 @@ class LogTests(CliCase):
             self.assertIn("\\x1b]0;title\\x07\\x9b2J\\x0dred\\x0afake\\u202e", out)
             self.assertFalse({"\x1b", "\x07", "\x9b", "\r"} & set(out), out)
 
-    def test_lines(self) -> None:
+    def test_line_count_may_be_zero_but_not_out_of_range(self) -> None:
         """``-n 0`` prints nothing, and values out of range are usage errors."""
         self.assertEqual(self.ood("log", "-n", "0").out, "")
         for wrong in ("-1", "10001", "x"):
@@ -490,7 +483,7 @@ class FollowTests(CliCase):
         for _ in range(10):
             self.stub.flush()
 
-    def test_follow(self) -> None:
+    def test_past_and_new_lines_are_printed_until_the_stream_ends(self) -> None:
         """``-f`` prints past and new lines, and reports when the service ends the stream."""
         self.controller.log("shop.example", "old")
         result = self.ood("log", "shop.example", "-f")
@@ -499,7 +492,7 @@ class FollowTests(CliCase):
         self.assertEqual(result.status, 1)
         self.assertIn("the log has ended", result.err)
 
-    def test_follow_all(self) -> None:
+    def test_all_apps_are_followed_without_an_app_name(self) -> None:
         """Without an app name, ``-f`` follows all apps."""
         self.successResultOf(self.controller.init("blog", {"cwd": "/srv/blog"}))
         self.controller.log("blog", "old")
@@ -507,8 +500,7 @@ class FollowTests(CliCase):
         self.assertIn(" blog 0 out old\n", out)
         self.assertIn(" shop.example 0 out new 2\n", out)
 
-    def test_unknown(self) -> None:
-        """Following an unknown app fails immediately."""
+    def test_following_an_unknown_app_fails_immediately(self) -> None:
         result = self.ood("log", "nobody", "-f")
         self.assertEqual(result.status, 1)
         self.assertIn("there is no app nobody", result.err)
@@ -517,7 +509,7 @@ class FollowTests(CliCase):
 class WaitTests(WaitingCase):
     """The progress line of a waiting command."""
 
-    def test_progress(self) -> None:
+    def test_progress_line_shows_activity_and_is_erased_at_the_end(self) -> None:
         """The progress line shows the activity and elapsed time, and is erased at the end."""
         self.controller.held = []
         result = self.ood("start", "shop.example", terminal=True)
@@ -525,8 +517,7 @@ class WaitTests(WaitingCase):
         self.assertTrue(result.err.endswith("\r\x1b[K"))
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
-    def test_no_terminal(self) -> None:
-        """No progress is shown without a terminal."""
+    def test_no_progress_is_shown_without_a_terminal(self) -> None:
         self.controller.held = []
         self.assertEqual(self.ood("start", "shop.example").err, "")
 
@@ -542,7 +533,7 @@ class RestartTests(WaitingCase):
             self.stub.flush()
             self.clock.advance(0.5)
 
-    def test_progress(self) -> None:
+    def test_progress_comes_from_the_events_of_the_app(self) -> None:
         """Progress comes from the app's events, and the event stream closes with the command."""
         for _ in range(2):
             self.ood("deploy", "shop.example")
@@ -556,7 +547,7 @@ class RestartTests(WaitingCase):
             self.assertEqual(self.clock.getDelayedCalls(), [])
             self.assertEqual(len(self.api.streams), 0)
 
-    def test_no_events(self) -> None:
+    def test_restart_proceeds_without_the_event_stream(self) -> None:
         """The restart proceeds even if the event stream is unavailable."""
         self.controller.held = []
         self.patch(ApiClient, "events", lambda *_: fail(UnavailableError("too many readers")))
@@ -567,35 +558,32 @@ class RestartTests(WaitingCase):
 class ErrorTests(CliCase):
     """Errors are one line with exit status 1. Usage errors have status 2."""
 
-    def test_refused(self) -> None:
-        """The API's message and hint are printed."""
+    def test_message_and_hint_of_the_api_are_printed(self) -> None:
         result = self.ood("start", "nobody")
         self.assertEqual((result.status, result.out), (1, ""))
         self.assertEqual(result.err, "ood: there is no app nobody (apps: shop.example)\n")
 
-    def test_json(self) -> None:
-        """With ``--json``, the complete error is printed as JSON."""
+    def test_complete_error_is_printed_as_json(self) -> None:
         result = self.ood("start", "nobody", "--json")
         self.assertEqual(json.loads(result.err)["error"]["code"], "not_found")
         result = self.ood("config", "-s", "httpPort", "x", "--json")
         self.assertEqual(json.loads(result.err)["error"]["faults"][0]["key"], "httpPort")
 
-    def test_worker_error(self) -> None:
+    def test_last_log_lines_are_printed_before_the_error(self) -> None:
         """The app's last log lines are printed, escaped, before the error."""
         self.controller.failure = WorkerError("it died", "mend it", ("Syntax\x1b[2JError",))
         result = self.ood("start", "shop.example")
         self.assertEqual(result.err, "  | Syntax\\x1b[2JError\nood: it died (mend it)\n")
         self.assertEqual(result.status, 1)
 
-    def test_wrong_home(self) -> None:
+    def test_rejected_token_is_reported_as_another_home(self) -> None:
         """A rejected token is reported as a service that belongs to another home."""
         self.token = "another"
         result = self.ood("status")
         self.assertEqual(result.status, 1)
         self.assertIn("doesn't belong to /home/of/ood", result.err)
 
-    def test_mistyped(self) -> None:
-        """A mistyped command gets a suggestion."""
+    def test_mistyped_command_gets_a_suggestion(self) -> None:
         result = self.ood("sttus")
         self.assertEqual(result.status, 2)
         self.assertIn("did you mean: ood status", result.err)
@@ -604,7 +592,7 @@ class ErrorTests(CliCase):
         self.assertEqual(self.ood("status", "--colour").status, 2)
         self.assertEqual(self.ood("start").status, 2)
 
-    def test_fault(self) -> None:
+    def test_internal_error_has_exit_status_1(self) -> None:
         """An internal error of the service is reported with exit status 1."""
         self.controller.failure = RuntimeError("x")
         result = self.ood("start", "shop.example")
@@ -614,20 +602,19 @@ class ErrorTests(CliCase):
 
 
 class HelpTests(CliCase):
-    def test_overview(self) -> None:
-        """The overview lists the original commands in order of use."""
+    def test_overview_lists_the_original_commands_in_order_of_use(self) -> None:
         names = ["init", "start", "stop", "restart", "scale", "status", "config", "log"]
         for line in ((), ("help",), ("--help",)):
             out = self.ood(*line).out
             positions = [out.index(f"\n  {name} ") for name in (*names, "install", "help")]
             self.assertEqual(positions, sorted(positions))
 
-    def test_command(self) -> None:
+    def test_help_command_equals_help_option(self) -> None:
         """``ood help X`` is ``ood X --help``, with examples."""
         out = self.ood("help", "config").out
         self.assertEqual(out, self.ood("config", "--help").out)
         self.assertIn("ood config -a testapp -s cwd /home/test/testapp", out)
         self.assertIn("killTimeout", out)
 
-    def test_version(self) -> None:
+    def test_version_option_prints_the_version(self) -> None:
         self.assertEqual(self.ood("--version").out, f"{__version__}\n")

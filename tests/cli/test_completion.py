@@ -31,27 +31,26 @@ class CompletionTests(CliCase):
         out.seek(0)
         return [line.partition(",")[2] for line in out.read().splitlines() if line]
 
-    def test_commands(self) -> None:
+    def test_command_names_are_completed(self) -> None:
         self.assertEqual(self.complete("ood sta", 1), ["start", "status"])
 
-    def test_names(self) -> None:
+    def test_app_names_are_completed(self) -> None:
         """App names are completed as arguments and after ``--app``."""
         self.assertEqual(self.complete("ood start sh", 2), ["shop.example"])
         self.assertEqual(self.complete("ood config -a sh", 3), ["shop.example"])
         self.assertEqual(self.complete("ood start x", 2), [])
 
-    def test_engines(self) -> None:
-        """Database engines are completed."""
+    def test_database_engines_are_completed(self) -> None:
         self.assertEqual(self.complete("ood database add shop.example p", 4), ["postgres"])
 
-    def test_keys(self) -> None:
+    def test_global_or_app_keys_are_completed(self) -> None:
         """Global setting keys are completed, or app keys if an app is named."""
         self.assertEqual(self.complete("ood config -g http", 3), ["httpPort", "httpsPort"])
         self.assertEqual(self.complete("ood config -s apiP", 3), ["apiPort"])
         self.assertEqual(self.complete("ood config -a shop.example -s heal", 5)[0], "healthPath")
         self.assertEqual(self.complete("ood config -a shop.example --unset cw", 5), ["cwd"])
 
-    def test_silent(self) -> None:
+    def test_no_completions_and_no_error_without_a_service(self) -> None:
         """If the service isn't running, there are no completions and no error."""
 
         def refuse(*_: object) -> None:
@@ -59,8 +58,7 @@ class CompletionTests(CliCase):
 
         self.assertEqual(self.complete("ood start sh", 2, refuse), [])
 
-    def test_scripts(self) -> None:
-        """There is a script for each shell."""
+    def test_each_shell_has_a_script(self) -> None:
         for shell in ("bash", "zsh", "fish"):
             result: Result = self.ood("completion", shell)
             self.assertEqual(result.status, 0)

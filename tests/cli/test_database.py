@@ -74,7 +74,7 @@ class AdminCase(PackageCase):
 
 
 class DatabaseTests(AdminCase):
-    def test_installed(self) -> None:
+    def test_missing_package_is_installed_and_the_request_retried(self) -> None:
         """The first package that apt knows is installed, and the request is retried."""
         self.program("apt-cache", 'test "$2" = redis-server')
         self.program("apt-get")
@@ -86,7 +86,7 @@ class DatabaseTests(AdminCase):
         (*_, last) = self.called.read_text().splitlines()
         self.assertEqual(last, "apt-get install -y --no-install-recommends redis-server")
 
-    def test_url(self) -> None:
+    def test_url_can_be_read_from_stdin(self) -> None:
         """The URL can be read from stdin, which hides it from other users."""
         url = "postgres://me:secret@db.example/shop"
         with mock.patch("sys.stdin", piped(f"{url}\n")):
@@ -169,7 +169,7 @@ class DatabaseTests(AdminCase):
         self.ood("database", "remove", "shop.example", "--yes")
         self.assertEqual(self.admin.kept, [])
 
-    def test_pipes(self) -> None:
+    def test_file_that_is_a_pipe_is_used_and_not_replaced(self) -> None:
         """A FILE that is a pipe, as with ``<(zcat dump.gz)``, is used as one and not replaced."""
         self.patch_environment("PATH", "/usr/bin:/bin")
         self.ood("database", "add", "shop.example", "postgres")
@@ -202,15 +202,14 @@ class InitTests(AdminCase):
         self.assertEqual(result.status, 0, result.err)
         return result.out
 
-    def test_script(self) -> None:
+    def test_command_to_add_a_database_is_printed_without_a_terminal(self) -> None:
         """Without a terminal there is no prompt, and the command to add a database is printed."""
         self.assertIn("ood database add wiki postgres", self.init())
         self.assertEqual(self.admin.kept, [])
         self.assertIn("PostgreSQL", self.init("--database", "postgres"))
         self.assertEqual(len(self.admin.kept), 1)
 
-    def test_terminal(self) -> None:
-        """On a terminal, the user is prompted once."""
+    def test_user_is_prompted_once_on_a_terminal(self) -> None:
         with (
             mock.patch("ood.cli.database.is_interactive", return_value=True),
             mock.patch("click.prompt", return_value="1") as asked,
@@ -219,7 +218,7 @@ class InitTests(AdminCase):
         self.assertEqual(asked.call_count, 1)
         self.assertEqual([one.engine for one in self.admin.kept], ["postgres"])
 
-    def test_not_wanted(self) -> None:
+    def test_no_database_is_offered_if_one_is_set_or_declined(self) -> None:
         """No database is offered if DATABASE_URL is set or ``--database none`` is given."""
         self.assertNotIn("ood database", self.init("--env", "DATABASE_URL=mine"))
         self.ood("delete", "wiki")

@@ -15,7 +15,7 @@ from tests.cli.support import CliCase, PackageCase, WaitingCase
 
 
 class DeployTests(CliCase):
-    def test_plain(self) -> None:
+    def test_piped_output_has_a_line_per_step(self) -> None:
         """Piped output has a line per step, followed by the app's status."""
         self.ood("start", "shop.example")
         result = self.ood("deploy", "shop.example", "/srv/new")
@@ -25,8 +25,7 @@ class DeployTests(CliCase):
         self.assertIn("release 20260102-030400-0000", result.out)
         self.assertIn("20260102-030400-0000", self.ood("status", "shop.example").out)
 
-    def test_sources(self) -> None:
-        """A path is made absolute, and a URL is sent unchanged."""
+    def test_path_is_made_absolute_and_url_is_sent_unchanged(self) -> None:
         for source, ref, sent in (
             ("site", None, os.path.abspath("site")),
             ("../site.tgz", None, os.path.abspath("../site.tgz")),
@@ -39,8 +38,7 @@ class DeployTests(CliCase):
         self.ood("deploy", "shop.example")
         self.assertEqual(self.controller.calls[-1], ("deploy", "shop.example"))
 
-    def test_script(self) -> None:
-        """``--script`` is passed on with the deployment."""
+    def test_script_option_is_passed_on(self) -> None:
         orders = []
         deploy = self.controller.deploy
 
@@ -53,7 +51,7 @@ class DeployTests(CliCase):
         self.ood("deploy", "shop.example")
         self.assertEqual(orders, ["dist/main.js", None])
 
-    def test_failure(self) -> None:
+    def test_failure_prints_the_last_lines_and_the_reason(self) -> None:
         """A failure prints the build command's last lines and the reason, with exit status 1."""
         self.controller.failure = ReleaseError("npm failed", "look", ("npm error x",))
         result = self.ood("deploy", "shop.example")
@@ -62,7 +60,7 @@ class DeployTests(CliCase):
         self.assertEqual(result.err.splitlines()[2:], last)
         self.assertEqual(self.ood("deploy", "none").status, 1)
 
-    def test_json(self) -> None:
+    def test_json_has_the_status_and_no_progress(self) -> None:
         """``--json`` prints the app's status and no progress."""
         result = self.ood("deploy", "shop.example", "--json")
         self.assertEqual(result.value["release"], "20260102-030400-0000")
@@ -101,7 +99,7 @@ class DeployTests(CliCase):
         self.assertRegex(row, r"^7\s.*before the restore\s+R1, api")
         self.assertIn("ood rollback shop.example --copy 7", advice)
 
-    def test_rollback(self) -> None:
+    def test_rollback_selects_the_previous_or_a_named_release(self) -> None:
         """``rollback`` selects the previous or a named release, which is then listed as current."""
         self.assertIn("no releases", self.ood("releases", "shop.example").out)
         self.assertEqual(self.ood("rollback", "shop.example").status, 1)
@@ -116,8 +114,7 @@ class DeployTests(CliCase):
             self.ood("releases", "shop.example", "--json").value["releases"][0]["current"], True
         )
 
-    def test_purge(self) -> None:
-        """``--purge`` is passed on and mentioned in the output."""
+    def test_purge_is_passed_on_and_mentioned_in_the_output(self) -> None:
         self.assertIn("its releases", self.ood("delete", "shop.example", "--purge").out)
         self.assertEqual(self.controller.calls, [("delete", "shop.example", "purge")])
 
@@ -125,7 +122,7 @@ class DeployTests(CliCase):
 class TerminalTests(WaitingCase):
     """On a terminal, one line shows the current step."""
 
-    def test_step(self) -> None:
+    def test_progress_line_shows_the_step_and_is_erased_at_the_end(self) -> None:
         """The line shows the step, its latest output and the time, and is erased at the end."""
         self.controller.held = []
         result = self.ood("deploy", "shop.example", terminal=True)
@@ -135,7 +132,7 @@ class TerminalTests(WaitingCase):
 
 
 class PackageTests(PackageCase):
-    def test_installed_once(self) -> None:
+    def test_missing_compiler_is_installed_only_once(self) -> None:
         """A missing compiler is installed and the deployment repeated, but only once."""
         self.program("apt-get")
         failed = MissingProgramError("it has native code", "build-essential")

@@ -42,7 +42,7 @@ class EnvFileTests(SynchronousTestCase):
         self.file.write_text(text)
         return variables_in(str(self.file))
 
-    def test_as_node(self) -> None:
+    def test_values_match_those_of_node(self) -> None:
         """The values match those of ``node --env-file``."""
         found = self.read(AS_NODE_DOES)
         self.assertEqual(found["G"], 'He said "it\'s fine"')
@@ -51,18 +51,18 @@ class EnvFileTests(SynchronousTestCase):
         said = subprocess.run(command, env={}, capture_output=True, check=True, timeout=60)
         self.assertEqual(found, json.loads(said.stdout))
 
-    def test_references(self) -> None:
+    def test_references_to_variables_in_the_same_file_are_expanded(self) -> None:
         """References to variables in the same file are expanded. Other dollar signs are literal."""
         text = "U=shop\nP=a$b\nURL=\"pg://${U}:$P@h/${N:-main}\"\nQ='${U}'\nR=\\$U ${V}\n"
         found = self.read(text)
         self.assertEqual(found["URL"], "pg://shop:a$b@h/main")
         self.assertEqual((found["Q"], found["R"]), ("${U}", "$U ${V}"))
 
-    def test_line_ends(self) -> None:
+    def test_crlf_and_cr_end_a_line(self) -> None:
         for end in ("\r\n", "\r"):
             self.assertEqual(self.read(f"A=1{end}B: #{end}C: 3"), {"A": "1", "B": "", "C": "3"})
 
-    def test_refused(self) -> None:
+    def test_syntax_error_has_the_right_line_number(self) -> None:
         """A syntax error has the right line number, even after a multi-line value."""
         for text, line in (("A='1\n2'\nfoo bar\n", 3), ('A="1\n', 1), ("A= 'b'c\n", 1)):
             with self.assertRaisesRegex(InvalidError, f"line {line}: is not understood"):

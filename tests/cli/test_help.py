@@ -28,8 +28,7 @@ def every_command(group: click.Group | None = None) -> Iterator[click.Command]:
 
 
 class HelpTests(CliCase):
-    def test_sections(self) -> None:
-        """Each command is listed in exactly one section of the help."""
+    def test_each_command_is_listed_in_exactly_one_section(self) -> None:
         _ = [*every_command()]  # commands are loaded lazily
         listed = Counter(name for names in SECTIONS.values() for name in names)
         self.assertEqual(listed, Counter(list(all_commands().commands)))
@@ -44,7 +43,7 @@ class HelpTests(CliCase):
         for words in ((), ("cert",), ("lb",)):
             self.assertNotIn("...\n", self.ood("help", *words).out, words)
 
-    def test_narrow(self) -> None:
+    def test_no_line_is_wider_than_80_columns(self) -> None:
         """No line is wider than a server console's 80 columns."""
         self.patch_environment("COLUMNS", "80")
         root = all_commands()
@@ -86,8 +85,7 @@ class HelpTests(CliCase):
 
 
 class MisuseTests(CliCase):
-    def test_one_line(self) -> None:
-        """A usage error is one line that points to the relevant help."""
+    def test_usage_error_is_one_line_that_points_to_the_help(self) -> None:
         for words, text in (
             ("strat", "there is no command 'strat'; did you mean: ood start (see: ood help)"),
             ("start", "missing argument 'APP...' (see: ood help start)"),
@@ -123,7 +121,7 @@ class MisuseTests(CliCase):
         ):
             self.assertIn(text, self.ood(*words).err)
 
-    def test_json(self) -> None:
+    def test_usage_errors_are_printed_as_json(self) -> None:
         """Usage errors are printed as JSON, wherever ``--json`` appears."""
         for words in (("start", "--json"), ("--json", "start"), ("strat", "--json")):
             error = json.loads(self.ood(*words).err)["error"]

@@ -28,7 +28,7 @@ START = datetime(2026, 1, 2, 3, 0, tzinfo=timezone.utc)
 class MomentTests(SynchronousTestCase):
     """Parsing of ``--since`` and ``--until``."""
 
-    def test_moments(self) -> None:
+    def test_times_are_parsed_in_the_time_zone_of_the_user(self) -> None:
         """Durations, days, times of day and timestamps are parsed in the user's time zone."""
         for text, expected in {
             "10m": "2026-03-04T09:50:05.000Z",
@@ -47,7 +47,7 @@ class MomentTests(SynchronousTestCase):
         }.items():
             self.assertEqual(parse_moment("--since", text, NOON), expected, text)
 
-    def test_none(self) -> None:
+    def test_invalid_times_are_rejected_with_examples(self) -> None:
         """Invalid times are rejected with examples of valid ones."""
         for text in (
             "",
@@ -65,8 +65,7 @@ class MomentTests(SynchronousTestCase):
             self.assertIn("10m, 2h", str(raised.exception.message))
 
     @given(st.text(max_size=30))
-    def test_anything(self, text: str) -> None:
-        """Arbitrary text either parses or raises ``BadParameter``."""
+    def test_arbitrary_text_parses_or_raises_bad_parameter(self, text: str) -> None:
         try:
             parse_moment("--until", text, NOON)
         except click.BadParameter:
@@ -115,7 +114,7 @@ class FilterTests(FilesCase):
         super().setUp()
         self.three_files()
 
-    def test_since(self) -> None:
+    def test_since_and_until_select_lines_by_time(self) -> None:
         """``--since`` and ``--until`` select lines by time, including from compressed files."""
         self.assertEqual(
             self.numbers("shop.example", "--since", "2026-01-02T03:10Z"), [*range(10, 60)]
@@ -137,7 +136,7 @@ class FilterTests(FilesCase):
             path.mkdir()
         self.assertEqual(len(self.numbers("shop.example", "--since", "2026-01-02T03:21Z")), 39)
 
-    def test_grep(self) -> None:
+    def test_grep_takes_a_regular_expression(self) -> None:
         """``--grep`` takes a regular expression and supports ``-i`` and ``-v``."""
         self.assertEqual(self.numbers("shop.example", "--grep", r"e [15]1$"), [11, 51])
         self.assertEqual(self.numbers("shop.example", "--grep", "LINE 7"), [])
@@ -154,7 +153,7 @@ class FilterTests(FilesCase):
         self.assertEqual(self.numbers("shop.example", *since, "--stream", "err"), [*range(20, 40)])
         self.assertEqual(len(self.numbers("shop.example", *since, "--out", "--worker", "0")), 40)
 
-    def test_access(self) -> None:
+    def test_same_filters_apply_to_the_access_log(self) -> None:
         """``--access`` applies the same filters to the access log's files."""
         directory = self.shop / "access"
         directory.mkdir()
@@ -168,22 +167,19 @@ class FilterTests(FilesCase):
         self.assertEqual(requests("--since", "2026-01-02T03:38Z"), [38, 39])
         self.assertEqual(requests("--until", "2026-01-02T03:02Z", "-n", "2"), [1, 2])
 
-    def test_json(self) -> None:
-        """JSON output has the same form as without filters."""
+    def test_json_has_the_same_form_as_without_filters(self) -> None:
         found = self.ood("log", "shop.example", "--json", "--grep", "line 5$").value
         self.assertEqual(found, {
             "app": "shop.example", "time": "2026-01-02T03:05:00.000Z", "instance": 0,
             "stream": "out", "text": "line 5",
         })  # fmt: skip
 
-    def test_terminal(self) -> None:
-        """Matches are highlighted only on a terminal."""
+    def test_matches_are_highlighted_only_on_a_terminal(self) -> None:
         arguments = ("log", "shop.example", "--grep", r"ne \d", "-n", "1")
         self.assertNotIn("\x1b", self.ood(*arguments).out)
         self.assertIn("li\x1b[1;7mne 5\x1b[22;27m9", self.ood(*arguments, terminal=True).out)
 
-    def test_refused(self) -> None:
-        """Invalid filters are usage errors."""
+    def test_invalid_filters_are_usage_errors(self) -> None:
         for arguments, reason in (
             (["--since", "soon"], "'soon' is not a time; examples: 10m"),
             (["--grep", "(a"], "'(a' is not a regular expression: missing )"),
@@ -196,12 +192,12 @@ class FilterTests(FilesCase):
             self.assertEqual((result.status, result.out), (2, ""), arguments)
             self.assertIn(reason, result.err)
 
-    def test_nobody(self) -> None:
+    def test_unknown_app_is_an_error_but_an_empty_log_is_not(self) -> None:
         """An unknown app is an error. An app that has logged nothing gives empty output."""
         self.assertEqual(self.ood("log", "nobody", "--since", "1h").status, 1)
         self.assertEqual(self.numbers("api", "--since", "1h"), [])
 
-    def test_unreadable(self) -> None:
+    def test_unreadable_files_are_an_error(self) -> None:
         """Files that can't be read are an error, not an empty log."""
         (self.home / "logs" / "api").write_text("in the way")
         result = self.ood("log", "api", "--since", "1h")
@@ -212,7 +208,7 @@ class FilterTests(FilesCase):
 class AllAppsTests(FilesCase):
     """Lines of several apps."""
 
-    def test_interleaved(self) -> None:
+    def test_lines_are_merged_in_time_order(self) -> None:
         """Lines are merged in time order, each with its app's name."""
         self.three_files()
         api = self.home / "logs" / "api"
@@ -246,7 +242,7 @@ class FollowTests(FilesCase):
         for _ in range(10):
             self.stub.flush()
 
-    def test_follow(self) -> None:
+    def test_past_and_new_lines_are_filtered_without_duplicates(self) -> None:
         """Past lines come from the files and new lines are filtered, without duplicates."""
         self.three_files()
         self.controller.log("shop.example", "line 100, an old one")

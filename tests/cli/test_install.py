@@ -105,7 +105,7 @@ class InstallTests(SynchronousTestCase):
         path.unlink(missing_ok=True)
         return text.splitlines()
 
-    def test_another_version(self) -> None:
+    def test_running_service_is_upgraded_in_place(self) -> None:
         """A running service is upgraded in place. A version that fails to start is rejected."""
         install(self.invocation, self.machine)
         unit = self.machine.unit.read_text()
@@ -126,8 +126,7 @@ class InstallTests(SynchronousTestCase):
         install(self.invocation, self.machine)
         self.assertEqual(self.calls()[-1], "enable ood.service")
 
-    def test_user(self) -> None:
-        """The edges' user is created only if it is missing."""
+    def test_user_of_the_edges_is_created_only_if_missing(self) -> None:
         users = {EDGE_USER: pwd.getpwuid(0)}
         self.patch(pwd, "getpwnam", users.__getitem__)
         calls = self.base / "calls-of-useradd"
@@ -148,7 +147,7 @@ class InstallTests(SynchronousTestCase):
         self.listening = {80: "ood itself"}
         install(self.invocation, self.machine)
 
-    def test_install(self) -> None:
+    def test_unit_is_written_enabled_and_started(self) -> None:
         """``install`` writes, enables and starts the unit, then waits for the service."""
         install(self.invocation, self.machine)
         text = self.machine.unit.read_text()
@@ -160,7 +159,7 @@ class InstallTests(SynchronousTestCase):
         self.assertIn("ood init", self.out.getvalue())
         self.assertEqual([path.name for path in self.machine.units.iterdir()], ["ood.service"])
 
-    def test_again(self) -> None:
+    def test_reinstalling_restarts_only_if_the_home_has_changed(self) -> None:
         """Reinstalling doesn't restart the service unless the home has changed."""
         install(self.invocation, self.machine)
         self.calls()
@@ -171,8 +170,7 @@ class InstallTests(SynchronousTestCase):
         self.assertEqual(self.calls()[-1], "restart ood.service")
         self.assertIn("--home /srv/ood", self.machine.unit.read_text())
 
-    def test_updated(self) -> None:
-        """Changed package files cause exactly one restart."""
+    def test_changed_package_files_cause_exactly_one_restart(self) -> None:
         self.machine.package = self.base / "package"
         self.machine.package.mkdir()
         file = self.machine.package / "service.py"
@@ -217,7 +215,7 @@ class InstallTests(SynchronousTestCase):
         self.assertEqual(self.machine.unit.read_text(), before)
         self.assertEqual(self.calls(), [])
 
-    def test_uninstall(self) -> None:
+    def test_uninstalling_removes_the_service_and_keeps_its_data(self) -> None:
         """Uninstalling removes the service, keeps its data, and is idempotent."""
         install(self.invocation, self.machine)
         self.calls()
@@ -239,7 +237,7 @@ class InstallTests(SynchronousTestCase):
         (self.machine.packaged_units / "ood.service").write_text(text)
         return home / "ood.service"
 
-    def test_packaged(self) -> None:
+    def test_packaged_unit_is_used_unchanged(self) -> None:
         """The packaged unit is used unchanged, and a new version of it is activated once."""
         self.machine.unit.write_text(f"{WRITTEN}\nby an ood without a package")
         note = self.package("1")
@@ -264,7 +262,7 @@ class InstallTests(SynchronousTestCase):
         self.patch(module, "SYSTEM_PATH", "")
         return earlier
 
-    def test_earlier_node(self) -> None:
+    def test_node_of_an_earlier_installation_is_kept(self) -> None:
         """The Node bundled with an earlier installation is kept, even if that was moved."""
         note = self.package("1")
         moved = self.earlier("/nowhere").with_name("earlier.before-20260102")
@@ -278,7 +276,7 @@ class InstallTests(SynchronousTestCase):
         node = NodeRuntime(search="/nowhere", versions=note.parent / "nodes").node()
         self.assertEqual(Path(node).read_text(), "node")
 
-    def test_earlier_path(self) -> None:
+    def test_node_on_the_earlier_path_stays_available(self) -> None:
         """A Node that was only on the earlier service's PATH stays available."""
         note = self.package("1")
         node = self.base / "bin/node"
@@ -288,7 +286,7 @@ class InstallTests(SynchronousTestCase):
         found = NodeRuntime(search="/nowhere", versions=note.parent / "nodes").node()
         self.assertEqual(Path(found).resolve(), node)
 
-    def test_lost(self) -> None:
+    def test_apps_that_did_not_come_back_are_listed(self) -> None:
         """Apps that didn't come back are listed with the command to start them."""
         self.lost = ["shop.example"]
         self.invocation.home = str(self.base)
@@ -321,7 +319,7 @@ class InstallTests(SynchronousTestCase):
         self.listening = {80: "ood"}
         install(self.invocation, self.machine)
 
-    def test_packaged_uninstall(self) -> None:
+    def test_uninstalling_leaves_removing_the_package_to_apt(self) -> None:
         """Uninstalling stops the service and leaves removing the package to apt."""
         note = self.package("1")
         install(self.invocation, self.machine)
@@ -332,15 +330,14 @@ class InstallTests(SynchronousTestCase):
         self.assertIn("apt remove ood", self.out.getvalue())
         self.assertFalse(note.exists())
 
-    def test_not_root(self) -> None:
-        """Without root, the error suggests sudo."""
+    def test_error_without_root_suggests_sudo(self) -> None:
         self.machine.user = 1000
         for do, hint in ((install, "sudo ood install"), (uninstall, "--uninstall")):
             error = self.assertRaises(OodError, do, self.invocation, self.machine)
             self.assertIn(hint, error.hint)
         self.assertEqual(self.calls(), [])
 
-    def test_no_systemd(self) -> None:
+    def test_error_without_systemd_says_how_to_run_the_service(self) -> None:
         """Without systemd, the error gives the command to run the service directly."""
         (self.base / "marker").rmdir()
         error = self.assertRaises(OodError, install, self.invocation, self.machine)
@@ -348,14 +345,14 @@ class InstallTests(SynchronousTestCase):
         self.assertIn("-n --pidfile= ood --home /var/lib/ood", error.hint)
         self.assertFalse(self.machine.unit.exists())
 
-    def test_systemctl_fails(self) -> None:
+    def test_error_of_systemctl_is_shown(self) -> None:
         """systemctl's error is shown, with a hint to check the journal."""
         self.change("FAIL", "enable")
         error = self.assertRaises(OodError, install, self.invocation, self.machine)
         self.assertIn("Unit is masked.", error.message)
         self.assertIn("journalctl", error.hint)
 
-    def test_service_fails(self) -> None:
+    def test_failed_start_gives_the_reason_from_the_journal(self) -> None:
         """If the service fails to start, the error gives the reason from the journal."""
         journal = self.base / "bin/journalctl"
         journal.write_text("#!/bin/sh\necho 'ood: 0.0.0.0:80 is in use (stop that)'\necho Failed\n")
@@ -366,8 +363,7 @@ class InstallTests(SynchronousTestCase):
             error.message, "the service doesn't start: 0.0.0.0:80 is in use (stop that)"
         )
 
-    def test_kernel_tls(self) -> None:
-        """The kernel's TLS module is configured to load at boot until ood is uninstalled."""
+    def test_kernel_tls_module_loads_at_boot_until_uninstalled(self) -> None:
         install(self.invocation, self.machine)
         self.assertEqual(self.machine.modules.read_text().splitlines()[-1], "tls")
         uninstall(self.invocation, self.machine)
@@ -381,13 +377,12 @@ class InstallTests(SynchronousTestCase):
         self.assertFalse(self.machine.modules.exists())
         self.assertIn('"kernelTls": false', self.out.getvalue())
 
-    def test_unwritable(self) -> None:
-        """The error for an unwritable unit file names its path."""
+    def test_error_for_an_unwritable_unit_file_names_its_path(self) -> None:
         self.machine.units = self.base / "missing"
         error = self.assertRaises(OodError, install, self.invocation, self.machine)
         self.assertIn("missing/ood.service", error.message)
 
-    def test_json(self) -> None:
+    def test_json_reports_the_change(self) -> None:
         self.invocation.output.json = True
         install(self.invocation, self.machine)
         self.assertIn('"changed": true', self.out.getvalue())
@@ -400,19 +395,18 @@ class UnitTests(SynchronousTestCase):
         places = {"twistd": Path("/bin/true"), "home": Path("/var/lib/ood"), "node": None}
         return unit_text(Installation(**{**places, **changes}))
 
-    def test_odd_paths(self) -> None:
-        """Characters that are special to systemd are escaped in paths."""
+    def test_special_characters_in_paths_are_escaped(self) -> None:
         text = self.text(home=Path('/srv/a b/100%/"$x"'))
         self.assertIn('--home "/srv/a b/100%%/\\"$$x\\""\n', text)
 
-    def test_search_path(self) -> None:
+    def test_path_includes_node_and_has_no_duplicates(self) -> None:
         """PATH includes Node's directory and has no duplicates."""
         text = self.text(node=Path("/opt/node/bin/node"), twistd=Path("/usr/bin/twistd"))
         [line] = [line for line in text.splitlines() if line.startswith("Environment=PATH=")]
         self.assertTrue(line.endswith(":/bin:/opt/node/bin"), line)
         self.assertEqual(line.count("/usr/bin"), 1)
 
-    def test_apps_survive(self) -> None:
+    def test_unit_neither_restricts_nor_kills_the_workers(self) -> None:
         """The unit doesn't block apps' writes or JIT compilation, and doesn't kill the workers."""
         text = self.text()
         for harmful in ("MemoryDenyWriteExecute=yes", "ProtectHome=yes", "ProtectSystem=strict"):

@@ -42,7 +42,7 @@ class LbCase(CliCase):
 
 
 class VerbTests(LbCase):
-    def test_service(self) -> None:
+    def test_service_can_be_added_changed_shown_and_removed(self) -> None:
         """A service can be added with all flags, changed in one field, shown and removed."""
         flags = ("-T", "tcp", "-s", "rr", "-e", "60", "-n", "255.255.255.0")
         self.assertIn(f"{ID} is configured", self.lb("add-service", *WHERE, *flags).out)
@@ -61,7 +61,7 @@ class VerbTests(LbCase):
         self.lb("remove-service", *WHERE, "-T", "tcp")
         self.assertEqual(self.kept(), [])
 
-    def test_server(self) -> None:
+    def test_server_can_be_added_shown_and_removed(self) -> None:
         """A server can be added with all flags, shown by address or id, and removed."""
         self.lb("add-service", *WHERE)
         self.lb("add-server", *WHERE, *SERVER, *["-f", "m", "-w", "3", "-u", "10", "-l", "5"])
@@ -109,7 +109,7 @@ class VerbTests(LbCase):
         (server,) = self.kept()[0]["servers"]
         self.assertEqual((server["weight"], server["upper_threshold"]), (2, 9))
 
-    def test_check(self) -> None:
+    def test_changing_the_check_type_keeps_its_common_options(self) -> None:
         """Changing a health check's type keeps its common options, and ``none`` removes it."""
         check = ["--check", "http", "--check-path", "/up", "--check-status", "200-299"]
         check += ["--check-interval", "2"]
@@ -131,8 +131,7 @@ class VerbTests(LbCase):
         check = json.loads(json.dumps(self.kept()[0]["check"]))
         return {key: value for key, value in check.items() if value != getattr(Check(), key)}
 
-    def test_draining(self) -> None:
-        """A removed server is reported as draining while it has connections."""
+    def test_removed_server_is_draining_while_it_has_connections(self) -> None:
         self.lb("add-service", *WHERE)
         self.lb("add-server", ID, *SERVER)
         self.layer4.leaving = [DrainingServer(ID, "10_0_1_1-80", 1, 25)]
@@ -142,12 +141,11 @@ class VerbTests(LbCase):
         self.lb("remove-service", ID)
         self.assertIn(text, self.lb("show-services").out)
 
-    def test_interface(self) -> None:
-        """An address can be given by its interface name."""
+    def test_address_can_be_given_by_its_interface_name(self) -> None:
         added = self.lb("add-service", "--interface", "lo", "-R", "81").out
         self.assertIn("tcp-127_0_0_1-81", added)
 
-    def test_forwarder(self) -> None:
+    def test_default_forwarder_differs_for_servers_and_apps(self) -> None:
         """By default a server gets forwarder ``r``, which needs no setup, and an app gets ``m``."""
         self.lb("add-service", *WHERE)
         self.lb("add-server", ID, *SERVER)
@@ -155,7 +153,7 @@ class VerbTests(LbCase):
         self.lb("add-server", ID, "--app", "shop.example")
         self.assertEqual([one["forwarder"] for one in self.kept()[0]["servers"]], ["r", "m"])
 
-    def test_ipv6(self) -> None:
+    def test_id_uses_the_shortest_form_of_an_ipv6_address(self) -> None:
         """The id uses the shortest form of an IPv6 address, however the address was written."""
         self.lb("add-service", "-O", "fd00:0:0::1", "-R", "53", "-T", "udp")
         answer = self.lb("show-service", "-O", "fd00:0::1", "-R", "53", "-T", "udp", "--json").value
@@ -171,7 +169,7 @@ class VerbTests(LbCase):
             self.assertIn(name, out)
         self.lb("add-service", "-O", "fd00::1", status=2)
 
-    def test_lists(self) -> None:
+    def test_lists_are_replaced_atomically(self) -> None:
         """``set-services`` and ``set-servers`` replace a list atomically, from JSON or a file."""
         file = Path(self.mktemp())
         file.write_text(json.dumps([{"host": "10.0.0.1", "port": 80}]))
@@ -191,7 +189,7 @@ class ShowTests(LbCase):
         service = {"host": "10.0.0.1", "port": 80, "persistence": 60, "servers": [server]}
         self.lb("set-services", "-j", json.dumps([service]))
 
-    def test_table(self) -> None:
+    def test_table_has_a_row_for_the_service_and_each_server(self) -> None:
         """The table has a row for the service and for each server, with their counters."""
         self.assertIn("no services yet", self.lb("show-services").out)
         self.fill()
@@ -201,7 +199,7 @@ class ShowTests(LbCase):
         self.assertEqual(service.split()[8], "7")  # connections
         self.assertEqual(server.split()[2:6], ["10_0_1_1-80", "m", "1", "3"])
 
-    def test_terminal(self) -> None:
+    def test_longest_ipv4_ids_fit_in_80_columns(self) -> None:
         """At 80 columns, the longest IPv4 ids are shown in full."""
         server = {"host": "192.168.100.101", "port": 10_080, "forwarder": "m"}
         service = {"host": "203.113.100.110", "port": 10_443, "servers": [server]}
@@ -212,7 +210,7 @@ class ShowTests(LbCase):
         for text in ("tcp-203_113_100_110-10443 ", "  192_168_100_101-10080 "):
             self.assertTrue(any(text in line for line in lines), lines)
 
-    def test_down(self) -> None:
+    def test_unhealthy_server_is_listed_with_the_reason(self) -> None:
         """A server that fails its health check is listed with the reason."""
         self.fill()
         numbers = {"10_0_1_1-80": {"applied": False, "up": False, "check": "refused"}}
@@ -222,7 +220,7 @@ class ShowTests(LbCase):
         self.assertTrue(lines[2].endswith("down"), lines[2])
         self.assertEqual(lines[3], f"10_0_1_1-80 of {ID} is down: refused")
 
-    def test_watch(self) -> None:
+    def test_watch_refreshes_until_the_count_is_reached(self) -> None:
         """``watch`` refreshes at each interval and stops after ``--count`` updates."""
         self.fill()
         result = self.lb("watch", "--interval", "3", "--count", "3", "--json")
@@ -239,26 +237,24 @@ class ShowTests(LbCase):
 class FailureTests(LbCase):
     """API errors exit with status 1, and usage errors with 2."""
 
-    def test_refused(self) -> None:
-        """The API's error message is shown unchanged."""
+    def test_error_message_of_the_api_is_shown_unchanged(self) -> None:
         self.assertEqual(self.lb("show-service", ID, status=1).err, "ood: No Service Found\n")
         self.lb("add-service", *WHERE)
         self.assertIn("exists", self.lb("add-service", *WHERE, "-s", "rr", status=1).err)
         failed = self.lb("add-server", ID, *SERVER, "-f", "x", "--json", status=1).err
         self.assertEqual(json.loads(failed)["error"]["message"], "Invalid Server Forwarder")
 
-    def test_hints(self) -> None:
+    def test_allowed_values_are_appended_to_the_message(self) -> None:
         """The CLI appends the allowed values to the API's generic message."""
         error = self.lb("add-service", *WHERE, "-s", "best", status=1).err
         self.assertTrue(error.startswith("ood: Invalid Service Scheduler (allowed: rr, wrr"), error)
 
-    def test_wrong_token(self) -> None:
+    def test_wrong_token_is_explained(self) -> None:
         """A wrong token is explained even though the routes respond without a body."""
         self.token = "another"
         self.assertIn("doesn't belong to", self.lb("show-services", status=1).err)
 
-    def test_usage(self) -> None:
-        """Missing or conflicting arguments are usage errors."""
+    def test_missing_or_conflicting_arguments_are_usage_errors(self) -> None:
         for line in (
             "show-service",
             "show-service -O 10.0.0.1",

@@ -27,7 +27,7 @@ class ImportTests(LbCase):
         notes = [line.removeprefix(f"{file}:") for line in result.err.splitlines()]
         return {service["id"]: service for service in self.kept()}, notes
 
-    def test_ipvsadm(self) -> None:
+    def test_output_of_ipvsadm_save_is_imported(self) -> None:
         """The output of ipvsadm-save is imported, with numeric or named ports."""
         found, notes = self.imported(IPVSADM)
         self.assertEqual(
@@ -48,7 +48,7 @@ class ImportTests(LbCase):
         self.assertEqual(found["udp-203_0_113_10-53"]["flags"], ["one-packet"])
         self.assertEqual([note.partition(": ")[0] for note in notes], ["1", "9"])
 
-    def test_keepalived(self) -> None:
+    def test_virtual_servers_of_keepalived_are_imported(self) -> None:
         """Virtual servers are imported with their groups, checks and inherited settings."""
         found, notes = self.imported(KEEPALIVED)
         names = [f"tcp-203_0_113_10-{port}" for port in (80, 443)]
@@ -67,7 +67,7 @@ class ImportTests(LbCase):
             ["2:", "11:", "26:", "28:", "40,", "76:", "91:", "98:", "101:"],
         )
 
-    def test_beside_others(self) -> None:
+    def test_import_replaces_matching_services_and_keeps_others(self) -> None:
         """An import replaces matching services and keeps others. A dry run changes nothing."""
         for port in ("80", "81"):
             self.lb("add-service", "-O", "203.0.113.10", "-R", port)
@@ -78,15 +78,14 @@ class ImportTests(LbCase):
         self.assertIn("Added tcp-203_0_113_10-443: 1 server\n", out)
         self.assertEqual(len(self.kept()), 7)
 
-    def test_no_number(self) -> None:
+    def test_weight_without_a_number_is_ignored(self) -> None:
         """A weight without a number is ignored, as in keepalived, instead of becoming 0."""
         text = "virtual_server 10.0.0.1 80 {\n real_server 10.0.0.2 80 {\n weight\n }\n}\n"
         imported = read_keepalived(text)
         self.assertNotIn("weight", imported.services[0]["servers"][0])
         self.assertEqual([note[0] for note in imported.notes], [3])
 
-    def test_nothing(self) -> None:
-        """A missing file, or one without services, is an error."""
+    def test_missing_file_or_one_without_services_is_an_error(self) -> None:
         empty = Path(self.mktemp())
         empty.write_text("global_defs {\n}\n")
         self.assertIn("no usable service", self.lb("import", str(empty), status=1).err)
@@ -98,7 +97,9 @@ class ImportTests(LbCase):
         st.integers(0, 9),
         st.sampled_from(("", "{", "}", '"', "\n", "x", "99999999", " é ", "$VIP")),
     )
-    def test_broken_files(self, file: Path, at: int, gone: int, put: str) -> None:
+    def test_corrupted_files_are_parsed_without_exceptions(
+        self, file: Path, at: int, gone: int, put: str
+    ) -> None:
         """Corrupted files are parsed without exceptions, and notes have valid line numbers."""
         text = file.read_text()
         text = text[:at] + put + text[at + gone :]

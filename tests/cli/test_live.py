@@ -60,7 +60,9 @@ class FollowTests(SynchronousTestCase):
     """Rebuilding the status from a stream of updates."""
 
     @given(st.lists(APPS, min_size=1, max_size=4))
-    def test_merged(self, states: list[list[AppStatus]]) -> None:
+    def test_client_state_equals_the_service_after_any_updates(
+        self, states: list[list[AppStatus]]
+    ) -> None:
         """After any sequence of updates, the client's state equals the service's."""
         snapshot = SharedState()
         snapshot.update(map(plain, states[0]))
@@ -89,7 +91,7 @@ class FollowTests(SynchronousTestCase):
 class AsWantedTests(CliCase):
     """Health and exit status of ``ood status``."""
 
-    def test_states(self) -> None:
+    def test_started_app_is_healthy_only_if_online_without_problems(self) -> None:
         """A started app is healthy if it is online, has workers and reports no problem."""
         for status, expected in (
             (app("a", worker()), True),
@@ -105,7 +107,7 @@ class AsWantedTests(CliCase):
         ):
             self.assertEqual(is_healthy(plain(status)), expected, status)
 
-    def test_exit_status(self) -> None:
+    def test_exit_status_is_3_if_any_app_has_a_problem(self) -> None:
         """The exit status is 3 if any listed app has a problem."""
         self.assertEqual(self.ood("status").status, 0)
         self.ood("start", "shop.example")
@@ -117,7 +119,7 @@ class AsWantedTests(CliCase):
             self.assertIn("port 3001 is in use", result.out)
         self.assertIn("3  an app has a problem", self.ood("help", "status").out)
 
-    def test_maintenance(self) -> None:
+    def test_maintenance_is_shown_but_is_no_problem(self) -> None:
         """Maintenance mode is shown but doesn't count as a problem."""
         self.ood("start", "shop.example")
         self.ood("maintenance", "shop.example", "on")
@@ -127,8 +129,7 @@ class AsWantedTests(CliCase):
         self.ood("maintenance", "shop.example", "off")
         self.assertNotIn("maintenance", self.ood("status").out)
 
-    def test_no_certificate(self) -> None:
-        """The report explains why an app has no certificate yet."""
+    def test_report_explains_why_an_app_has_no_certificate(self) -> None:
         for state, text in (
             ("terms", "the CA's terms must be accepted"),
             ("pending", "being requested"),
@@ -140,7 +141,7 @@ class AsWantedTests(CliCase):
                 f"https       no certificate yet: {text}", out.getvalue().replace("it is ", "")
             )
 
-    def test_in_depth(self) -> None:
+    def test_detailed_report_includes_traffic_and_certificate(self) -> None:
         """An app's detailed report includes its traffic and certificate."""
         certificate = AppCertificate(
             state="partial",
@@ -158,8 +159,7 @@ class AsWantedTests(CliCase):
         ):
             self.assertIn(text, out.getvalue())
 
-    def test_spare(self) -> None:
-        """A spare is not counted as a serving worker."""
+    def test_spare_is_not_counted_as_a_serving_worker(self) -> None:
         status = plain(app("shop", worker(), worker(1, reason=HELD)))
         self.assertEqual(one_line_status(status), "shop is online, 1 worker.")
         self.assertEqual(
@@ -178,8 +178,7 @@ class AsWantedTests(CliCase):
         said = list(remarks(plain(app("shop", first, state="launching"))))
         self.assertEqual(said, ["worker 0 is launching: waits for db"])
 
-    def test_pending_restart(self) -> None:
-        """A pending restart is shown with the command to run."""
+    def test_pending_restart_is_shown_with_the_command_to_run(self) -> None:
         said = list(remarks(plain(app("shop", worker(), pending_restart=True))))
         self.assertEqual(said, ["restart it to apply changed settings: ood restart shop"])
 
@@ -208,18 +207,17 @@ class ViewTests(SynchronousTestCase):
         console.print(self.view.draw(width, height))
         return out.getvalue().splitlines()
 
-    def test_fits(self) -> None:
+    def test_view_fills_the_screen_exactly(self) -> None:
         """The view fills the screen's height exactly and never exceeds its width."""
         for width, height in ((100, 24), (40, 10), (200, 60), (30, 8)):
             lines = self.lines(width, height)
             self.assertEqual(len(lines), height)
             self.assertLessEqual(max(map(len, lines)), width)
 
-    def test_sums(self) -> None:
-        """The first line summarizes apps, workers and CPU use."""
+    def test_first_line_summarizes_apps_workers_and_cpu_use(self) -> None:
         self.assertIn("2 of 3 apps OK   3 workers   cpu 50%", self.lines()[0])
 
-    def test_choice(self) -> None:
+    def test_arrow_keys_select_an_app(self) -> None:
         """The arrow keys select an app, which gets the marker, and stop at both ends."""
         for key, name in (
             ("up", "api"),
@@ -238,14 +236,13 @@ class ViewTests(SynchronousTestCase):
         self.view.press("down")
         self.assertEqual((self.view.selected, len(self.lines())), ("", 24))
 
-    def test_many(self) -> None:
-        """The list scrolls to keep the selected app visible."""
+    def test_list_scrolls_to_keep_the_selected_app_visible(self) -> None:
         self.view.update(plain([app(f"app{n:03}", *map(worker, range(8))) for n in range(100)]), "")
         for _ in range(70):
             self.view.press("down")
         self.assertTrue(any("▸ app070" in line for line in self.lines()))
 
-    def test_log(self) -> None:
+    def test_log_pane_shows_the_last_lines_escaped(self) -> None:
         """The log pane shows the last lines, escaped. The right arrow cycles through streams."""
         line = {"time": "2026-01-02T03:04:05.678Z", "instance": 0, "stream": "err"}
         self.view.log = [{**line, "text": f"{n} \x1b[2J\x1b]0;x\x07"} for n in range(50)]
@@ -256,7 +253,7 @@ class ViewTests(SynchronousTestCase):
             self.view.press("right")
             self.assertEqual((self.view.stream, self.view.log), (expected, []))
 
-    def test_long_name(self) -> None:
+    def test_long_name_is_shortened_in_the_middle(self) -> None:
         """A long name is shortened in the middle so that the metrics stay visible."""
         long = "a-very-long-name-that-somebody-chose-for-this.customer-portal.example.com"
         self.view.update(plain([app(long, worker(state="waiting-restart"))]), "")
@@ -277,8 +274,7 @@ class ViewTests(SynchronousTestCase):
         self.view.log = [line]
         self.assertIn("22:04:05 0 x", "\n".join(self.lines()))
 
-    def test_measured(self) -> None:
-        """Latency columns appear only when there are measurements."""
+    def test_latency_columns_appear_only_with_measurements(self) -> None:
         self.assertNotIn("p95", self.lines()[1])
         measured = plain(app("api", worker()))
         measured["workers"][0] |= {"latencyP95Ms": 12.3, "loopLagMs": 1500.0, "errorsPerSecond": 2}
@@ -291,8 +287,7 @@ class ViewTests(SynchronousTestCase):
 class WatchTests(SynchronousTestCase):
     """The screen of ``ood status --watch``."""
 
-    def test_upstreams(self) -> None:
-        """For a proxy app, the upstreams are shown."""
+    def test_upstreams_of_a_proxy_app_are_shown(self) -> None:
         servers = (UpstreamStatus(address="10.0.0.5:8080", state="errored"),)
         known = plain([app("far", upstreams=servers)])
         apps = SimpleNamespace(now=lambda: known, warning="", cluster={})
@@ -302,7 +297,7 @@ class WatchTests(SynchronousTestCase):
 
 
 class KeyTests(SynchronousTestCase):
-    def test_meanings(self) -> None:
+    def test_arrows_letters_and_batched_keys_are_decoded(self) -> None:
         """Both arrow encodings, letters and batched keys are decoded. Other input is ignored."""
         for data, expected in (
             (b"\x1b[A\x1b[B", ["up", "down"]),

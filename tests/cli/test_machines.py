@@ -30,8 +30,7 @@ class ClusterCase(CliCase):
 class StatusTests(ClusterCase):
     """``ood status``."""
 
-    def test_all(self) -> None:
-        """The table has a row per app and a column per machine."""
+    def test_table_has_a_row_per_app_and_a_column_per_machine(self) -> None:
         result = self.ood("status")
         self.assertEqual(
             result.out,
@@ -42,7 +41,7 @@ shop.example  online      2/2      2/2      2/2  9.0%  300.0 MB         0.0
         )
         self.assertEqual(result.status, 0)
 
-    def test_machine_away(self) -> None:
+    def test_unreachable_machine_is_reported_first(self) -> None:
         """An unreachable machine is reported first, and the exit status is 3."""
         self.cluster.members[0].away("server3")
         for terminal in (False, True):
@@ -52,15 +51,13 @@ shop.example  online      2/2      2/2      2/2  9.0%  300.0 MB         0.0
             self.assertEqual(result.status, 3)
         self.assertEqual(self.ood("status", "shop.example").status, 3)
 
-    def test_one_app(self) -> None:
-        """An app's workers are listed with their machines."""
+    def test_workers_are_listed_with_their_machines(self) -> None:
         out = self.ood("status", "shop.example").out
         self.assertIn("shop.example is online, 6 workers", out)
         self.assertIn("machines    server1 2/2  server2 2/2  server3 2/2", out)
         self.assertRegex(out, r"(?m)^machine +instance .*\nserver1 +0 +4001")
 
-    def test_no_majority(self) -> None:
-        """Without a majority, the status warns that changes are refused."""
+    def test_status_warns_that_changes_are_refused_without_a_majority(self) -> None:
         self.cluster.shared.majority = False
         self.cluster.members[0].away("server1", "server2", "server3")
         lines = self.ood("status").out.splitlines()
@@ -68,7 +65,7 @@ shop.example  online      2/2      2/2      2/2  9.0%  300.0 MB         0.0
         self.assertIn("changes are refused", lines[2])
         self.assertRegex(lines[4], r"^shop\.example +online +2/2 +\? +\?")
 
-    def test_narrow(self) -> None:
+    def test_narrow_table_names_only_machines_that_lack_workers(self) -> None:
         """If the machine columns don't fit, only the machines that lack workers are named."""
         answer = self.ood("--json", "status").value
         answer["apps"][0]["machines"][1] |= {"online": 1}
@@ -80,8 +77,7 @@ shop.example  online      2/2      2/2      2/2  9.0%  300.0 MB         0.0
 class FirstMachineTests(CliCase):
     """A cluster with only one machine."""
 
-    def test_alone(self) -> None:
-        """The output is the same as on a standalone machine."""
+    def test_output_is_the_same_as_on_a_standalone_machine(self) -> None:
         self.successResultOf(self.controller.start("shop.example"))
         self.controller.log("shop.example", "hello")
         commands = (("status",), ("status", "shop.example"), ("log",), ("--json", "status"))
@@ -95,8 +91,7 @@ class FirstMachineTests(CliCase):
 class PastTests(ClusterCase):
     """``ood why`` and ``ood log``."""
 
-    def test_why(self) -> None:
-        """A worker's death is reported with its machine."""
+    def test_death_of_a_worker_is_reported_with_its_machine(self) -> None:
         time = "2026-01-02T03:04:05.000Z"
         dead = DeathList(deaths=(DeathReport(time=time, instance=1, pid=7, reason="hung"),))
         self.cluster.machines[1].controller.dead = dead
@@ -104,7 +99,7 @@ class PastTests(ClusterCase):
             expected = f"{time}  shop.example: worker 1 on server2 (process 7) hung"
             self.assertIn(expected, self.ood(*arguments).out)
 
-    def test_log(self) -> None:
+    def test_log_lines_from_all_machines_are_merged(self) -> None:
         """Log lines from all machines are merged, each with its machine's name."""
         for machine in self.cluster.machines[:2]:
             machine.controller.log("shop.example", f"hello from {machine.name}")
@@ -119,7 +114,7 @@ class PastTests(ClusterCase):
         self.assertIn("Z shop.example server2 0 out hello from server2", result.out)
         self.assertEqual(result.err, "")
 
-    def test_missing(self) -> None:
+    def test_warning_says_that_an_unreachable_machine_is_missing(self) -> None:
         """A warning says that an unreachable machine's log lines or deaths are missing."""
         self.cluster.members[0].away("server3")
         for arguments, what in ((("log",), "lines"), (("why",), "deaths")):

@@ -21,7 +21,7 @@ from tests.support.ports import free_ports
 
 
 class MoveTests(SynchronousTestCase):
-    def test_server(self) -> None:
+    def test_server_is_written_as_for_ssh_or_scp(self) -> None:
         """The server is written as for ssh, optionally followed by ood's home as for scp."""
         for typed, expected in (
             ("root@new", ("root@new", "")),
@@ -31,7 +31,7 @@ class MoveTests(SynchronousTestCase):
         ):
             self.assertEqual(server_of(typed), expected)
 
-    def test_upstream(self) -> None:
+    def test_upstream_scheme_and_port_follow_the_tls_of_the_target(self) -> None:
         """A target without TLS gets plain HTTP, and passthrough goes to its HTTPS port."""
         http, https = free_ports(2)
         target = {"httpPort": http, "httpsPort": https}
@@ -44,7 +44,7 @@ class MoveTests(SynchronousTestCase):
         self.assertEqual(upstream_of("::1", target, ""), f"http://[::1]:{http}")
         self.assertEqual(upstream_of("::1", target, PASSTHROUGH), f"[::1]:{https}")
 
-    def test_verified_upstream(self) -> None:
+    def test_tls_is_used_only_if_the_certificate_is_valid(self) -> None:
         """Traffic is forwarded over TLS only if the certificate is trusted and has the name."""
         certificate = make_certificate("shop.example")
         pem = Path(self.mktemp())

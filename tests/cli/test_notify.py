@@ -15,7 +15,7 @@ class NotifyTests(CliCase):
         self.assertEqual(result.status, 0, result.err)
         return result.out
 
-    def test_shown(self) -> None:
+    def test_targets_are_listed_with_webhook_urls_masked(self) -> None:
         """Targets are listed, with webhook URLs masked after the host."""
         self.assertIn("No notifications", self.ood("notify").out)
         out = self.set_targets({"webhook": HOOK}, {"command": ["/bin/page"], "events": ["death"]})
@@ -25,15 +25,14 @@ class NotifyTests(CliCase):
         self.assertEqual(out.count("/bin/page"), 4)
         self.assertNotIn("verysecret", out)
 
-    def test_written_back(self) -> None:
-        """Writing back a masked target keeps the real webhook URL."""
+    def test_writing_back_a_masked_target_keeps_the_real_url(self) -> None:
         self.set_targets({"webhook": HOOK})
         (target,) = self.ood("notify", "--json").value["targets"]
         self.set_targets({**target, "apps": ["shop.example"]}, {"command": ["x"]})
         stored, _ = self.controller.document.settings.notify
         self.assertEqual((stored.webhook, stored.apps), (HOOK, ("shop.example",)))
 
-    def test_tested(self) -> None:
+    def test_result_of_each_target_is_reported(self) -> None:
         """``--test`` reports each target's result and fails if any target fails."""
         result = self.ood("notify", "--test")
         self.assertEqual((result.status, "no notifications" in result.err), (1, True))

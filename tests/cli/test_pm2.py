@@ -35,8 +35,7 @@ def _find(name: str, _cwd: str) -> str | None:
 class TranslateTests(SynchronousTestCase):
     """Translation of single entries."""
 
-    def test_plain(self) -> None:
-        """The script, directory and number of workers are translated."""
+    def test_script_directory_and_number_of_workers_are_translated(self) -> None:
         entry = {
             "name": "Comic App",
             "script": "./dist/main.js",
@@ -62,7 +61,7 @@ class TranslateTests(SynchronousTestCase):
         self.assertEqual([note.partition(":")[0] for note in result.notes], ["name", "exec_mode"])
         check_app(result.name, {"port": 3001, **result.values})
 
-    def test_package_script(self) -> None:
+    def test_package_manager_as_the_script_becomes_a_package_script(self) -> None:
         """npm, pnpm or yarn as the script becomes a script of package.json."""
         for script, args in (("npm", "run start"), ("pnpm", "start"), ("yarn", ["run", "start"])):
             entry = {"name": "web", "cwd": "./apps/web", "script": script, "args": args}
@@ -78,7 +77,7 @@ class TranslateTests(SynchronousTestCase):
         names = ("script", "args", "interpreter", "nodeArgs")
         return {name: result.values[name] for name in names if name in result.values}
 
-    def test_commands(self) -> None:
+    def test_command_is_translated_in_every_form(self) -> None:
         """A command can be given as script plus arguments, as one string, or under other keys."""
         npm = {"script": "start", "interpreter": "npm", "args": ["--port", "3"]}
         node = {"script": "x.js", "args": ["--y"], "nodeArgs": ["-r", "dotenv/config", "--z"]}
@@ -103,8 +102,7 @@ class TranslateTests(SynchronousTestCase):
         for odd in ("npm --prefix x start", "npm run start --silent", "npm 'run"):
             self.assertNotIn("interpreter", self.runs({"script": odd}), odd)
 
-    def test_number(self) -> None:
-        """A custom ``instance_var`` is set to the worker's number."""
+    def test_instance_var_is_set_to_the_number_of_the_worker(self) -> None:
         values = translate({"script": "x.js", "instance_var": "INSTANCE_ID"}, BASE).values
         self.assertEqual({"INSTANCE_ID": "{instance}"}, values["env"])
         for usual in ("NODE_APP_INSTANCE", ""):
@@ -117,8 +115,7 @@ class TranslateTests(SynchronousTestCase):
         self.assertEqual((values["cwd"], values["script"]), ("/srv/site/app", "x.js"))
         self.assertEqual(values["env"], {"A": "1 2", "B": "b", "NODE_ENV": "test"})
 
-    def test_other_node(self) -> None:
-        """An app keeps its major Node version or its custom interpreter."""
+    def test_app_keeps_its_node_version_or_custom_interpreter(self) -> None:
         table = {
             "node@18": "18",
             "node@v18.20.4": "18",
@@ -132,8 +129,7 @@ class TranslateTests(SynchronousTestCase):
         own = translate({"script": "x.ts", "interpreter": "./node_modules/.bin/tsx"}, BASE)
         self.assertEqual(own.values["interpreter"], "/srv/site/node_modules/.bin/tsx")
 
-    def test_spellings(self) -> None:
-        """Keys can be camelCase as well as snake_case."""
+    def test_keys_can_be_camel_case_or_snake_case(self) -> None:
         entry = {"script": "x.js", "maxMemoryRestart": "300M", "user": "dev", "windowsHide": True}
         result = translate(entry | {"killTimeout": 5, "ignoreWatch": ["logs"]}, BASE)
         wanted = {"maxMemoryRestart": "300M", "user": "dev", "killTimeout": 5}
@@ -142,13 +138,12 @@ class TranslateTests(SynchronousTestCase):
             wanted | STOPPED | {"ignoreWatch": ["logs"], "script": "x.js", "cwd": "/srv/site"},
         )
 
-    def test_names(self) -> None:
-        """Names are transliterated to ASCII."""
+    def test_names_are_transliterated_to_ascii(self) -> None:
         names = {"Магазин": "magazin", "Блог": "blog", "Shop Köln": "shop-koln", "Ελλάδα": "ellada"}
         self.assertEqual({name: valid_name(name) for name in names}, names)
         self.assertEqual((valid_name("商店"), valid_name("a.-b")), ("app", "a.b"))
 
-    def test_values_fit(self) -> None:
+    def test_values_are_converted_or_produce_notes(self) -> None:
         """Values are converted to ood's types, and untranslatable ones produce notes."""
         entry = {"script": "x.js", "uid": 33, "gid": 33, "wait_ready": 1, "max_restarts": 0}
         result = translate(entry | {"cron": "0 4 * * *", "env": {"x.y": 1, "Z": None}}, BASE)
@@ -157,7 +152,7 @@ class TranslateTests(SynchronousTestCase):
         told = [note.partition(":")[0] for note in result.notes]
         self.assertEqual(sorted(told), ["env", "env.Z", "max_restarts"])
 
-    def test_jobs(self) -> None:
+    def test_cron_entry_without_autorestart_becomes_a_job(self) -> None:
         """An entry with ``cron_restart`` and no ``autorestart`` becomes a job."""
         entry = {"script": "x.js", "cron_restart": "0 4 * * *", "autorestart": False}
         result = translate({**entry, "instances": 1, "max_memory_restart": "1G"}, BASE)
@@ -165,7 +160,7 @@ class TranslateTests(SynchronousTestCase):
         self.assertEqual(result.values, job | STOPPED)
         check_app("x", result.values)
 
-    def test_environment(self) -> None:
+    def test_chosen_environment_is_merged_in(self) -> None:
         """The chosen environment is merged in. PORT and other environments produce notes."""
         entry = {
             "script": "a.js",
@@ -186,7 +181,7 @@ class TranslateTests(SynchronousTestCase):
         noted = {note.partition(":")[0] for note in result.notes}
         self.assertEqual(noted, {"err_file", "shutdown_with_message"})
 
-    def test_dump(self) -> None:
+    def test_dump_is_imported_without_runtime_state(self) -> None:
         """A PM2 dump is imported without PM2's runtime state and the shell's variables."""
         entry = {
             "name": "api",
@@ -208,7 +203,7 @@ class TranslateTests(SynchronousTestCase):
         )
         self.assertEqual([note.partition(":")[0] for note in result.notes], ["env"])
 
-    def test_dump_environment(self) -> None:
+    def test_shared_and_shell_variables_are_not_imported_from_a_dump(self) -> None:
         """Variables that all apps share, or that the shell has, are not imported from a dump."""
         shell = {"HOME": "/home/dev", "SSH_TTY": "/dev/pts/1", "CORP_PROXY": "p", "BOTH": "1"}
         one = {"name": "one", "pm_exec_path": "/x/1.js", "env": {**shell, "A": "a", "one": "{}"}}
@@ -222,7 +217,7 @@ class TranslateTests(SynchronousTestCase):
         (alone,) = gather([one], {"CORP_PROXY": "p"})
         self.assertEqual(alone["env"], {"A": "a", "BOTH": "1", "NODE_ENV": "production"})
 
-    def test_serve(self) -> None:
+    def test_static_server_becomes_a_static_site_with_its_password(self) -> None:
         """PM2's static server becomes a static site and keeps its password."""
         env = {"PM2_SERVE_PATH": "./build", "PM2_SERVE_PORT": 8080, "PM2_SERVE_SPA": True}
         login = {
@@ -245,8 +240,7 @@ class TranslateTests(SynchronousTestCase):
             self.assertEqual(values, site)
             check_app("web", {"port": 3001, **values})
 
-    def test_watch(self) -> None:
-        """Globs are imported, and regular expressions produce notes."""
+    def test_globs_are_imported_and_regular_expressions_produce_notes(self) -> None:
         for ignore, globs, notes in (
             ("logs", ["logs"], 0),
             (["a", "[\\\\/]\\\\./", {}], ["a"], 2),
@@ -267,22 +261,20 @@ class TranslateTests(SynchronousTestCase):
         self.assertIs(result.values["autorestart"], False)
         self.assertEqual(result.values["restartDelay"], 0)
 
-    def test_other_interpreters(self) -> None:
+    def test_arguments_for_other_interpreters_are_dropped_with_a_note(self) -> None:
         """Arguments for an interpreter other than node are dropped with a note."""
         entry = {"script": "x.py", "interpreter": "python3", "interpreter_args": "-u"}
         result = translate(entry, BASE)
         self.assertNotIn("nodeArgs", result.values)
         self.assertIn("only supported for node", result.notes[0])
 
-    def test_names_fit(self) -> None:
-        """Any text is converted to a valid app name."""
+    def test_any_text_is_converted_to_a_valid_app_name(self) -> None:
         for text in ("A b", "..", "-x-", "Ünï", "", "a..b", "example.com", "x" * 200):
             name = valid_name(text)
             check_app(name, {"cwd": "/", "port": 1})
         self.assertEqual(valid_name("example.com"), "example.com")
 
-    def test_targets_exist(self) -> None:
-        """Translated keys are valid app settings."""
+    def test_translated_keys_are_valid_app_settings(self) -> None:
         entry = {"script": "x.js", "watch": True, "max_memory_restart": "300M"}
         result = translate(entry, BASE)
         self.assertLessEqual(set(result.values), set(APP_KEYS))
@@ -296,14 +288,13 @@ class ReadTests(SynchronousTestCase):
         path.write_text(text)
         return path
 
-    def test_json(self) -> None:
-        """The file can hold a list, an object with ``apps``, or a single app."""
+    def test_file_can_hold_a_list_an_object_or_a_single_app(self) -> None:
         app = {"name": "x", "script": "x.js"}
         for plain in ([app], {"apps": [app]}, {"apps": app}, app):
             path = self.file("ecosystem.json", json.dumps(plain))
             self.assertEqual(read(path, None), [app])
 
-    def test_javascript(self) -> None:
+    def test_node_evaluates_a_javascript_file(self) -> None:
         """Node evaluates a JavaScript file, and anything that the file prints is ignored."""
         node = shutil.which("node")
         if node is None:
@@ -317,7 +308,7 @@ class ReadTests(SynchronousTestCase):
         error = self.assertRaises(InvalidError, read, broken, node)
         self.assertIn("TypeError: no such thing", str(error))
 
-    def test_environment(self) -> None:
+    def test_file_sees_only_common_variables(self) -> None:
         """The file sees only common variables, and they don't leak into the app's environment."""
         node = shutil.which("node")
         if node is None:
@@ -335,7 +326,7 @@ class ReadTests(SynchronousTestCase):
         self.assertLessEqual(set(entry["env"]), {"A", "NODE_ENV", "PORT"})
 
     @skipUnless(os.geteuid() == 0, "only root becomes somebody else")
-    def test_owner(self) -> None:
+    def test_root_evaluates_the_file_as_its_owner(self) -> None:
         """Root evaluates the file as its owner, with a Node that the owner needn't have on PATH."""
         node = shutil.which("node")
         if node is None:
@@ -349,7 +340,7 @@ class ReadTests(SynchronousTestCase):
             directory.chmod(mode)  # with 0700, only root can have changed the file
             self.assertEqual(read(path, os.path.realpath(node)), [{"script": who}])
 
-    def test_like_javascript(self) -> None:
+    def test_json_can_have_comments_single_quotes_and_trailing_commas(self) -> None:
         """As in PM2, JSON files can have comments, single quotes and trailing commas."""
         node = shutil.which("node")
         if node is None:
@@ -362,8 +353,7 @@ class ReadTests(SynchronousTestCase):
         nothing = self.file("a.config.js", "module.exports = undefined")
         self.assertIn("nothing", str(self.assertRaises(InvalidError, read, nothing, node)))
 
-    def test_esm(self) -> None:
-        """ES modules are read, with a default or a named export."""
+    def test_es_modules_are_read_with_a_default_or_named_export(self) -> None:
         node = shutil.which("node")
         if node is None:
             self.skipTest("node is not installed")
@@ -375,7 +365,7 @@ class ReadTests(SynchronousTestCase):
             path = self.file("ecosystem.config.mjs", text)
             self.assertEqual(read(path, node), [{"script": "x.js"}])
 
-    def test_yaml(self) -> None:
+    def test_yaml_is_read_like_json(self) -> None:
         """YAML is read like JSON. Syntax errors give their line, and Python tags are rejected."""
         text = "# ours\napps:\n  - script: x.js\n    env:\n      PORT: 3000\n"
         read_app = {"script": "x.js", "env": {"PORT": 3000}}
@@ -387,7 +377,7 @@ class ReadTests(SynchronousTestCase):
         tagged = self.file("a.yml", "!!python/object/apply:os.system ['true']")
         self.assertRaises(InvalidError, read, tagged, None)
 
-    def test_yaml_values(self) -> None:
+    def test_yaml_scalars_are_interpreted_as_pm2_does(self) -> None:
         """YAML scalars are interpreted as PM2 does, and numbers are formatted as in JavaScript."""
         table = {
             "on": "on", "NO": "NO", "yes": "yes", "true": "true", "20:00": "20:00",
@@ -403,14 +393,14 @@ class ReadTests(SynchronousTestCase):
         self.assertEqual(dict(zip(table, values["env"].values(), strict=True)), table)
         self.assertNotIn("instances", values)
 
-    def test_beside_apps(self) -> None:
+    def test_other_top_level_keys_produce_notes(self) -> None:
         """Top-level keys other than ``apps`` produce notes."""
         [deploy, other] = non_app_notes({"apps": [], "deploy": {"production": {}}, "x": 1})
         self.assertIn("ood deploy", deploy)
         self.assertIn("x: ood has no such setting", other)
         self.assertEqual(non_app_notes([{"script": "x.js"}]), [])
 
-    def test_refused(self) -> None:
+    def test_missing_and_invalid_files_are_rejected(self) -> None:
         """Missing and invalid files raise ``InvalidError``."""
         for text in ("{", "[]", '{"apps": [{}]}', "3", '["x"]'):
             path = self.file("dump.pm2", text)
@@ -428,7 +418,7 @@ class CommandTests(CliCase):
         file.write_text(json.dumps({"apps": apps}))
         return str(file)
 
-    def test_import(self) -> None:
+    def test_apps_are_added_and_skipped_settings_are_reported(self) -> None:
         """Apps are added, and settings that weren't imported are reported."""
         file = self.write({"name": "one", "script": "/x/1.js", "cwd": "/x", "namespace": "n"})
         result = self.ood("import", file)
@@ -436,7 +426,7 @@ class CommandTests(CliCase):
         self.assertIn("namespace: ood has no such setting", result.out)
         self.assertEqual(self.controller.document.apps["one"].script, "1.js")
 
-    def test_next_steps(self) -> None:
+    def test_apps_without_host_name_or_running_as_root_are_pointed_out(self) -> None:
         """The output points out apps that lack a host name or that run as root."""
         self.patch(os, "geteuid", lambda: 0)
         apps = ({"name": "blog", "script": "1.js", "user": "root"}, {"name": "a.example"})
@@ -448,7 +438,7 @@ class CommandTests(CliCase):
         self.assertNotIn("domains", said)
         self.assertNotIn("as root", said)
 
-    def test_names_apart(self) -> None:
+    def test_names_that_normalize_alike_stay_distinct(self) -> None:
         """Two names that normalize to the same name get distinct names."""
         names = ("Shop Köln", "shop-köln")
         file = self.write(*({"name": name, "script": "1.js"} for name in names))
@@ -456,7 +446,7 @@ class CommandTests(CliCase):
         self.assertEqual((result.status, result.err), (0, ""))
         self.assertLessEqual({"shop-koln", "shop-koln-2"}, set(self.controller.document.apps))
 
-    def test_path(self) -> None:
+    def test_directory_of_an_app_is_normalized(self) -> None:
         """An app's directory is normalized, however the file's path was written."""
         file = Path(self.write({"name": "one", "script": "app/1.js"}))
         (file.parent / "sub").mkdir()
@@ -466,14 +456,13 @@ class CommandTests(CliCase):
             (values["cwd"], values["script"]), (str(file.parent.absolute()), "app/1.js")
         )
 
-    def test_dry_run(self) -> None:
-        """``--dry-run`` prints the apps without adding them."""
+    def test_dry_run_prints_the_apps_without_adding_them(self) -> None:
         file = self.write({"name": "one", "script": "1.js"})
         result = self.ood("import", file, "--dry-run", "--json")
         self.assertEqual(result.value[0]["name"], "one")
         self.assertNotIn("one", self.controller.document.apps)
 
-    def test_one_refused(self) -> None:
+    def test_invalid_app_does_not_stop_the_others(self) -> None:
         """If one app is invalid, the others are still added and the exit status is 1."""
         file = self.write(
             {"name": "one", "script": "1.js"}, {"name": "two", "script": "2.js", "instances": "x"}

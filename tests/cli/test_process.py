@@ -33,8 +33,7 @@ class ProcessTests(ProcessCase):
         _, err, _ = await getProcessOutputAndValue("/bin/sh", ("-c", words), environ)
         return err.decode()
 
-    async def test_logins(self) -> None:
-        """Credentials in a URL argument are hidden from the process list."""
+    async def test_credentials_in_a_url_are_hidden_from_the_process_list(self) -> None:
         code = "from ood.cli.main import hide_logins; hide_logins(); "
         code += "print(open('/proc/self/cmdline').read())"
         words = ("-c", code, "https://t0ken@git.example/shop")
@@ -58,8 +57,7 @@ class ProcessTests(ProcessCase):
         self.assertIn("the current directory no longer exists", error)
         self.assertTrue(error.endswith("1\n"))
 
-    async def test_a_day(self) -> None:
-        """A typical sequence of commands works."""
+    async def test_typical_sequence_of_commands_works(self) -> None:
         for line, text in (
             ("start shop.example", "is online"),
             ("scale shop.example +1", "2 workers"),
@@ -73,20 +71,19 @@ class ProcessTests(ProcessCase):
             self.assertIn(text, out)
             self.assertNotIn("\x1b", out)
 
-    async def test_refused(self) -> None:
+    async def test_api_error_is_one_line_with_exit_status_1(self) -> None:
         """An API error is one line on stderr, with exit status 1."""
         self.assertEqual(
             await self.ood("start", "nobody"),
             (1, "", "ood: there is no app nobody (apps: shop.example)\n"),
         )
 
-    async def test_usage(self) -> None:
-        """A usage error has exit status 2."""
+    async def test_usage_error_has_exit_status_2(self) -> None:
         status, out, err = await self.ood("strat", "shop.example")
         self.assertEqual((status, out), (2, ""))
         self.assertIn("did you mean: ood start", err)
 
-    async def test_not_running(self) -> None:
+    async def test_error_without_a_service_says_how_to_start_one(self) -> None:
         """Without a service, the error names the home and the command to start one."""
         await self.service.stopService()
         status, _, err = await self.ood("status")
@@ -123,7 +120,7 @@ class ProcessTests(ProcessCase):
         status, _, err = await self.ood(*change, home=home)
         self.assertEqual((status, err), (0, ""))
 
-    async def test_wrong_home(self) -> None:
+    async def test_service_with_another_home_is_reported(self) -> None:
         """A service with another home is detected and reported."""
         other = Path(tempfile.mkdtemp())
         self.addCleanup(shutil.rmtree, other)
@@ -133,14 +130,13 @@ class ProcessTests(ProcessCase):
         self.assertEqual(status, 1)
         self.assertIn(f"doesn't belong to {other}", err)
 
-    async def test_home_option(self) -> None:
+    async def test_home_option_overrides_the_environment(self) -> None:
         """``--home`` overrides OOD_HOME, before or after the command name."""
         for line in (("--home", str(self.home), "status"), ("status", "--home", str(self.home))):
             status, _, err = await self.ood(*line, home=Path("/nowhere"))
             self.assertEqual((status, err), (0, ""))
 
-    async def test_not_ood(self) -> None:
-        """Another web server on the API port is recognized as not being ood."""
+    async def test_another_web_server_on_the_api_port_is_recognized(self) -> None:
         await self.service.stopService()
         sock = socket.create_server(("127.0.0.1", 0))
         self.port = sock.getsockname()[1]
@@ -153,7 +149,7 @@ class ProcessTests(ProcessCase):
         self.assertEqual((status, err.count("\n")), (1, 1))
         self.assertIn("is not ood", err)
 
-    async def test_follow(self) -> None:
+    async def test_lines_are_printed_as_they_are_logged(self) -> None:
         """Lines are printed as they are logged, and the end of the service is reported."""
         command = self.spawn("log", "shop.example", "-f")
         await command.until(b"first")
@@ -163,15 +159,14 @@ class ProcessTests(ProcessCase):
         self.assertEqual(await command.ended, 1)
         self.assertIn(b"the log has ended", command.err)
 
-    async def test_interrupt(self) -> None:
-        """Ctrl-C ends a command silently with status 130."""
+    async def test_ctrl_c_ends_a_command_silently_with_status_130(self) -> None:
         command = self.spawn("log", "-f")
         await command.until(b"first")
         command.transport.signalProcess(signal.SIGINT)
         self.assertEqual(await command.ended, 130)
         self.assertEqual(command.err, b"")
 
-    async def test_interrupted_deployment(self) -> None:
+    async def test_late_ctrl_c_says_that_the_deployment_continues(self) -> None:
         """If Ctrl-C comes too late to cancel a deployment, the user is told that it continues."""
         for step, said in (("copying", False), (STARTING, True)):
             told = Step(step=step, elapsed_ms=0)
@@ -183,7 +178,7 @@ class ProcessTests(ProcessCase):
             self.assertEqual(await command.ended, 130)
             self.assertEqual(b"will be completed anyway" in command.out, said)
 
-    async def test_nobody_reads(self) -> None:
+    async def test_command_exits_silently_when_its_stdout_is_closed(self) -> None:
         """The command exits silently when its stdout is closed, as in ``ood log -f | head``."""
         command = self.spawn("log", "-f")
         await command.until(b"first")

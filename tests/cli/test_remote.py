@@ -33,7 +33,7 @@ class RemoteTests(ProcessCase):
         there = ("--host", host, "--home", str(self.home))
         return await self.ood(*there, *words, home=Path("/nowhere"))
 
-    async def test_a_day(self) -> None:
+    async def test_commands_work_as_they_do_locally(self) -> None:
         """Commands work as they do locally, including following a log."""
         for line, text in (
             ("start shop.example", "is online"),
@@ -52,7 +52,7 @@ class RemoteTests(ProcessCase):
         self.controller.log("shop.example", "second")
         await command.until(b"second")
 
-    async def test_a_stranger(self) -> None:
+    async def test_token_is_not_sent_to_another_user_on_the_remote_port(self) -> None:
         """The token is not sent to another user's program that holds the remote port."""
         if os.geteuid() != 0:
             raise SkipTest("needs root")
@@ -100,8 +100,7 @@ class RemoteTests(ProcessCase):
         self.assertEqual(status, 0)
         self.assertEqual(list(self.directory.glob("ood-*")), [])
 
-    async def test_killed(self) -> None:
-        """ssh exits when the command is killed."""
+    async def test_ssh_exits_when_the_command_is_killed(self) -> None:
         self.patch(os, "environ", {**os.environ, "TMPDIR": str(self.directory)})
         there = ("--host", "other", "--home", str(self.home))
         command = self.spawn("log", "shop.example", "-f", *there)
@@ -112,14 +111,13 @@ class RemoteTests(ProcessCase):
         command.transport.signalProcess("KILL")
         await deferToThread(ssh.wait, self.timeout)
 
-    async def test_page(self) -> None:
+    async def test_web_tunnels_the_port_of_the_remote_api(self) -> None:
         """``ood web`` tunnels the remote API's port number, and fails if that is taken locally."""
         taken = await self.remote("web", "--no-open")  # the service has this port already
         self.assertEqual(taken[0], 1)
         self.assertIn("no tunnel to other", taken[2])
 
-    async def test_failures(self) -> None:
-        """Connection and login failures are explained in one line."""
+    async def test_connection_and_login_failures_are_explained_in_one_line(self) -> None:
         for host, words in (
             ("locked", "access denied"),
             ("silent", "no SSH server responds"),
@@ -141,7 +139,7 @@ class RemoteTests(ProcessCase):
         self.assertIn("api-token: No such file", err)
         self.assertIn("log in as the user who runs ood there", err)
 
-    async def test_here_only(self) -> None:
+    async def test_commands_on_local_files_suggest_running_through_ssh(self) -> None:
         """Commands that work on local files suggest running them through ssh instead."""
         for line in ("init new.example", "doctor", "import x.json", "install"):
             status, _, err = await self.remote(*line.split())
@@ -162,7 +160,7 @@ class ScriptTests(SynchronousTestCase):
         )
         return done.returncode, list(filter(None, done.stdout.splitlines()))
 
-    def test_homes(self) -> None:
+    def test_home_comes_from_argument_then_environment_then_default(self) -> None:
         """The home comes from the argument, then OOD_HOME, then the user's default."""
         home = Path(self.mktemp()).absolute() / "a 'b' $HOME"
         (home / "run").mkdir(parents=True)
@@ -180,14 +178,13 @@ class ScriptTests(SynchronousTestCase):
 class WordsTests(SynchronousTestCase):
     """Host validation and hints for ssh errors."""
 
-    def test_hosts(self) -> None:
+    def test_host_that_ssh_would_misparse_is_invalid(self) -> None:
         """A host that ssh would parse as an option or as several words is invalid."""
         for host in ("server", "user@server", "ssh://user@server:2222", "::1"):
             check_host(host)
         for host in ("", "-oProxyCommand=x", "a b", "a\nb"):
             self.assertRaises(SshError, check_host, host)
 
-    def test_hints(self) -> None:
-        """Every hint is a valid format string."""
+    def test_every_hint_is_a_valid_format_string(self) -> None:
         for _, meaning, hint in KNOWN_ERRORS:
             self.assertTrue(meaning and hint.format(host="server"))

@@ -25,7 +25,7 @@ class ScreenTests(ProcessCase):
         self.assertEqual(await command.ended, 0)
         self.assertIn(LEAVES_SCREEN, command.out)
 
-    async def test_monit(self) -> None:
+    async def test_monit_shows_workers_and_log_and_quits_on_q(self) -> None:
         """``monit`` shows workers and the log, updates live, and quits on q."""
         command = await self.shown("monit")
         await command.until(b"4001")
@@ -37,13 +37,13 @@ class ScreenTests(ProcessCase):
         await command.until(b"log of shop.example: out")
         await self.ends(command, b"q")
 
-    async def test_watch(self) -> None:
+    async def test_status_watch_updates_and_quits_on_q(self) -> None:
         """``status --watch`` works for all apps and for one, and quits on q."""
         for arguments in (("status", "-w"), ("status", "shop.example", "--watch")):
             command = await self.shown(*arguments)
             await self.ends(command, b"q")
 
-    async def test_plain_locale(self) -> None:
+    async def test_screen_uses_utf8_in_the_c_locale(self) -> None:
         """The screen still uses UTF-8 in the C locale."""
         plain = {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
         self.patch(os, "environ", {**os.environ, **plain})
@@ -51,22 +51,20 @@ class ScreenTests(ProcessCase):
         await command.until("↓ app".encode())
         await self.ends(command, b"q")
 
-    async def test_interrupt(self) -> None:
-        """Ctrl-C restores the terminal."""
+    async def test_ctrl_c_restores_the_terminal(self) -> None:
         command = await self.shown("monit")
         command.transport.write(b"\x03")
         self.assertEqual(await command.ended, 130)
         self.assertIn(LEAVES_SCREEN, command.out)
 
-    async def test_service_stops(self) -> None:
+    async def test_last_known_state_stays_when_the_service_stops(self) -> None:
         """When the service stops, the last known state stays on screen and is marked as such."""
         command = await self.shown("monit")
         await self.service.stopService()
         await command.until(b"the last known state")
         await self.ends(command, b"q")
 
-    async def test_no_colours(self) -> None:
-        """NO_COLOR is honoured."""
+    async def test_no_color_is_honoured(self) -> None:
         self.patch_environment()
         command = await self.shown("monit")
         await command.until(b"online")
@@ -78,21 +76,18 @@ class ScreenTests(ProcessCase):
 
         self.patch(os, "environ", {**os.environ, "NO_COLOR": "1"})
 
-    async def test_unknown_app(self) -> None:
-        """The error for an unknown app appears on the normal screen."""
+    async def test_error_for_an_unknown_app_appears_on_the_normal_screen(self) -> None:
         command = self.spawn("status", "nobody", "--watch", terminal=True)
         self.assertEqual(await command.ended, 1)
         self.assertIn(b"there is no app nobody", command.out.partition(LEAVES_SCREEN)[2])
 
-    async def test_no_terminal(self) -> None:
-        """Without a terminal, the error suggests ``--json``."""
+    async def test_error_without_a_terminal_suggests_json(self) -> None:
         for arguments in (("monit",), ("status", "--watch")):
             status, out, err = await self.ood(*arguments)
             self.assertEqual((status, out), (1, ""))
             self.assertIn("--json", err)
 
-    async def test_json(self) -> None:
-        """With ``--json``, each change is printed as one line."""
+    async def test_each_change_is_printed_as_one_json_line(self) -> None:
         command = self.spawn("status", "--watch", "--json")
         await command.until(b'"stopped"')
         await self.controller.start("shop.example")

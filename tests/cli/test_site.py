@@ -17,8 +17,7 @@ class RuleTests(CliCase):
         self.assertEqual(self.ood(*config, "-s", "rewrites./ä", "/b").out, "rewrites./ä  /b\n")
         self.assertEqual(self.ood(*config, "-g", "rewrites./ä").out, "/b\n")
 
-    def test_empty_app(self) -> None:
-        """An empty name doesn't change the setting for all apps."""
+    def test_empty_name_does_not_change_the_setting_for_all_apps(self) -> None:
         self.assertEqual(self.ood("config", "-a", "", "-s", "accessLog", "json").status, 2)
         self.assertEqual(self.ood("config", "-g", "accessLog").out, "off\n")
 
@@ -41,11 +40,11 @@ class MaintenanceTests(CliCase):
         )
         self.assertIsNone(self.state)
 
-    def test_json(self) -> None:
+    def test_json_names_the_app(self) -> None:
         result = self.ood("--json", "maintenance", "shop.example", "on")
         self.assertEqual("shop.example", result.value["name"])
 
-    def test_refused(self) -> None:
+    def test_invalid_arguments_leave_maintenance_off(self) -> None:
         """Invalid arguments are reported, and maintenance stays off."""
         for arguments, words in (
             (("shop.example", "on", "--hold", "soon"), "not a duration"),
@@ -91,14 +90,14 @@ class PasswordTests(CliCase):
         self.assertIn("open to everyone", result.out)
         self.assertEqual({}, self.users)
 
-    def test_encodings(self) -> None:
+    def test_password_is_decoded_the_same_from_any_common_encoding(self) -> None:
         """A password is decoded the same from any common encoding, including Windows ones."""
         for encoding in ("utf-8", "utf-8-sig", "utf-16", "utf-16-le", "windows-1252"):
             self.patch(sys, "stdin", piped("Grüße\r\nmore", encoding))
             self.ood("password", "shop.example", "ann")
             self.assertTrue(verify(self.users["ann"], "Grüße".encode()), encoding)
 
-    def test_refused(self) -> None:
+    def test_invalid_passwords_and_users_are_rejected(self) -> None:
         for text in ("", "\n", "x" * 513):
             self.type(text)
             result = self.ood("password", "shop.example", "ann")

@@ -43,15 +43,14 @@ class BusyServiceTests(SynchronousTestCase):
             self.done.append("renewed")
         return {"apps": []}
 
-    def test_waits(self) -> None:
-        """The request is repeated until the service accepts it."""
+    def test_request_is_repeated_until_the_service_accepts_it(self) -> None:
         self.clock.pump([1] * 60)
         self.busy = False
         self.clock.pump([1] * 60)
         self.successResultOf(self.switching)
         self.assertEqual(self.done, ["renewed"])
 
-    def test_gives_up(self) -> None:
+    def test_service_that_keeps_refusing_is_left_running(self) -> None:
         """A service that keeps refusing is left running, and the error names the worker."""
         self.clock.pump([1] * 200)
         error = self.failureResultOf(self.switching, ApiError).value

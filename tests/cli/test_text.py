@@ -15,7 +15,7 @@ from ood.cli.text import count, duration, format_value, size, visible, with_sudo
 
 class VisibleTests(SynchronousTestCase):
     @given(st.text())
-    def test_harmless(self, text: str) -> None:
+    def test_result_never_contains_control_characters(self, text: str) -> None:
         """The result never contains control characters, line breaks or bidi overrides."""
         shown = visible(text)
         for character in shown:
@@ -27,7 +27,7 @@ class VisibleTests(SynchronousTestCase):
         """Printable ASCII is unchanged."""
         self.assertEqual(visible(text), text)
 
-    def test_colours_go(self) -> None:
+    def test_colour_codes_are_removed_and_other_escapes_made_visible(self) -> None:
         """Colour codes are removed, and other escape sequences are made visible."""
         self.assertEqual(visible("\x1b[1;31mred\x1b[0m\tx"), "red     x")
         self.assertEqual(visible("\x1b[2J"), "\\x1b[2J")
@@ -36,7 +36,7 @@ class VisibleTests(SynchronousTestCase):
 class SudoTests(SynchronousTestCase):
     ENV = MappingProxyType({"SUDO_USER": "ada"})
 
-    def test_commands(self) -> None:
+    def test_suggested_commands_get_a_prefix_if_the_user_ran_sudo(self) -> None:
         """Suggested commands get a sudo prefix if the user ran sudo, but not for root itself."""
         for text, wanted in (
             ("ood config -a APP -s cwd PATH", "sudo ood config -a APP -s cwd PATH"),
@@ -64,7 +64,7 @@ class SudoTests(SynchronousTestCase):
 
 
 class FoldingTests(SynchronousTestCase):
-    def test_command(self) -> None:
+    def test_lines_wrap_between_words_but_never_in_a_command(self) -> None:
         """Long lines wrap between words, and a command is never split."""
         command = "ood config --set acmeAgreeTos true"
         text = f"shop.example: nobody has accepted the terms yet: {command}"
@@ -80,8 +80,7 @@ class FoldingTests(SynchronousTestCase):
 
 
 class SpellingTests(SynchronousTestCase):
-    def test_duration(self) -> None:
-        """Durations show their two largest units."""
+    def test_durations_show_their_two_largest_units(self) -> None:
         for milliseconds, text in (
             (0, "0s"),
             (59_999, "59s"),
@@ -92,7 +91,7 @@ class SpellingTests(SynchronousTestCase):
         ):
             self.assertEqual(duration(milliseconds), text)
 
-    def test_size(self) -> None:
+    def test_sizes_use_the_largest_fitting_unit(self) -> None:
         """Sizes use the largest fitting unit, up to GB."""
         for number, text in (
             (0, "0 B"),
@@ -104,13 +103,12 @@ class SpellingTests(SynchronousTestCase):
         ):
             self.assertEqual(size(number), text)
 
-    def test_count(self) -> None:
-        """The noun is plural unless the count is 1."""
+    def test_noun_is_plural_unless_the_count_is_1(self) -> None:
         self.assertEqual(
             [count(number, "app") for number in (0, 1, 2)], ["0 apps", "1 app", "2 apps"]
         )
 
-    def test_spell(self) -> None:
+    def test_values_are_formatted_as_config_accepts_them(self) -> None:
         """Values are formatted in the syntax that ``ood config --set`` accepts."""
         values = [None, "x", 1, True, ["a"], {"A": "1"}]
         self.assertEqual(
@@ -119,13 +117,12 @@ class SpellingTests(SynchronousTestCase):
 
 
 class TableTests(SynchronousTestCase):
-    def test_plain(self) -> None:
+    def test_columns_are_aligned_and_empty_cells_show_a_dash(self) -> None:
         """Columns are aligned, numbers are right-aligned, and empty cells show a dash."""
         lines = plain_table(["name", "pid"], [["a", "12345"], ["longer", ""]], {"pid"})
         self.assertEqual(lines, ["name      pid", "a       12345", "longer      -"])
 
-    def test_not_painted(self) -> None:
-        """A pipe gets no colours."""
+    def test_pipe_gets_no_colours(self) -> None:
         out = io.StringIO()
         Output(out, out).painted("x", "red")
         self.assertEqual(out.getvalue(), "x\n")

@@ -8,7 +8,7 @@ from tests.cli.support import CliCase
 
 
 class TroubleTests(CliCase):
-    def test_trouble(self) -> None:
+    def test_port_conflict_is_shown_by_start_status_and_config(self) -> None:
         """A port conflict is shown by start, status and config, and doesn't corrupt JSON output."""
         self.controller.trouble = ("port 3005 is in use",)
         for line in (
@@ -21,7 +21,7 @@ class TroubleTests(CliCase):
         result = self.ood("--json", "config", "-a", "shop.example", "-s", "port", "3006")
         self.assertEqual(result.value["port"], 3006)
 
-    def test_no_text(self) -> None:
+    def test_non_utf8_bytes_in_arguments_or_directory_are_reported(self) -> None:
         """Non-UTF-8 bytes in arguments or in the working directory are reported."""
         for line in (
             ["start", "a\udcff"],

@@ -26,15 +26,14 @@ class UserTests(CliCase):
         self.assertEqual(self.ood("user", "remove", "ann").status, 0)
         self.assertEqual(self.ood("user", "remove", "ann").status, 1)
 
-    def test_change(self) -> None:
+    def test_role_can_change_without_a_new_password(self) -> None:
         """``--keep-password`` changes a user's role without a new password."""
         self.add("ann")
         self.assertIn(
             "read-only", self.ood("user", "add", "ann", "--read-only", "--keep-password").out
         )
 
-    def test_refused(self) -> None:
-        """A password that is too short is rejected."""
+    def test_short_password_is_rejected(self) -> None:
         result = self.add("ann", password="short\n")
         self.assertEqual(result.status, 1)
         self.assertIn("8 to 512 bytes", result.err)

@@ -15,8 +15,7 @@ from tests.support.ood import wait_until
 
 
 class WebTests(CliCase):
-    def test_link(self) -> None:
-        """The printed link logs in."""
+    def test_printed_link_logs_in(self) -> None:
         result = self.ood("web", "--no-open")
         link = result.out.strip()
         self.assertEqual(result.status, 0)
@@ -27,7 +26,7 @@ class WebTests(CliCase):
         self.assertEqual(answer.code, 303)
         self.assertIn("#key=", answer.headers.getRawHeaders("location")[0])
 
-    def test_json(self) -> None:
+    def test_json_has_the_link_and_its_lifetime(self) -> None:
         """``--json`` prints the link and its lifetime."""
         self.assertEqual(set(self.ood("web", "--json").value), {"url", "seconds"})
 
@@ -35,7 +34,7 @@ class WebTests(CliCase):
 class SshTests(CliCase):
     """Users who are logged in over ssh have no browser on the server."""
 
-    def test_command(self) -> None:
+    def test_tunnel_command_is_printed_in_an_ssh_session(self) -> None:
         """In an ssh session, the command for a tunnel is printed with the link."""
         self.patch_environment("SSH_CONNECTION", "192.0.2.7 50000 192.0.2.1 22")
         self.patch_environment("LOGNAME", "ada")
@@ -66,7 +65,7 @@ class BrowserTests(SynchronousTestCase):
         self.patch(os, "environ", {**os.environ, "PATH": f"{self.directory}:{os.environ['PATH']}"})
         self.env = {"DISPLAY": ":0", "XDG_RUNTIME_DIR": str(self.directory)}
 
-    def test_opened(self) -> None:
+    def test_link_is_passed_to_the_browser_in_a_private_file(self) -> None:
         """The link is passed in a file with mode 0600, not in the browser's arguments."""
         (self.directory / "ood-web.html").symlink_to("/dev/null")
         self.assertTrue(open_page(self.URL, self.env))
@@ -76,8 +75,7 @@ class BrowserTests(SynchronousTestCase):
         self.assertIn(self.URL, page.read_text())
         self.assertEqual(stat.S_IMODE(page.lstat().st_mode), 0o600)
 
-    def test_no_desktop(self) -> None:
-        """Without a desktop nothing is started, and nothing is written."""
+    def test_nothing_is_started_or_written_without_a_desktop(self) -> None:
         for env in ({}, {"DISPLAY": ":0"}, {"XDG_RUNTIME_DIR": str(self.directory)}):
             self.assertFalse(open_page(self.URL, env))
         self.assertFalse(open_page(self.URL, {**self.env, "XDG_RUNTIME_DIR": "/nowhere"}))

@@ -30,7 +30,7 @@ DEATH = DeathReport(
 
 
 class WhyTests(CliCase):
-    def test_resizings(self) -> None:
+    def test_changes_in_the_number_of_workers_are_listed_first(self) -> None:
         """Changes in the number of workers are listed first, each with its reason."""
         when = "2026-01-02T03:04:05.000Z"
         slept = Resizing(time=when, workers=0, before=2, reason="nobody came")
@@ -44,7 +44,7 @@ No worker of shop.example has died.
 """
         self.assertEqual(self.ood("why", "shop.example").out, expected)
 
-    def test_everything(self) -> None:
+    def test_every_known_detail_is_shown_on_a_labelled_line(self) -> None:
         """Every known detail is shown below the death on a labelled line."""
         self.controller.dead = DeathList(deaths=(DEATH,), pattern="GET /1 was being served")
         out = self.ood("why", "shop.example").out
@@ -73,7 +73,7 @@ GET /1 was being served.
 """
         self.assertEqual(out, expected)
 
-    def test_sudo(self) -> None:
+    def test_advice_gets_a_sudo_prefix_where_needed(self) -> None:
         """Advice gets a sudo prefix where needed, and the app's log lines are unchanged."""
         self.patch(os, "geteuid", lambda: 0)
         self.patch_environment("SUDO_USER", "ada")
@@ -83,7 +83,7 @@ GET /1 was being served.
         self.assertIn("sudo ood config -a a -s env.X 1 && sudo ood restart a", out)
         self.assertIn(f"last lines  {advice}", out)
 
-    def test_terminal(self) -> None:
+    def test_long_advice_wraps_between_words(self) -> None:
         """Long advice wraps between words, and the command gets its own line."""
         command = "ood config -a shop -s env.DATABASE_URL VALUE && ood restart shop"
         advice = f"ask the developer for its value, then: {command}"
@@ -92,14 +92,14 @@ GET /1 was being served.
         self.assertIn(f"{'':14}{command}", lines)
         self.assertLessEqual(max(map(len, lines[1:])), 80)
 
-    def test_little(self) -> None:
+    def test_unknown_details_are_omitted(self) -> None:
         """Unknown details are omitted, including the uptime of a process that never started."""
         bare = DeathReport(time="T", instance=0, pid=None, reason="can't enter /srv")
         self.controller.dead = DeathList(deaths=(bare,))
         out = self.ood("why", "shop.example").out
         self.assertEqual(out, "T  shop.example: worker 0 can't enter /srv\n\n")
 
-    def test_number(self) -> None:
+    def test_only_the_last_few_deaths_are_shown(self) -> None:
         """Only the last few deaths are shown, with the command to see the rest."""
         self.controller.dead = DeathList(deaths=(DEATH,) * 5)
         out = self.ood("why", "shop.example").out
@@ -111,7 +111,7 @@ GET /1 was being served.
         self.assertEqual(self.ood("why", "shop.example", "-n", "1").out.count("4711"), 1)
         self.assertEqual(self.ood("why", "shop.example", "-n", "0").status, 2)
 
-    def test_json(self) -> None:
+    def test_json_is_the_complete_response(self) -> None:
         """``--json`` prints the API's complete response."""
         self.controller.dead = DeathList(deaths=(DEATH,) * 5, pattern="p")
         value = self.ood("why", "shop.example", "--json").value
@@ -120,7 +120,7 @@ GET /1 was being served.
         self.assertEqual(value["deaths"][0]["memoryGrowth"], 24.5 * (1 << 20))
         self.assertEqual(value["deaths"][0]["requests"][1]["ageMs"], 900)
 
-    def test_none(self) -> None:
+    def test_app_without_deaths_is_reported_as_such(self) -> None:
         """An app without deaths is reported as such, and an unknown app is an error."""
         self.assertEqual(
             self.ood("why", "shop.example").out, "No worker of shop.example has died.\n"
@@ -129,8 +129,7 @@ GET /1 was being served.
         self.assertEqual((result.status, result.out), (1, ""))
         self.assertIn("there is no app nobody", result.err)
 
-    def test_all(self) -> None:
-        """Without an app name, the latest deaths of all apps are shown, each with its app."""
+    def test_latest_deaths_of_all_apps_are_shown_without_an_app_name(self) -> None:
         self.assertEqual(self.ood("why").out, "No worker has died.\n")
         self.controller.dead = DeathList(deaths=(DEATH,))
         self.ood("init", "blog", "--cwd", "/", "--script", "x")

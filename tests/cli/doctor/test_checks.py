@@ -561,7 +561,7 @@ CASES: tuple[tuple[Any, dict[str, Any], str, str, str], ...] = (
 
 
 class CheckTests(SynchronousTestCase):
-    def test_each(self) -> None:
+    def test_each_case_has_the_expected_level_and_fix(self) -> None:
         """For each of ``CASES``, the worst matching finding has the expected level and fix."""
         order = (FAIL, WARN, OK)
         for check, changes, level, text, fix in CASES:
@@ -573,8 +573,7 @@ class CheckTests(SynchronousTestCase):
             self.assertEqual(chosen.level, level, about)
             self.assertIn(fix, chosen.fix, about)
 
-    def test_healthy(self) -> None:
-        """A healthy machine has only OK findings."""
+    def test_healthy_machine_has_only_ok_findings(self) -> None:
         self.assertEqual({one.level for one in examine(HEALTHY)}, {OK})
 
     def test_every_fault_has_a_fix(self) -> None:
@@ -589,8 +588,7 @@ class CheckTests(SynchronousTestCase):
         findings = examine(MachineFacts(**{**vars(HEALTHY), **WITHOUT_PAGE}))
         self.assertEqual([found.check for found in findings if found.level == FAIL], ["error page"])
 
-    def test_silent(self) -> None:
-        """A check that doesn't apply to the machine reports nothing."""
+    def test_check_that_does_not_apply_reports_nothing(self) -> None:
         for check, changes in (
             (service.check_unit, {"unit": None}),
             (machine.check_clock, {"synchronised": None}),

@@ -46,8 +46,7 @@ class GatherTests(SynchronousTestCase):
         self.assertEqual([room.total_bytes > 0 for room in facts.disks.values()], [True])
         self.assertEqual(facts.owned, {})
 
-    def test_apps(self) -> None:
-        """Obstacles to starting an app are found without starting it."""
+    def test_obstacles_to_starting_an_app_are_found_without_starting_it(self) -> None:
         directory = self.home / "shop"
         directory.mkdir(parents=True)
         (directory / "package.json").write_text('{"dependencies": {"socket.io": "4"}}')
@@ -61,7 +60,7 @@ class GatherTests(SynchronousTestCase):
         self.assertIn("nobody-has-this-name", facts.apps["bad"].obstacle)
         self.assertTrue(facts.apps["bad"].fix)
 
-    def test_apps_elsewhere(self) -> None:
+    def test_apps_assigned_to_other_machines_are_not_checked(self) -> None:
         """In a cluster, apps assigned to other machines are not checked."""
         member = {"machine": {"name": "one", "address": "10.0.0.1"}, "secret": ""}
         (self.home / "cluster").mkdir(parents=True)
@@ -87,7 +86,7 @@ class GatherTests(SynchronousTestCase):
         self.assertIn("is not a directory", facts.apps["lost"].obstacle)
         self.assertIn("ood config -a lost -s cwd", facts.apps["lost"].fix)
 
-    def test_bad_documents(self) -> None:
+    def test_invalid_configuration_is_recorded_as_a_fact(self) -> None:
         """An invalid configuration is recorded as a fact instead of raising."""
         for content, text in (
             ("{", "line 1, column 1: { begins here"),
@@ -98,8 +97,7 @@ class GatherTests(SynchronousTestCase):
             self.assertIsNone(facts.document)
             self.assertIn(text, facts.document_fault)
 
-    def test_service(self) -> None:
-        """The service's version, pid and app statuses are included."""
+    def test_version_pid_and_app_statuses_of_the_service_are_included(self) -> None:
         (self.home / "run").mkdir(parents=True)
         (self.home / "run" / "api.json").write_text(json.dumps({"port": 1, "pid": os.getpid()}))
         answers = {"version": "1", "apps": [{"name": "a"}], "certificates": []}
@@ -114,21 +112,20 @@ class GatherTests(SynchronousTestCase):
             facts = self.gather(answers=answers)
         self.assertEqual(facts.service_pids[:1], (os.getpid(),))
 
-    def test_listeners(self) -> None:
-        """A listening port is attributed to its process."""
+    def test_listening_port_is_attributed_to_its_process(self) -> None:
         with socket.create_server(("127.0.0.1", 0)) as sock:
             found = listeners()[sock.getsockname()[1]]
         self.assertEqual(found.pid, os.getpid())
         self.assertIn(f"(process {os.getpid()}", str(found))
         self.assertEqual(str(ListeningPort()), "another program")
 
-    def test_names(self) -> None:
+    def test_only_public_names_are_looked_up(self) -> None:
         """Only names that could resolve in public DNS are looked up."""
         app = App(cwd="/", port=1, domains=("a.test", "*.b.example", "b.example", "10.0.0.1"))
         names = public_names({"shop.example": app, "plain": App(cwd="/", port=2)})
         self.assertEqual(names, ["shop.example", "b.example"])
 
-    def test_resolved(self) -> None:
+    def test_lookups_run_concurrently_and_time_out(self) -> None:
         """Names are resolved concurrently, and a lookup that hangs times out."""
         release = gathering.threading.Event()
         self.addCleanup(release.set)
@@ -158,8 +155,7 @@ class GatherTests(SynchronousTestCase):
         (root / "etc/modules-load.d/ood.conf").write_text("# by ood\ntls\n")
         self.assertTrue(loads_at_boot("tls", root))
 
-    def test_owned(self) -> None:
-        """Mode and ownership are reported for the paths that exist."""
+    def test_mode_and_ownership_are_reported_for_existing_paths(self) -> None:
         home = Home(self.home)
         home.open()
         self.addCleanup(home.close)
@@ -204,7 +200,7 @@ class CommandTests(CliCase):
         warned = MachineFacts(**{**vars(HEALTHY), "synchronised": False})
         self.assertIn("No failures, 1 warning.", self.report(warned))
 
-    def test_failure(self) -> None:
+    def test_error_counts_failures_and_warnings(self) -> None:
         """Failures raise an error that counts failures and warnings."""
         facts = MachineFacts(**{**vars(HEALTHY), "open_files": 10, "synchronised": False})
         error = self.assertRaises(UnhealthyError, self.report, facts)
