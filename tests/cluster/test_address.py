@@ -41,7 +41,7 @@ def interfaces(**addresses: str):
 
 
 class ParseTests(SynchronousTestCase):
-    def test_good(self) -> None:
+    def test_address_is_parsed_with_or_without_a_prefix_length(self) -> None:
         for text, address, length in (
             ("203.0.113.10", "203.0.113.10", None),
             ("203.0.113.10/24", "203.0.113.10", 24),
@@ -50,7 +50,7 @@ class ParseTests(SynchronousTestCase):
         ):
             self.assertEqual(parse_address(text), FloatingAddress(address=address, length=length))
 
-    def test_bad(self) -> None:
+    def test_unusable_address_is_rejected_and_quoted_in_the_error(self) -> None:
         """An address that visitors could not use is rejected and quoted in the error."""
         for text in (
             "shop.example",
@@ -108,8 +108,7 @@ class KeepalivedTests(SynchronousTestCase):
         self.run_it()
         self.assertEqual(self.found, [{keepalived.CONFIGURATION}])
 
-    def test_killed(self) -> None:
-        """A keepalived that dies is restarted immediately."""
+    def test_keepalived_that_dies_is_restarted_immediately(self) -> None:
         self.run_it()
         self.clock.advance(keepalived.RETRY_SECONDS)
         self.end()
@@ -134,17 +133,16 @@ class PlaceTests(SynchronousTestCase):
         taken = {"203.0.113.10", "203.0.113.11", "2001:db8::10"}
         return find_binding(floating, interfaces(**addresses), taken, MEMBER)
 
-    def test_its_network(self) -> None:
+    def test_interface_on_the_network_of_the_address_is_chosen(self) -> None:
         """The interface on the address's network is chosen, along with its prefix length."""
         found = self.find(FLOATING, lan="10.0.0.1/8", wan="203.0.113.2/25")
         self.assertEqual(found, Binding("wan", "203.0.113.2", 25))
 
-    def test_others(self) -> None:
-        """Another floating address is never used as the source address."""
+    def test_another_floating_address_is_never_used_as_the_source(self) -> None:
         found = self.find(FLOATING, wan="203.0.113.11/24 203.0.113.3/24")
         self.assertEqual(found.source, "203.0.113.3")
 
-    def test_no_network(self) -> None:
+    def test_cluster_interface_is_the_fallback(self) -> None:
         """The fallback is the cluster interface, with /32 or the configured prefix length."""
         self.assertEqual(
             self.find(FLOATING, lan="10.0.0.1/8", wan="198.51.100.2/24"), Binding("lan", MEMBER, 32)
@@ -152,8 +150,7 @@ class PlaceTests(SynchronousTestCase):
         named = FloatingAddress(address=FLOATING.address, length=28)
         self.assertEqual(self.find(named, lan="10.0.0.1/8").length, 28)
 
-    def test_version_6(self) -> None:
-        """For IPv6, a link-local address is enough as the source."""
+    def test_link_local_address_is_enough_as_the_ipv6_source(self) -> None:
         floating = FloatingAddress(address="2001:db8::10")
         found = self.find(floating, lan="10.0.0.1/8 fe80::1/64", wan="fe80::2/64")
         self.assertEqual(found, Binding("lan", "fe80::1", 128))
@@ -163,8 +160,7 @@ class PlaceTests(SynchronousTestCase):
         error = self.assertRaises(NoInterfaceError, self.find, floating, lan="10.0.0.1/8")
         self.assertIn("lan has no IPv6 address", error.message)
 
-    def test_own_interface(self) -> None:
-        """Netmasks are parsed in each form that the system reports."""
+    def test_netmasks_are_parsed_in_each_form_that_the_system_reports(self) -> None:
         for address, netmask, wanted in (
             ("10.0.0.1", "255.0.0.0", "10.0.0.1/8"),
             ("fe80::1%eth0", "ffff:ffff:ffff:ffff::", "fe80::1/64"),
@@ -181,7 +177,7 @@ class ConfigurationTests(SynchronousTestCase):
         floating = FloatingAddress(address=address)
         return Instance(floating, 1, Binding("wan", source, length), peers, rank)
 
-    def test_accepted(self) -> None:
+    def test_keepalived_accepts_the_configuration(self) -> None:
         """keepalived's own config test passes, in a separate network namespace."""
         reason = why_not("keepalived")
         if reason:
@@ -198,12 +194,12 @@ class ConfigurationTests(SynchronousTestCase):
         )
         self.assertEqual((done.returncode, done.stderr), (0, ""))
 
-    def test_alone(self) -> None:
+    def test_lone_machine_lists_loopback_as_its_peer(self) -> None:
         """A lone machine lists loopback as its peer, since no peers would mean multicast."""
         text = configuration("server1", [self.instance()], "check", [])
         self.assertIn("unicast_peer {\n        127.0.0.1 ", text)
 
-    def test_priorities(self) -> None:
+    def test_every_machine_gets_a_distinct_priority(self) -> None:
         """Every machine gets a distinct priority, even in a large cluster."""
         peers = [f"10.0.1.{number}" for number in range(100)]
         found = set()
@@ -240,7 +236,7 @@ class CheckTests(SynchronousTestCase):
         threading.Thread(target=serve, daemon=True).start()
         return f"127.0.0.1:{sock.getsockname()[1]}"
 
-    def test_answers(self) -> None:
+    def test_check_fails_only_if_another_machine_answers_instead(self) -> None:
         """The check fails only if ood does not answer HTTP here but does on another machine."""
         good, mute = self.server(b"HTTP/1.1 400 Bad Request\r\n\r\n"), self.server(None)
         other = self.server(b"SSH-2.0")
@@ -254,7 +250,7 @@ class CheckTests(SynchronousTestCase):
         ):
             self.assertIs(check.is_needed(here, *others), wanted)
 
-    def test_renewal(self) -> None:
+    def test_address_stays_during_an_upgrade(self) -> None:
         """The address stays during an ood upgrade, even one that begins during the check."""
         self.patch(check, "OTHERS_SECONDS", 60.0)
         path = Path(self.mktemp()).absolute()
@@ -317,7 +313,7 @@ class ProlongTests(SynchronousTestCase):
         done = subprocess.run(command, check=True, capture_output=True, text=True, env=environment)
         return done.stdout.strip()
 
-    def test_lifetime(self) -> None:
+    def test_address_expires_unless_checked_again(self) -> None:
         """The check gives the address a short lifetime, so it expires unless checked again."""
         for address in ("203.0.113.10/24", "2001:db8::10/128"):
             shown = self.check(address, "there")
@@ -325,7 +321,7 @@ class ProlongTests(SynchronousTestCase):
             self.assertIn(f"valid_lft {check.LIFETIME_SECONDS}sec", shown)
             self.assertEqual(shown.count("valid_lft"), 1)
 
-    def test_removed_meanwhile(self) -> None:
+    def test_released_address_is_not_added_again(self) -> None:
         """The check does not re-add an address that keepalived has just released."""
         for address in ("203.0.113.10/24", "2001:db8::10/128"):
             self.assertEqual(self.check(address, "removed"), "")

@@ -44,7 +44,7 @@ def sockets_of(member: Member) -> list[Any]:
 class AskTests(ChannelCase):
     """Requests between members."""
 
-    async def test_api(self) -> None:
+    async def test_member_can_call_the_api_of_another_without_a_token(self) -> None:
         """A member can call another's API without a token, and errors keep their type."""
         one, two = await self.start("one", "two")
         await two.controller.init("shop.example", {"cwd": "/srv/shop"})
@@ -60,12 +60,11 @@ class AskTests(ChannelCase):
         )
         self.assertEqual([fault.key for fault in error.faults], ["name"])
 
-    async def test_itself(self) -> None:
-        """A machine can send requests to itself."""
+    async def test_machine_can_send_requests_to_itself(self) -> None:
         (one,) = await self.start("one")
         self.assertEqual(await one.members.ask("one", "GET", "/api/v1/apps"), {"apps": []})
 
-    async def test_ipv6(self) -> None:
+    async def test_machines_reach_each_other_over_ipv6(self) -> None:
         """Machines reach each other over IPv6, and may join over it."""
         if not has_ipv6():
             raise SkipTest("there is no IPv6 here")
@@ -79,7 +78,7 @@ class AskTests(ChannelCase):
             reactor, one.clock, host="::1", port=port, token=token, machine=two, pin="0" * 64
         )
 
-    async def test_topic(self) -> None:
+    async def test_members_can_call_routes_mounted_under_a_topic(self) -> None:
         """Members can call routes mounted under a topic; a topic can be mounted only once."""
 
         async def checksum(request: WebRequest, app: str) -> bytes:
@@ -95,7 +94,7 @@ class AskTests(ChannelCase):
         error = await self.fails(OodError, one.members.ask("two", "GET", "/cluster/nothing"))
         self.assertEqual(error.code, "no_route")
 
-    async def test_own_tokens(self) -> None:
+    async def test_route_that_checks_tokens_itself_receives_the_local_token(self) -> None:
         """A route that checks tokens itself, like the balancer's, receives the local token."""
 
         async def shown(request: WebRequest) -> bytes:
@@ -106,7 +105,7 @@ class AskTests(ChannelCase):
         two.api.root.mounts = {"services": mount}
         self.assertEqual(await one.members.ask("two", "GET", "/services"), two.token)
 
-    async def test_queries(self) -> None:
+    async def test_paths_and_queries_arrive_unchanged(self) -> None:
         """Paths and queries arrive unchanged, with unsafe characters percent-encoded."""
 
         async def shown(request: WebRequest, name: str) -> bytes:
@@ -120,7 +119,7 @@ class AskTests(ChannelCase):
         told = ["\u00e4", "/cluster/shown/%C3%A4?q=a%20b"]
         self.assertEqual(await one.members.ask("two", "GET", written), told)
 
-    async def test_connections_kept(self) -> None:
+    async def test_sequential_requests_reuse_one_connection(self) -> None:
         """Sequential requests reuse one connection, and concurrent requests all succeed."""
         one, two = await self.start("one", "two")
         for _ in range(5):
@@ -129,7 +128,7 @@ class AskTests(ChannelCase):
         asked = [one.members.ask("two", "GET", "/api/v1/apps") for _ in range(100)]
         self.assertEqual(await gatherResults(asked), [{"apps": []}] * 100)
 
-    async def test_vanished(self) -> None:
+    async def test_both_ends_set_timeouts_to_drop_a_silent_peer(self) -> None:
         """Both ends set TCP timeouts to drop a silent peer, even with data in flight."""
         one, two = await self.start("one", "two")
         await one.members.ask("two", "GET", "/api/v1/apps")
@@ -141,7 +140,7 @@ class AskTests(ChannelCase):
                 self.assertEqual(option(socket.TCP_KEEPIDLE), SILENT_SECONDS // 2)
                 self.assertTrue(sock.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE))
 
-    async def test_away(self) -> None:
+    async def test_stopped_machine_is_named_as_unreachable(self) -> None:
         """A stopped machine is named as unreachable; an unknown one raises NotFoundError."""
         one, two = await self.start("one", "two")
         await one.members.ask("two", "GET", "/api/v1/apps")
@@ -150,14 +149,14 @@ class AskTests(ChannelCase):
         self.assertIn("two can't be reached: Connection refused", error.message)
         await self.fails(NotFoundError, one.members.ask("three", "GET", "/api/v1/apps"))
 
-    async def test_cancelled(self) -> None:
+    async def test_cancelling_while_connecting_raises_only_cancelled_error(self) -> None:
         """Cancelling a request while it is still connecting raises only CancelledError."""
         one, _ = await self.start("one", "two")
         asking = one.members.ask("two", "GET", "/api/v1/apps")
         asking.cancel()
         await self.fails(CancelledError, asking)
 
-    async def test_too_slow(self) -> None:
+    async def test_abandoned_request_is_also_aborted_on_the_server(self) -> None:
         """A request that times out or is cancelled is also aborted on the server."""
         clock = Clock()
         one = self.make("one", clock=clock)
@@ -207,7 +206,7 @@ class ReceiveTests(ChannelCase):
         two.channel.routes.mount("lines", Router([(Route("GET", "/"), self._send)]))
         return one, two
 
-    async def test_follow(self) -> None:
+    async def test_chunks_arrive_as_they_are_sent(self) -> None:
         """Chunks arrive as they are sent, until the sender finishes."""
         one, _ = await self._start()
         got = bytearray()
@@ -219,7 +218,7 @@ class ReceiveTests(ChannelCase):
         self.follower.finish()
         await received
 
-    async def test_back_pressure(self) -> None:
+    async def test_sender_is_paused_while_the_consumer_is_busy(self) -> None:
         """While the consumer is busy with a chunk, no more arrive and the sender is paused."""
         one, _ = await self._start()
         pieces: list[bytes] = []
@@ -245,8 +244,7 @@ class ReceiveTests(ChannelCase):
         await received
         self.assertEqual(b"".join(pieces).count(b"\n"), sent + 1)
 
-    async def test_cancelled(self) -> None:
-        """Cancelling the stream notifies the sender."""
+    async def test_cancelling_the_stream_notifies_the_sender(self) -> None:
         one, _ = await self._start()
         got = bytearray()
         received = one.members.receive("two", "/cluster/lines", got.extend)
@@ -255,7 +253,7 @@ class ReceiveTests(ChannelCase):
         await self.assertFailure(received, CancelledError)
         await self.follower.done
 
-    async def test_taker_fails(self) -> None:
+    async def test_error_in_the_consumer_ends_the_stream(self) -> None:
         """An error in the consumer, such as a full disk, ends the stream and is propagated."""
         one, _ = await self._start()
 
@@ -265,7 +263,7 @@ class ReceiveTests(ChannelCase):
         await self.assertFailure(one.members.receive("two", "/cluster/lines", take), OSError)
         await self.follower.done
 
-    async def test_broken(self) -> None:
+    async def test_connection_lost_mid_stream_is_an_error(self) -> None:
         """A connection lost mid-stream is an error, not a normal end."""
         one, two = await self._start()
         got = bytearray()
@@ -275,8 +273,7 @@ class ReceiveTests(ChannelCase):
         error = await self.fails(UnavailableError, received)
         self.assertIn("the connection to two broke", error.message)
 
-    async def test_refused(self) -> None:
-        """An error response is raised rather than streamed."""
+    async def test_error_response_is_raised_rather_than_streamed(self) -> None:
         one, _ = await self._start()
         got = bytearray()
         received = one.members.receive("two", "/api/v1/apps/other.example", got.extend)
@@ -308,7 +305,7 @@ class JoinTests(ChannelCase):
         error = await self.fails(OodError, self.join(member, token, **options))
         self.assertIn(text, str(error))
 
-    async def test_join(self) -> None:
+    async def test_valid_token_makes_a_machine_a_member(self) -> None:
         """A valid token gives a machine everything it needs to act as a member."""
         (one,) = await self.start("one")
         key = new_key()
@@ -325,7 +322,7 @@ class JoinTests(ChannelCase):
         self.assertEqual(two.members.machines.keys(), {"one", "two"})
         self.assertTrue(two.members.machines["two"].joined)
 
-    async def test_used(self) -> None:
+    async def test_token_cannot_be_reused(self) -> None:
         """A token can be used only once."""
         (one,) = await self.start("one")
         token = await one.invite()
@@ -333,16 +330,14 @@ class JoinTests(ChannelCase):
         await self.refused("the token has already been used", one, token, name="three")
         self.assertEqual(one.members.machines.keys(), {"one", "two"})
 
-    async def test_expired(self) -> None:
-        """An expired token is rejected as expired."""
+    async def test_expired_token_is_rejected_as_expired(self) -> None:
         (one,) = await self.start("one")
         token = await one.invite()
         later = wall_time() + timedelta(hours=26)
         self.patch(invitations, "wall_time", lambda: later)
         await self.refused("the token has expired", one, token, now=lambda: later)
 
-    async def test_wrong(self) -> None:
-        """A malformed token gets a different error from a foreign or mistyped one."""
+    async def test_malformed_and_foreign_tokens_get_different_errors(self) -> None:
         (one,) = await self.start("one")
         token = await one.invite()
         for text in ("", "nonsense", token[:-1], token + "a"):
@@ -353,8 +348,7 @@ class JoinTests(ChannelCase):
             await self.refused("not for the cluster of 127.0.0.1, or was not copied", one, text)
         await self.join(one, f"  {token.upper()}\n")
 
-    async def test_clock(self) -> None:
-        """A machine with a skewed clock is rejected and told the offset."""
+    async def test_machine_with_a_skewed_clock_is_rejected_and_told_the_offset(self) -> None:
         (one,) = await self.start("one")
         token = await one.invite()
         for off, text in (
@@ -364,7 +358,7 @@ class JoinTests(ChannelCase):
             await self.refused(text, one, token, now=lambda off=off: wall_time() + off)
         await self.join(one, token)
 
-    async def test_nonsense(self) -> None:
+    async def test_invalid_machine_record_is_rejected_and_the_token_stays_valid(self) -> None:
         """An invalid machine record is rejected with the reason, and the token stays valid."""
         (one,) = await self.start("one")
         token = await one.invite()
@@ -379,14 +373,14 @@ class JoinTests(ChannelCase):
         self.patch(joining, "JoinRequest", JoinRequest)
         await self.join(one, token)
 
-    async def test_name_taken(self) -> None:
+    async def test_duplicate_name_is_rejected_and_the_token_stays_valid(self) -> None:
         """A duplicate machine name is rejected, and the token stays valid."""
         one, _ = await self.start("one", "two")
         token = await one.invite()
         await self.refused("has a machine two already", one, token)
         await self.join(one, token, "three")
 
-    async def test_welcome_failed(self) -> None:
+    async def test_failed_preparation_leaves_members_and_token_unchanged(self) -> None:
         """If preparing the cluster fails, the member list and the token are unchanged."""
         (one,) = await self.start("one")
         token = await one.invite()
@@ -396,15 +390,14 @@ class JoinTests(ChannelCase):
         self.patch(one, "failure", None)
         await self.join(one, token)
 
-    async def test_not_there(self) -> None:
+    async def test_refused_connection_is_reported(self) -> None:
         """Joining through a machine where ood is not listening reports the refused connection."""
         (one,) = await self.start("one")
         token = await one.invite()
         await one.stop()
         await self.refused("127.0.0.1 can't be reached: Connection refused", one, token)
 
-    async def test_nothing_else(self) -> None:
-        """A token grants access to the join route only."""
+    async def test_token_grants_access_to_the_join_route_only(self) -> None:
         (one,) = await self.start("one")
         token = await one.invite()
         self.patch(joining, "JOIN_PATH", "/api/v1/apps")
@@ -426,8 +419,7 @@ class JoinTests(ChannelCase):
         self.assertEqual(sorted(good for good, _ in results), [False, True])
         self.assertEqual(len(one.members.machines), 3)
 
-    async def test_takes_turns(self) -> None:
-        """A join waits while another machine is changing the membership."""
+    async def test_join_waits_while_another_machine_changes_the_membership(self) -> None:
         (one,) = await self.start("one")
         lease = await self.shared.alone("machines")
         joining = await self.begin_joining(one)
@@ -444,7 +436,7 @@ class JoinTests(ChannelCase):
         await until(lambda: asked)
         return joining
 
-    async def test_stopped(self) -> None:
+    async def test_stopping_during_a_join_leaves_no_machine_half_added(self) -> None:
         """A member that stops during a join does not leave the machine half added."""
         (one,) = await self.start("one")
         lease = await self.shared.alone("machines")

@@ -15,7 +15,7 @@ from tests.model.test_merge import documents
 
 class CodecTests(SynchronousTestCase):
     @given(documents, documents)
-    def test_round_trip(self, first: Document, second: Document) -> None:
+    def test_documents_round_trip_between_codecs(self, first: Document, second: Document) -> None:
         """Documents round-trip between codecs, whatever was decoded before."""
         one, two = DocumentCodec(), DocumentCodec()
         for document in (first, second, first):
@@ -23,8 +23,7 @@ class CodecTests(SynchronousTestCase):
             self.assertEqual(two.decode(content), document)
             self.assertEqual(one.decode(content), document)
 
-    def test_same_objects(self) -> None:
-        """Decoding reuses the objects of unchanged apps."""
+    def test_decoding_reuses_the_objects_of_unchanged_apps(self) -> None:
         one, two = DocumentCodec(), DocumentCodec()
         x, y = App(cwd="/srv", port=1), App(cwd="/srv", port=2, env={"A": "1"})
         known = two.decode(one.encode(Document(apps={"x": x, "y": y})))
@@ -37,14 +36,14 @@ class CodecTests(SynchronousTestCase):
         self.assertIs(two.decode(one.encode(Document(apps={"new": y}))).apps["new"], y)
         self.assertIs(one.decode(one.encode(Document(apps={"x": x}))).apps["x"], x)
 
-    def test_too_large(self) -> None:
+    def test_document_too_large_for_etcd_is_rejected(self) -> None:
         """A document too large for etcd is rejected with a clear error."""
         env = {f"N{one}": os.urandom(50_000).hex() for one in range(30)}
         document = Document(apps={"x": App(env=env)})
         error = self.assertRaises(StoreError, DocumentCodec().encode, document)
         self.assertIn("the configuration is too large for a cluster", error.message)
 
-    def test_unknown(self) -> None:
+    def test_unknown_key_is_named_in_the_error(self) -> None:
         """An unknown key written by a newer ood is named in the error."""
         plain = {"schema": 1, "settings": {"novelty": 1}, "apps": {}, "services": []}
         content = zlib.compress(msgspec.json.encode(plain))

@@ -30,7 +30,7 @@ def machines(found: Document) -> dict[str, tuple[str, ...]]:
 
 
 class OwnAppsTests(SynchronousTestCase):
-    def test_asked(self) -> None:
+    def test_user_must_choose_to_keep_or_remove_local_apps(self) -> None:
         """The user must choose to keep or remove local apps; a witness can only remove them."""
         own = document(blog=App(cwd="/srv/blog", port=3001))
         self.assertIn(
@@ -43,7 +43,7 @@ class OwnAppsTests(SynchronousTestCase):
             check_apps_choice(own, wanted)
         check_apps_choice(Document(), "")
 
-    def test_brought(self) -> None:
+    def test_local_apps_are_pinned_to_the_joining_machine(self) -> None:
         """Local apps are pinned to the joining machine, and a duplicate name is rejected."""
         shared = document(shop=App(cwd="/srv/shop", port=3001))
         both = with_local_apps(
@@ -52,7 +52,7 @@ class OwnAppsTests(SynchronousTestCase):
         self.assertEqual(machines(both), {"shop": (), "blog": ("one",)})
         self.assertRaises(ConflictError, with_local_apps, shared, shared, ONE, root=True)
 
-    def test_ports(self) -> None:
+    def test_conflicting_port_is_reassigned_only_if_ood_chose_it(self) -> None:
         """A conflicting port is reassigned if ood chose it, and rejected if the user did."""
         shared = document(shop=App(port=3001), cart=App(port=3002), old=App(port=80))
         own = document(blog=App(port=3001), wiki=App(port=3003))
@@ -61,7 +61,7 @@ class OwnAppsTests(SynchronousTestCase):
         own = document(blog=App(port=80))
         self.assertRaises(InvalidError, with_local_apps, shared, own, ONE, root=True)
 
-    def test_first(self) -> None:
+    def test_only_portable_apps_run_everywhere_in_a_new_cluster(self) -> None:
         """In a new cluster, only apps that can be copied or need no files run everywhere."""
         here = str(Path(self.mktemp()).absolute())
         own = document(
@@ -77,7 +77,7 @@ class OwnAppsTests(SynchronousTestCase):
         self.assertEqual(everywhere, {"released", "away"})
         self.assertEqual({*found.values()}, {(), ("one",)})
 
-    def test_left(self) -> None:
+    def test_leaving_machine_keeps_the_apps_it_ran(self) -> None:
         """A leaving machine keeps the apps it ran; apps that ran only there stay pinned to it."""
         shared = document(
             everywhere=App(port=3001),

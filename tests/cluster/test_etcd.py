@@ -31,7 +31,7 @@ from tests.support.ports import free_ports
 
 
 class AnswerTests(SynchronousTestCase):
-    def test_incomplete(self) -> None:
+    def test_truncated_response_raises_no_answer_error(self) -> None:
         """A truncated response from an exiting etcd raises NoAnswerError."""
         for answer in (b"", b'{"result":', b"{}"):
             self.assertRaises(NoAnswerError, m.read, answer, m.KeptAliveReply)
@@ -62,7 +62,7 @@ class EtcdCase(TestCase):
 
 
 class OneMember(EtcdCase):
-    async def test_revoked(self) -> None:
+    async def test_revoked_and_foreign_certificates_are_rejected(self) -> None:
         """etcd rejects revoked certificates and certificates from another CA."""
         authority = self.one.identity.shared_authority()
         other = Identity.establish(Path(self.mktemp()), "other", ADDRESS, authority=authority)
@@ -100,7 +100,7 @@ class OneMember(EtcdCase):
         await self.client.close()
         self.assertEqual(self.connections() - before, set())
 
-    async def test_compacted_meanwhile(self) -> None:
+    async def test_mirror_catches_up_after_compaction(self) -> None:
         """A disconnected mirror catches up even if etcd has compacted the missed revisions."""
         gate = Gate(self.one.options.clients_port)
         self.addCleanup(gate.stop)
@@ -160,7 +160,7 @@ class PasswordTests(TestCase):
         command = ["etcdctl", *options, *arguments]
         subprocess.run(command, check=True, capture_output=True, env=environment)
 
-    async def test_password(self) -> None:
+    async def test_client_logs_in_and_renews_an_invalidated_token(self) -> None:
         """The client logs in, renews an invalidated token, and reports a wrong password."""
         good, bad = self.client("root:secret\n"), self.client("root:wrong")
         await patiently(lambda: good.range(b"key"))
@@ -180,7 +180,7 @@ class PasswordTests(TestCase):
 class ThreeMembers(EtcdCase):
     names = ("one", "two", "three")
 
-    async def test_one_hangs(self) -> None:
+    async def test_writes_and_watches_fail_over_if_one_member_hangs(self) -> None:
         """If one member hangs, writes and watches fail over to the others."""
         values = self.etcds.values("one", "one", "two", "three")
         known: dict[bytes, Any] = {}
@@ -195,7 +195,7 @@ class ThreeMembers(EtcdCase):
         finally:
             os.kill(self.one.pid, signal.SIGCONT)
 
-    async def test_no_majority(self) -> None:
+    async def test_lease_is_not_reported_lost_without_a_majority(self) -> None:
         """Renewing a lease without a majority raises UnavailableError, not a lost lease."""
         lease = await self.client.grant(60)
         for name in ("two", "three"):
@@ -220,8 +220,7 @@ class ThreeMembers(EtcdCase):
         self.etcds.values_of("one").client.endpoints = (self.one.url,)
         await until(lambda: not mirror.has_quorum)
 
-    async def test_members(self) -> None:
-        """A removed member no longer counts towards the quorum."""
+    async def test_removed_member_no_longer_counts_towards_the_quorum(self) -> None:
         three = self.etcds.members["three"]
         members = {one.name: one for one in await self.client.members()}
         self.assertEqual({*members}, {*self.names})

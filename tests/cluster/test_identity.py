@@ -38,7 +38,7 @@ class IdentityTests(SynchronousTestCase):
         done = subprocess.run([*command, *files], capture_output=True, text=True, check=False)
         return done.stdout + done.stderr
 
-    def test_files(self) -> None:
+    def test_files_are_private_and_survive_a_restart(self) -> None:
         """The files are owner-only, and a restart loads the same identity."""
         made = self.establish()
         directory = self.directory / "server1"
@@ -47,7 +47,7 @@ class IdentityTests(SynchronousTestCase):
         loaded = self.load()
         self.assertEqual((loaded.certificate, loaded.pin), (made.certificate, made.pin))
 
-    def test_names(self) -> None:
+    def test_certificate_covers_the_name_and_address_of_the_machine(self) -> None:
         """The certificate covers the machine's name and address, and follows an address change."""
         before = self.establish()
         after = self.load("fd00::1")
@@ -58,7 +58,7 @@ class IdentityTests(SynchronousTestCase):
         self.assertIn("fd00::1", addresses)
         self.assertNotIn("10.0.0.1", addresses)
 
-    def test_renewed(self) -> None:
+    def test_machines_keep_trusting_each_other_while_each_renews(self) -> None:
         """Machines keep trusting each other for years while each renews independently."""
         authority = new_authority(START)
         one, other = (self.establish(name, authority=authority) for name in ("server1", "server2"))
@@ -74,7 +74,7 @@ class IdentityTests(SynchronousTestCase):
         self.assertNotEqual(one.authority, first)
         self.assertEqual(one.pin, pin)
 
-    def test_another_authority(self) -> None:
+    def test_machines_trust_each_other_at_every_step_of_a_ca_rollover(self) -> None:
         """Machines trust each other at every step of a CA rollover, even after a crash."""
         old, new = new_authority(START), new_authority(START)
         one, other = (self.establish(name, authority=old) for name in ("server1", "server2"))
@@ -92,7 +92,7 @@ class IdentityTests(SynchronousTestCase):
         self.assertEqual(loaded.shared_authority().key, old.key)
         self.assertIn("OK", self.openssl(loaded, loaded))
 
-    def test_stranger(self) -> None:
+    def test_certificate_from_another_cluster_is_rejected(self) -> None:
         """A certificate from another cluster's CA is rejected, although the CA name matches."""
         one, other = self.establish(), self.establish("server2")
         self.assertNotIn("OK", self.openssl(one, other))
@@ -105,7 +105,7 @@ class IdentityTests(SynchronousTestCase):
         loaded = self.load()
         self.assertIn("OK", self.openssl(loaded, loaded))
 
-    def test_damaged(self) -> None:
+    def test_damaged_file_is_an_error(self) -> None:
         """A damaged file is an error, since a new key would lock the machine out of the cluster."""
         self.establish()
         for name in ("machine.pem", "ca.pem", "ca.key"):

@@ -18,13 +18,13 @@ SERVER = {
 class AddressTests(SynchronousTestCase):
     """Machines with one address, with several, and with none."""
 
-    def test_one(self) -> None:
+    def test_container_networks_are_ignored_and_ipv4_is_preferred(self) -> None:
         """Container networks are ignored, and IPv4 is preferred over IPv6."""
         self.assertEqual(machine_address(None, SERVER), "10.0.0.1")
         self.assertEqual(machine_address("2001:DB8::1", SERVER), "2001:db8::1")
         self.assertEqual(machine_address(None, {"eth0": ["2001:db8::1", "fe80::1"]}), "2001:db8::1")
 
-    def test_several(self) -> None:
+    def test_user_is_asked_if_there_are_several_candidates(self) -> None:
         """With several candidates the user is asked, with each address's interface as a hint."""
         own = {**SERVER, "eth1": ["203.0.113.1"]}
         error = self.assertRaises(QuestionError, machine_address, None, own)
@@ -32,7 +32,7 @@ class AddressTests(SynchronousTestCase):
         choices = [(one.value, one.text) for one in error.choices]
         self.assertEqual(choices, [("10.0.0.1", "eth0"), ("203.0.113.1", "eth1")])
 
-    def test_wrong(self) -> None:
+    def test_host_names_foreign_and_loopback_addresses_are_rejected(self) -> None:
         """Host names, other machines' addresses and loopback addresses are rejected."""
         for wanted in ("server1", "10.0.0.2", "127.0.0.1"):
             error = self.assertRaises(InvalidError, machine_address, wanted, SERVER)
@@ -41,14 +41,13 @@ class AddressTests(SynchronousTestCase):
 
 
 class NameTests(SynchronousTestCase):
-    def test_own(self) -> None:
-        """The default name is the host name without its domain."""
+    def test_default_name_is_the_host_name_without_its_domain(self) -> None:
         self.assertEqual(machine_name(None, "Web-1.example.com"), "web-1")
         self.assertEqual(machine_name("web2", "other"), "web2")
         for wrong in ("", "a b", "-a", "a.b", "a" * 64):
             self.assertRaises(InvalidError, machine_name, wrong, "other")
 
-    def test_member(self) -> None:
+    def test_member_is_a_name_or_address_with_an_optional_port(self) -> None:
         """The member to join through is a name or an address, with an optional port."""
         for text, expected in (
             ("server1", ("server1", 2017)),

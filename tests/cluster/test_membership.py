@@ -41,7 +41,7 @@ class StrangerTests(ChannelCase):
             except (ssl.SSLError, ConnectionError):
                 return b""
 
-    async def test_without_certificate(self) -> None:
+    async def test_client_without_a_certificate_gets_no_answer(self) -> None:
         (one,) = await self.start("one")
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
@@ -55,7 +55,7 @@ class StrangerTests(ChannelCase):
         context.load_cert_chain(other.identity.machine_file)
         self.assertEqual(await deferToThread(self._say, port, context), b"")
 
-    async def test_other_cluster(self) -> None:
+    async def test_request_from_another_cluster_fails_on_the_certificates(self) -> None:
         """A request between machines of different clusters fails on the certificates."""
         (one,) = await self.start("one")
         self.shared, self.authority = SharedValues(), new_authority(wall_time())
@@ -67,7 +67,7 @@ class StrangerTests(ChannelCase):
 
 
 class ListTests(ChannelCase):
-    async def test_removed(self) -> None:
+    async def test_removed_machine_is_cut_off_immediately(self) -> None:
         """All members immediately cut off a removed machine, even in the middle of a stream."""
         one, two, three = await self.start("one", "two", "three")
         followers: list[Follower] = []
@@ -100,8 +100,7 @@ class ListTests(ChannelCase):
             serials = [entry.serial_number for entry in revoked]
             self.assertEqual(serials, [three.identity.certificate.serial_number])
 
-    async def test_comes_back(self) -> None:
-        """A machine that was removed while offline does not add itself back."""
+    async def test_machine_removed_while_offline_does_not_add_itself_back(self) -> None:
         one, two = await self.start("one", "two")
         await two.stop()
         await one.channel.roster.remove("two")
@@ -110,7 +109,7 @@ class ListTests(ChannelCase):
         self.assertEqual(one.members.machines.keys(), {"one"})
         self.assertEqual(two.members.machines.keys(), {"one"})
 
-    async def test_replaced(self) -> None:
+    async def test_new_machine_can_reuse_the_name_and_address_of_a_removed_one(self) -> None:
         """A new machine can reuse a removed machine's name and address; keys tell them apart."""
         one, two = await self.start("one", "two")
         await one.members.ask("two", "GET", APPS)
@@ -127,7 +126,7 @@ class ListTests(ChannelCase):
         self.again(two)
         await self.fails(UnavailableError, one.members.ask("two", "GET", APPS))
 
-    async def test_moved(self) -> None:
+    async def test_requests_follow_a_name_to_its_new_machine(self) -> None:
         """When a name moves to another machine, requests stop going to the old one."""
         one, two = await self.start("one", "two")
         await two.controller.init("old.example", {"cwd": "/srv/old"})
@@ -139,7 +138,7 @@ class ListTests(ChannelCase):
         new.start()
         self.assertEqual(await one.members.ask("two", "GET", APPS), {"apps": []})
 
-    async def test_clocks(self) -> None:
+    async def test_machines_with_clocks_years_apart_can_still_talk(self) -> None:
         """Machines with clocks years apart can still talk, so that the skew can be reported."""
         self.authority = new_authority(wall_time() + timedelta(days=400))
         one, two = self.make("one"), self.make("two", ahead=timedelta(days=800))
@@ -149,7 +148,7 @@ class ListTests(ChannelCase):
         for asks, asked in ((one, "two"), (two, "one")):
             self.assertEqual(await asks.members.ask(asked, "GET", APPS), {"apps": []})
 
-    async def test_answering(self) -> None:
+    async def test_machines_in_contact_with_the_majority_are_tracked(self) -> None:
         """``answering`` tracks the machines in contact with the majority and notifies on change."""
         one, two = await self.start("one", "two")
         self.assertEqual(one.members.answering, {"one", "two"})
@@ -181,7 +180,7 @@ class ListTests(ChannelCase):
 
 
 class RenewalTests(SynchronousTestCase):
-    def test_renewed(self) -> None:
+    def test_new_connections_use_the_renewed_certificate(self) -> None:
         """After renewal, new connections use the new certificate and the roster lists it."""
         clock, shared, directory = Clock(), SharedValues(), Path(self.mktemp()).absolute()
         begun = wall_time()

@@ -34,8 +34,7 @@ class EtcdProcessTests(TestCase):
     async def value(self):
         return await patiently(lambda: self.client.range(b"key"))
 
-    async def test_killed(self):
-        """A killed etcd is restarted with its data."""
+    async def test_killed_etcd_is_restarted_with_its_data(self):
         await self.client.txn([], [{"request_put": {"key": b"key", "value": b"1"}}])
         first = self.pid()
         os.kill(first, signal.SIGKILL)
@@ -43,7 +42,7 @@ class EtcdProcessTests(TestCase):
         self.assertEqual((await self.value()).kvs[0].value, b"1")
         self.assertFalse(psutil.pid_exists(first))
 
-    async def test_adopted(self):
+    async def test_new_service_adopts_the_running_etcd(self):
         """After an upgrade, the new service adopts the running etcd."""
         pid, before = self.pid(), self.etcd.process
         self.etcd.process = self.etcd.new_process()
@@ -64,8 +63,7 @@ class EtcdProcessTests(TestCase):
         await self.value()
         self.assertNotEqual(self.pid(), other.pid)
 
-    async def test_not_collected(self):
-        """An etcd that has exited is restarted even if it is still a zombie."""
+    async def test_exited_etcd_is_restarted_even_if_still_a_zombie(self):
         await self.etcd.process.stopService()
         # Not subprocess.Popen, which reaps its process when it is garbage-collected.
         idle = "import os; print(os.posix_spawnp('true', ['true'], {}), flush=True); input()"
@@ -82,8 +80,7 @@ class EtcdProcessTests(TestCase):
         await self.value()
         self.assertNotEqual(self.pid(), ended)
 
-    async def test_other_options(self):
-        """An etcd that listens on outdated ports is replaced."""
+    async def test_etcd_that_listens_on_outdated_ports_is_replaced(self):
         pid, before = self.pid(), self.etcd.process
         self.etcd.options = Options("one", "127.0.0.1", *free_ports(2))
         _ = before.running = 0  # as after an upgrade
@@ -91,14 +88,12 @@ class EtcdProcessTests(TestCase):
         self.etcd.process.startService()
         await until(lambda: self.pid() != pid)
 
-    async def test_stopped(self):
-        """Stopping the service stops etcd."""
+    async def test_stopping_the_service_stops_etcd(self):
         pid = self.pid()
         await self.etcd.process.stopService()
         self.assertFalse(psutil.pid_exists(pid))
 
-    async def test_lost_data(self):
-        """A machine that has lost its etcd data does not start a new cluster."""
+    async def test_machine_that_lost_its_data_does_not_start_a_new_cluster(self):
         await self.etcd.process.stopService()
         (self.directory / "data" / "member").rename(self.directory / "data" / "lost")
         self.etcd.process = self.etcd.new_process()
@@ -106,8 +101,7 @@ class EtcdProcessTests(TestCase):
         await until(lambda: self.etcd.process.problem)
         self.assertIn("has lost its data", self.etcd.process.problem)
 
-    async def test_damaged(self):
-        """The reported problem includes etcd's own error message."""
+    async def test_problem_includes_the_error_message_of_etcd(self):
         await self.etcd.process.stopService()
         (log,) = (self.directory / "data/member/wal").glob("*.wal")
         log.write_bytes(b"x" * 4096)
@@ -116,7 +110,7 @@ class EtcdProcessTests(TestCase):
         await until(lambda: "ended" in self.etcd.process.problem)
         self.assertRegex(self.etcd.process.problem, r"it has ended \(.*wal.*\); see ")
 
-    async def test_rights(self):
+    async def test_etcd_has_its_own_user_and_cannot_read_other_files(self):
         """Under root, etcd has its own user and group, and can't read the cluster's other files."""
         process = psutil.Process(self.pid())
         if os.geteuid() != 0:
@@ -145,8 +139,7 @@ class EtcdProcessTests(TestCase):
 
 
 class NoEtcd(TestCase):
-    def test_named(self):
-        """The error for a missing etcd says how to install it."""
+    def test_error_for_a_missing_etcd_says_how_to_install_it(self):
         self.patch(os, "environ", {"PATH": "/nowhere"})
         error = self.assertRaises(NoEtcdError, find_program)
         self.assertIn("apt install etcd-server", error.hint)

@@ -38,11 +38,10 @@ class SharedSuite:
     one: Any
     two: Any
 
-    def test_interface(self) -> None:
+    def test_shared_interface_is_provided(self) -> None:
         verifyObject(IShared, self.one)
 
-    async def test_values(self) -> None:
-        """A watcher sees every change under its prefix and no others."""
+    async def test_watcher_sees_every_change_under_its_prefix_and_no_others(self) -> None:
         certs, late = Watched(), Watched()
         self.two.watch("certs/", certs)
         await self.one.put({"certs/a": b"1", "certs/b": b"2", "other": b"3"})
@@ -57,7 +56,7 @@ class SharedSuite:
         await until(lambda: "certs/c" in certs.known)
         self.assertEqual(late.known, {"certs/b": b"4"})
 
-    async def test_alone(self) -> None:
+    async def test_lease_has_one_holder_at_a_time(self) -> None:
         """A lease has one holder at a time, until it is released."""
         first = await self.one.alone("order")
         second, third = self.two.alone("order"), self.one.alone("order")
@@ -70,8 +69,7 @@ class SharedSuite:
         self.assertFalse(first.held)
         self.assertTrue((await second).held)
 
-    async def test_announced(self) -> None:
-        """An announced value exists until it is withdrawn."""
+    async def test_announced_value_exists_until_it_is_withdrawn(self) -> None:
         seen = Watched()
         self.one.watch("here/", seen)
         remove = self.two.announce("here/two", b"2")
@@ -105,7 +103,7 @@ class EtcdTests(SharedSuite, TestCase):
         self.one = Shared(self.etcds.values("one"))
         self.two = Shared(self.etcds.values("two"))
 
-    async def test_members_alone_can_read(self) -> None:
+    async def test_values_are_encrypted_and_bound_to_their_key(self) -> None:
         """Values are encrypted in etcd and can't be moved to another key."""
         await self.one.put({"a": b"the secret"})
         client = self.etcds.client()
@@ -115,7 +113,7 @@ class EtcdTests(SharedSuite, TestCase):
         read: Any = await self.assertFailure(self.two.read("b"), Exception)
         self.assertIn("can't be read with this cluster's key", str(read))
 
-    async def test_machine_ends(self) -> None:
+    async def test_stopped_machine_loses_its_leases_and_announcements(self) -> None:
         """When a machine stops, its leases pass to others and its announcements disappear."""
         seen = Watched()
         self.one.watch("here/", seen)
@@ -127,7 +125,7 @@ class EtcdTests(SharedSuite, TestCase):
         self.assertTrue((await again).held)
         await until(lambda: not seen.known)
 
-    async def test_majority_lost(self) -> None:
+    async def test_machine_that_loses_the_majority_loses_its_leases(self) -> None:
         """A machine that loses the majority loses its leases and notifies subscribers."""
         told: list[bool] = []
         lease = await self.one.alone("order")
@@ -143,7 +141,7 @@ class EtcdTests(SharedSuite, TestCase):
         self.assertTrue((await self.two.alone("order")).held)
         self.assertEqual(told, [False, True])
 
-    async def test_unexpected(self) -> None:
+    async def test_announcements_and_watches_resume_after_an_exception(self) -> None:
         """Announcements and watches resume after an unexpected exception."""
         client: Any = self.etcds.client()
         failed: list[str] = []

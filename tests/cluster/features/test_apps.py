@@ -37,8 +37,7 @@ def copies(machine: AppMachine) -> list[str]:
 class DeployTests(AppsCase):
     """A release is built on one machine and runs on all or none."""
 
-    async def test_everywhere(self) -> None:
-        """A deploy or rollback returns once every machine runs the release."""
+    async def test_deploy_returns_once_every_machine_runs_the_release(self) -> None:
         machines = await self.begin("a", "b", "c")
         first = await self.shop(machines[0])
         self.assertEqual(running(*machines), {first})
@@ -51,7 +50,7 @@ class DeployTests(AppsCase):
         await machines[1].controller.rollback("shop", None)
         self.assertEqual((running(*machines), self.release()), ({first}, first))
 
-    async def test_writes(self) -> None:
+    async def test_app_that_writes_to_its_directory_is_pinned_to_its_machine(self) -> None:
         """An app that writes to its own directory on first run is pinned to that machine."""
         one, two = await self.begin("a", "b")
         one.data.wrote = Written(shared=("notes.db",))
@@ -64,7 +63,7 @@ class DeployTests(AppsCase):
         await self.deploy(one)
         self.assertEqual(running(one, two), {self.release()})
 
-    async def test_bad(self) -> None:
+    async def test_failure_on_one_machine_rolls_back_the_earlier_ones(self) -> None:
         """A failure on one machine rolls back the earlier ones and never reaches the document."""
         machines = one, two, three = await self.begin("a", "b", "c")
         first = await self.shop(one)
@@ -79,7 +78,7 @@ class DeployTests(AppsCase):
         self.assertEqual({*named}, set())
         await until(lambda: all(copies(machine) == [first] for machine in machines))
 
-    async def test_away(self) -> None:
+    async def test_offline_machine_catches_up_when_it_returns(self) -> None:
         """An offline machine is reported, and catches up when it returns."""
         one, two = await self.begin("a", "b")
         first = await self.shop(one)
@@ -92,7 +91,7 @@ class DeployTests(AppsCase):
         await until(lambda: running(again) == {self.release()})
         self.assertEqual(again.program().history, [self.release()])
 
-    async def test_pruned(self) -> None:
+    async def test_old_releases_are_pruned_everywhere(self) -> None:
         """Old releases are pruned everywhere; an offline machine prunes when it returns."""
         self.patch(core, "RELEASES_KEPT", 2)
         one, two = await self.begin("a", "b")
@@ -107,7 +106,7 @@ class DeployTests(AppsCase):
         again = self.restarted(two)
         await until(lambda: copies(again) == kept)
 
-    async def test_commander_gone(self) -> None:
+    async def test_others_roll_back_if_the_deploying_machine_dies(self) -> None:
         """If the deploying machine dies before committing, the others roll back."""
         one, two, three = await self.begin("a", "b", "c")
         first = await self.shop(one)
@@ -146,16 +145,14 @@ class AwayTests(AppsCase):
         await until(lambda: "b" not in one.member.members.answering)
         return one, two
 
-    async def test_restart(self) -> None:
-        """A missed restart is carried out once."""
+    async def test_missed_restart_is_carried_out_once(self) -> None:
         one, two = await self.begin_two()
         await one.controller.restart("shop")
         again = self.restarted(two)
         await until(lambda: again.program().history == [self.release()] * 2)
         await until(lambda: not [key for key in self.shared.values if key.startswith("later/")])
 
-    async def test_purge(self) -> None:
-        """A missed purge removes the app's files."""
+    async def test_missed_purge_removes_the_files_of_the_app(self) -> None:
         one, two = await self.begin_two()
         await one.controller.delete("shop", purge=True)
         files = two.home / "apps" / "shop"
@@ -163,7 +160,7 @@ class AwayTests(AppsCase):
         self.restarted(two)
         await until(lambda: not files.exists())
 
-    async def test_no_majority(self) -> None:
+    async def test_machine_without_a_majority_refuses_to_build(self) -> None:
         """A machine without a majority refuses to build a release it could not commit."""
         one, _ = await self.begin_two()
         self.shared.majority = False
@@ -175,15 +172,13 @@ class AwayTests(AppsCase):
 class PlaceTests(AppsCase):
     """App placement, and what each machine receives."""
 
-    async def test_signal(self) -> None:
-        """A signal reaches the workers on all machines."""
+    async def test_signal_reaches_the_workers_on_all_machines(self) -> None:
         both = await self.begin("a", "b")
         await self.shop(both[0])
         await both[1].controller.send_signal("shop", "SIGUSR2")
         self.assertEqual([one.program().signals for one in both], [["SIGUSR2"]] * 2)
 
-    async def test_cache(self) -> None:
-        """Clearing the cache on one machine clears it on all."""
+    async def test_clearing_the_cache_on_one_machine_clears_it_on_all(self) -> None:
         both = await self.begin("a", "b")
         await self.shop(both[0])
         self.assertIn(
@@ -196,8 +191,7 @@ class PlaceTests(AppsCase):
     def clear(self, machine: AppMachine) -> Deferred[AppStatus]:
         return machine.controller.clear_cache("shop", "/news")
 
-    async def test_own_files(self) -> None:
-        """An app without a release runs on the machine that has its files."""
+    async def test_app_without_a_release_runs_where_its_files_are(self) -> None:
         one, two = await self.begin("a", "b")
         values = {"cwd": str(self.site), "script": "server.js", "user": "nobody"}
         await two.controller.init("own", values)
@@ -223,7 +217,7 @@ class PlaceTests(AppsCase):
         await one.controller.configure("shop", {"machines": None})
         await until(lambda: running(one, two) == {self.release()})
 
-    async def test_written_elsewhere(self) -> None:
+    async def test_written_path_is_kept_across_releases_on_all_machines(self) -> None:
         """A path that the app wrote to on one machine is kept across releases on all machines."""
         one, two = await self.begin("a", "b")
         await self.shop(one)
@@ -233,7 +227,7 @@ class PlaceTests(AppsCase):
         for machine in (one, two):
             self.assertEqual(machine.data.shared[self.release()], ("uploads",))
 
-    async def test_joins(self) -> None:
+    async def test_machine_that_joins_later_fetches_the_release(self) -> None:
         """A machine that joins later fetches the release and reports trouble until it has it."""
         (one,) = await self.begin("a")
         first = await self.shop(one)
@@ -246,8 +240,7 @@ class PlaceTests(AppsCase):
         await until(lambda: running(one, late) == {first})
         self.assertEqual(late.controller.machines.trouble("shop"), ())
 
-    async def test_users(self) -> None:
-        """A machine creates missing users only if ood created them elsewhere."""
+    async def test_missing_users_are_created_only_if_ood_created_them_elsewhere(self) -> None:
         data = MemoryAppData()
         parts = SimpleNamespace(data=data, nodes=MemoryNodeVersions())
         releases = SimpleNamespace(has=lambda _name, _release: False)
@@ -257,7 +250,7 @@ class PlaceTests(AppsCase):
             await self.fails(WorkerError, needs.provision("shop", app))
             self.assertEqual(data.users, {"shop": "ood-nobody-has-this"})
 
-    async def test_damaged_copy(self) -> None:
+    async def test_corrupt_archive_is_fetched_from_another_machine(self) -> None:
         """A corrupt release archive is detected, and fetched from another machine."""
         one, two = await self.begin("a", "b")
         first = await self.shop(one)
@@ -274,7 +267,7 @@ class PlaceTests(AppsCase):
         await one.controller.start("shop")
         self.assertEqual(running(late), {first})
 
-    async def test_other_processor(self) -> None:
+    async def test_machine_that_cannot_run_a_release_gets_no_copy(self) -> None:
         """A machine that can't run a release is named in the output and gets no copy."""
         one, two = await self.begin("a", "b")
         first = await self.shop(one)
@@ -292,7 +285,7 @@ class PlaceTests(AppsCase):
         self.assertEqual((running(one), running(two)), ({self.release()}, {None}))
         self.assertEqual(copies(two), [first])
 
-    async def test_purged(self) -> None:
+    async def test_purging_an_app_removes_it_from_every_machine(self) -> None:
         """Purging an app removes it from every machine and from the shared values."""
         one, two = await self.begin("a", "b")
         await self.shop(one)

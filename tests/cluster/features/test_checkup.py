@@ -25,7 +25,7 @@ class CheckupTests(SeenCase):
             directory = machine.home / CLUSTER_DIRECTORY
             Identity.establish(directory, machine.name, f"10.0.0.{number}")
 
-    def test_every_machine(self) -> None:
+    def test_machines_report_certificate_expiry_and_addresses(self) -> None:
         """Machines that respond report their certificate's expiry and their addresses."""
         self.three.hangs = True
         here, there, silent = self.ask(self.one, "/machines")["machines"]
@@ -35,7 +35,7 @@ class CheckupTests(SeenCase):
         self.assertFalse(silent["answers"])
         self.assertNotIn("time", silent)
 
-    def test_clock(self) -> None:
+    def test_clock_skew_is_measured_against_the_midpoint_of_the_request(self) -> None:
         """Clock skew is measured against the midpoint between request and response."""
         times = iter([NOON, NOON + timedelta(seconds=2)])
 

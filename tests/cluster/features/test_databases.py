@@ -112,7 +112,7 @@ class DatabasesTests(ChannelCase):
     def port(self) -> int:
         return int(self.databases["two"].placeholders("shop")["{lines.port}"])
 
-    async def test_reached(self) -> None:
+    async def test_site_reaches_a_remote_database_through_a_local_port(self) -> None:
         """A site reaches a remote database through a local port that survives restarts."""
         one, two = await self.begin()
         await self.databases["one"].keep("shop", self.login)
@@ -144,7 +144,7 @@ class DatabasesTests(ChannelCase):
         await self.databases["one"].remove("shop")
         self.assertEqual(self.databases["two"].placeholders("shop"), {})
 
-    async def test_taken_port(self) -> None:
+    async def test_taken_port_is_replaced_by_a_new_one(self) -> None:
         """If the port is taken while ood is down, ood starts and forwards from a new port."""
         _, two = await self.begin()
         await self.databases["one"].keep("shop", self.login)
@@ -158,8 +158,7 @@ class DatabasesTests(ChannelCase):
             await until(lambda: len(two.members.answering) == 2)
             self.assertEqual(await deferToThread(talk, self.port(), 1), 1)
 
-    async def test_other_user(self) -> None:
-        """Only the site's user can connect to the forwarded port."""
+    async def test_only_the_user_of_the_site_can_connect_to_the_port(self) -> None:
         if os.geteuid() != 0:
             raise SkipTest("needs root")
         await self.begin()

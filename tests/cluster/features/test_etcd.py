@@ -11,7 +11,7 @@ ONE, TWO, THREE = (Machine(name=f"server{n}", address=f"10.0.0.{n}") for n in (1
 
 
 class EndpointsTests(SynchronousTestCase):
-    def test_own_first(self) -> None:
+    def test_machine_tries_its_own_etcd_first(self) -> None:
         """A machine tries its own etcd first, then the others'."""
         machines = {one.name: one for one in (ONE, TWO, THREE)}
         self.assertEqual(
@@ -19,7 +19,7 @@ class EndpointsTests(SynchronousTestCase):
             ("https://10.0.0.2:2018", "https://10.0.0.1:2018", "https://10.0.0.3:2018"),
         )
 
-    def test_removed(self) -> None:
+    def test_removed_machine_does_not_fall_back_to_the_others(self) -> None:
         """A machine that has been removed does not fall back to the others' etcd."""
         machines = {one.name: one for one in (ONE, THREE)}
         self.assertEqual(endpoints(TWO, machines), ("https://10.0.0.2:2018",))

@@ -48,7 +48,7 @@ class FollowingTests(SynchronousTestCase):
         )
         self.background.run("following", following.run())
 
-    def test_again(self) -> None:
+    def test_follower_reports_a_loss_once_and_reconnects(self) -> None:
         """The follower abandons the request, reports the loss once, and later reconnects."""
         self.others.there = False
         self.others.changed()
@@ -59,7 +59,6 @@ class FollowingTests(SynchronousTestCase):
         self.clock.advance(RECONNECT_SECONDS)
         self.assertEqual((len(self.gone), len(self.others.begun)), (1, 2))
 
-    def test_end(self) -> None:
-        """Stopping the follower logs no error."""
+    def test_stopping_the_follower_logs_no_error(self) -> None:
         self.successResultOf(self.background.stop())
         self.assertEqual(self.flushLoggedErrors(), [])

@@ -24,8 +24,7 @@ class DocumentTests(SeenCase):
             for name, one in value.items():
                 self.check(one, schema["properties"][name], f"{path}/{name}")
 
-    def test_answers_match(self) -> None:
-        """Responses have exactly the documented properties."""
+    def test_responses_have_exactly_the_documented_properties(self) -> None:
         self.schemas = openapi_document()["components"]["schemas"]
         for machine in self.cluster.machines:
             Identity.establish(machine.home / CLUSTER_DIRECTORY, machine.name, "10.0.0.1")

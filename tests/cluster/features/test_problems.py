@@ -30,7 +30,7 @@ class ProblemTests(SeenCase):
         self.cluster.clock.advance(problems.CHECK_SECONDS)
         return self.ask(self.one, "/apps")["machines"][1]["troubles"]
 
-    def test_lasting(self) -> None:
+    def test_persistent_problem_shows_on_other_machines_until_it_clears(self) -> None:
         """A persistent problem shows on other machines and in events until it clears."""
         self.found.append(TEXT)
         self.assertEqual([self.told(), self.told(), self.told()], [[], [TEXT], [TEXT]])
@@ -40,7 +40,7 @@ class ProblemTests(SeenCase):
         self.assertEqual(events[0], ("errored", f"server2: {TEXT}"))
         self.assertEqual([kind for kind, _ in events], ["errored", "recovered"])
 
-    def test_status(self) -> None:
+    def test_cluster_status_includes_the_problems_of_each_machine(self) -> None:
         """The cluster status polls each machine and includes its problems."""
         self.found.append(TEXT)
         self.told()
@@ -59,7 +59,7 @@ class ProblemTests(SeenCase):
             [(True, ()), (True, (TEXT,)), (False, ())],
         )
 
-    def test_stopped(self) -> None:
+    def test_shutdown_cancels_a_request(self) -> None:
         """A request interrupted by shutdown raises CancelledError, which the API ignores."""
         self.patch(self.cluster.members[0], "ask", lambda *_, **__: fail(CancelledError()))
         self.three.hangs = True

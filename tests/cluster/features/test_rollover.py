@@ -43,7 +43,7 @@ class RolloverTests(ChannelCase):
         rollover.setServiceParent(member.service)
         return rollover, etcd
 
-    async def test_replaced(self) -> None:
+    async def test_all_machines_trust_the_new_ca_before_any_uses_it(self) -> None:
         """All machines trust the new CA before any uses it; an offline machine catches up."""
         one, two, away, gone = await self.start("one", "two", "away", "gone")
         (rollover, etcd), (_, other) = self.add(one), self.add(two)

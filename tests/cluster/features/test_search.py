@@ -58,7 +58,7 @@ class SearchTests(TestCase):
         found = json.loads(await search.everywhere(Request(query), "shop"))
         return [(line["machine"], line["text"]) for line in found["lines"]]
 
-    async def test_filters(self) -> None:
+    async def test_each_filter_applies_and_results_are_merged_by_time(self) -> None:
         """Each CLI filter applies to the search, and results are merged by time."""
         here = [("server1", f"line {at}") for at in range(5)]
         other = ("server2", "elsewhere")
@@ -77,7 +77,7 @@ class SearchTests(TestCase):
         ):
             self.assertEqual(await self.search(which.query(lines)), expected, which)
 
-    def test_times(self) -> None:
+    def test_spellings_of_a_time_select_the_same_lines(self) -> None:
         """A time without milliseconds, or with an offset, selects the same lines."""
         for time in ("2026-01-02T03:00:02Z", "2026-01-02T04:00:02+01:00"):
             wanted = parse_search(Request({"since": time, "until": time}))
@@ -85,8 +85,7 @@ class SearchTests(TestCase):
         self.assertEqual(parse_search(Request({"since": "2026-01-02"})).since, "2026-01-02")
         self.assertRaises(InvalidError, parse_search, Request({"since": "yesterday"}))
 
-    async def test_refused(self) -> None:
-        """An invalid pattern or line count is rejected."""
+    async def test_invalid_pattern_or_line_count_is_rejected(self) -> None:
         for query in ({"lines": "5", "grep": "("}, {"lines": "0"}, {"lines": "x"}):
             with self.assertRaises(InvalidError):
                 await self.search(query)

@@ -24,7 +24,7 @@ class StateTests(SeenCase):
         machines = self.ask(machine or self.one, "/apps/shop")["machines"]
         return {one["name"]: (one["state"], one["online"], one["wanted"]) for one in machines}
 
-    def test_every_machine(self) -> None:
+    def test_app_status_is_aggregated_over_all_machines(self) -> None:
         """An app's status is aggregated over all machines, whichever one is asked."""
         for machine in (self.one, self.three):
             [app] = self.ask(machine, "/apps")["apps"]
@@ -36,8 +36,7 @@ class StateTests(SeenCase):
             self.there(), dict.fromkeys(("server1", "server2", "server3"), ("online", 2, 2))
         )
 
-    def test_trouble(self) -> None:
-        """Trouble is prefixed with the machine's name unless all machines have it."""
+    def test_trouble_names_the_machine_unless_all_have_it(self) -> None:
         self.two.controller.trouble = ("its port is taken",)
         self.assertEqual(
             self.ask(self.one, "/apps/shop")["trouble"], ["server2: its port is taken"]
@@ -46,13 +45,12 @@ class StateTests(SeenCase):
             machine.controller.trouble = ("its port is taken",)
         self.assertEqual(self.ask(self.one, "/apps/shop")["trouble"], ["its port is taken"])
 
-    def test_worst(self) -> None:
-        """An app that is stopped on any machine is not reported as online."""
+    def test_app_stopped_on_any_machine_is_not_reported_as_online(self) -> None:
         self.successResultOf(self.two.controller.stop("shop"))
         self.assertEqual(self.ask(self.one, "/apps/shop")["state"], "stopped")
         self.assertEqual(self.there()["server2"], ("stopped", 0, 0))
 
-    def test_some_machines(self) -> None:
+    def test_pinned_app_takes_its_state_from_its_machines_only(self) -> None:
         """An app pinned to some machines takes its state from those machines only."""
         for machine in self.cluster.machines:
             self.successResultOf(machine.controller.configure("shop", {"machines": ["server2"]}))
@@ -63,7 +61,7 @@ class StateTests(SeenCase):
         self.cluster.members[0].away("server2")
         self.assertEqual(self.ask(self.one, "/apps/shop")["state"], "unknown")
 
-    def test_hanging(self) -> None:
+    def test_hung_machine_is_skipped_until_the_backoff_ends(self) -> None:
         """A hung machine is marked as not answering and skipped until the backoff ends."""
         self.two.hangs = True
         asked = self.cluster.members[0].asked
@@ -78,27 +76,25 @@ class StateTests(SeenCase):
         self.cluster.clock.advance(BACKOFF_SECONDS)
         self.assertEqual(self.there()["server2"], ("online", 2, 2))
 
-    def test_away(self) -> None:
-        """A machine that the majority considers down is not queried."""
+    def test_machine_that_is_considered_down_is_not_queried(self) -> None:
         self.cluster.members[0].away("server3")
         asked = self.cluster.members[0].asked
         asked.clear()
         self.assertEqual(self.there()["server3"], ("unknown", 0, 0))
         self.assertNotIn("server3", [name for name, _ in asked])
 
-    def test_no_majority(self) -> None:
-        """The response says whether the cluster has a majority."""
+    def test_response_says_whether_the_cluster_has_a_majority(self) -> None:
         self.assertTrue(self.ask(self.one, "/apps")["majority"])
         self.cluster.shared.majority = False
         self.assertFalse(self.ask(self.one, "/apps")["majority"])
 
-    def test_unknown_app(self) -> None:
+    def test_app_is_not_found_only_if_this_machine_does_not_know_it(self) -> None:
         """An unknown app gets 404, but an app that only this machine knows so far is shown."""
         self.assertEqual(self.send(self.one, "/apps/none")[1].code, 404)
         self.add(self.one, "new")
         self.assertEqual(self.ask(self.one, "/apps/new")["wanted"], 2)
 
-    def test_stream(self) -> None:
+    def test_status_stream_covers_all_machines(self) -> None:
         """The status stream covers all machines and reports one that stops answering."""
         reader = self.read(self.one, "/events?kinds=status")
         self.assertIn('"wanted":6', reader.text())
@@ -108,7 +104,7 @@ class StateTests(SeenCase):
         self.assertIn('"name":"server3","state":"unknown"', change)
         self.assertIn('"answers":false', change)
 
-    def test_single_machine(self) -> None:
+    def test_stream_lists_a_lone_machine_too(self) -> None:
         """The stream lists a lone machine too, since the web UI invites others from there."""
         for name in ("server2", "server3"):
             del self.cluster.members[0].machines[name]
@@ -117,7 +113,7 @@ class StateTests(SeenCase):
 
 
 class MetricsTests(SeenCase):
-    def test_metrics(self) -> None:
+    def test_metrics_cover_own_apps_and_the_health_of_the_cluster(self) -> None:
         """Metrics cover the machine's own apps and the health of the cluster."""
         self.cluster.members[0].away("server3")
         stub = StubTreq(self.one.api.root)
@@ -140,7 +136,7 @@ class MetricsTests(SeenCase):
 class PastTests(SeenCase):
     """Deaths, history and events."""
 
-    def test_deaths(self) -> None:
+    def test_deaths_from_all_machines_are_sorted_and_labelled(self) -> None:
         """Deaths from all machines are sorted by time and labelled with their machine."""
         self.one.controller.dead = DeathList(deaths=(death(5), death(1)))
         self.two.controller.dead = DeathList(deaths=(death(3),), pattern="all at noon")
@@ -149,16 +145,14 @@ class PastTests(SeenCase):
         self.assertEqual(machines, ["server1", "server2", "server1"])
         self.assertEqual(found["pattern"], "server2: all at noon")
 
-    def test_history(self) -> None:
-        """Request rates from all machines are summed per timestamp."""
+    def test_request_rates_from_all_machines_are_summed_per_timestamp(self) -> None:
         self.one.history.requests = {60: 1.0, 120: 2.0}
         self.two.history.requests = {120: 5.0}
         points = self.ask(self.one, "/apps/shop/history?hours=1")["points"]
         told = [(one["time"], one["requestsPerSecond"], one["latencyP95Ms"]) for one in points]
         self.assertEqual(told, [(60, 1.0, 1.0), (120, 7.0, 5.0)])
 
-    def test_events(self) -> None:
-        """An event on one machine appears exactly once in another machine's stream."""
+    def test_event_appears_exactly_once_on_another_machine(self) -> None:
         reader = self.read(self.one, "/events?kinds=deploy")
         self.two.events.publish("deploy", "shop runs r1", "shop")
         self.one.events.publish("deploy", "shop runs r2", "shop")
@@ -167,7 +161,7 @@ class PastTests(SeenCase):
         self.assertEqual(text.count("shop runs r2"), 1)
         self.assertIn('"machine":"server2"', text)
 
-    def test_shared_events(self) -> None:
+    def test_change_to_shared_state_is_reported_once(self) -> None:
         """A change to shared state is reported once, although every machine publishes it."""
         reader = self.read(self.one, "/events?kinds=configured")
         for machine in self.cluster.machines:
@@ -187,16 +181,14 @@ class LogTests(SeenCase):
         time = f"2026-01-02T03:04:{second:02}.000Z"
         lines.append(LogLine(time=time, instance=0, stream="out", text=text))
 
-    def test_last_lines(self) -> None:
-        """The log tail holds the most recent lines across all machines."""
+    def test_tail_holds_the_most_recent_lines_across_all_machines(self) -> None:
         self.log(self.one, 1, "first")
         self.log(self.two, 2, "second")
         self.log(self.one, 3, "third")
         lines = self.ask(self.three, "/apps/shop/log?lines=2")["lines"]
         self.assertEqual(self.texts(lines), [("server2", "second"), ("server1", "third")])
 
-    def test_follow(self) -> None:
-        """Following a log yields lines from all machines without duplicates."""
+    def test_following_yields_lines_from_all_machines_without_duplicates(self) -> None:
         for second, machine in enumerate(self.cluster.machines):
             self.log(machine, second, f"old {machine.name}")
         reader = self.read(self.one, "/apps/shop/log?follow=true&lines=2")
@@ -208,8 +200,7 @@ class LogTests(SeenCase):
         self.assertEqual(texts[:2], expected)
         self.assertEqual(sorted(texts[2:]), [(one.name, "new") for one in self.cluster.machines])
 
-    def test_stop(self) -> None:
-        """Stopping the service ends all log and event streams."""
+    def test_stopping_the_service_ends_all_log_and_event_streams(self) -> None:
         readers = [self.read(self.one, path) for path in ("/apps/shop/log?follow=true", "/events")]
         self.one.service.stopService()
         for reader in readers:

@@ -81,7 +81,7 @@ class VisitorsTests(SynchronousTestCase):
         assert state is not None
         return state
 
-    def test_everybody_knows(self) -> None:
+    def test_all_machines_share_keys_and_know_who_serves_which_app(self) -> None:
         """All machines have the same keys and know which machine serves which app."""
         one, two = self.state("one"), self.state("two")
         self.assertEqual((one.certificate, one.machines), (two.certificate, two.machines))
