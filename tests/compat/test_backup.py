@@ -74,7 +74,7 @@ class BackupTests(RestoredCase):
         kept = f"{PLACE}/example/home/apps/{app}"
         self.machine.shell("sh", "-c", f"chown -R {uid}:{uid} {kept}/data {kept}/releases/*/")
 
-    def test_new_machine(self) -> None:
+    def test_every_app_runs_again_or_says_how_to_bring_it_back(self) -> None:
         """Every app runs again, or its status has the command that brings it back."""
         machine = self.machine
         self.run_as("shop.example", "ann", 4321)
@@ -113,7 +113,7 @@ class MemberTests(RestoredCase):
     archive = "member.tar.xz"
     programs = ("node", "etcd")
 
-    def test_alone(self) -> None:
+    def test_lone_member_runs_its_sites_and_can_leave(self) -> None:
         """The member runs its sites and etcd, waits for a majority, and can leave."""
         machine = self.machine
         machine.shell("ip", "address", "add", "10.97.0.1/24", "dev", "eth0")

@@ -29,7 +29,7 @@ class CommandTests(CliCase):
             Path(name).write_text("{}")
             self.addCleanup(Path(name).unlink)
 
-    def test_command_lines(self) -> None:
+    def test_each_command_still_accepts_its_released_arguments(self) -> None:
         """Each command still accepts its released arguments and options, in both spellings."""
         understood: list[str] = []
 

@@ -76,7 +76,7 @@ class HomeTests(SynchronousTestCase):
         assert certificate is not None
         return status, hashlib.sha256(certificate).hexdigest()
 
-    def test_home(self) -> None:
+    def test_released_home_loads_is_served_and_can_be_changed(self) -> None:
         """Everything in the home loads, is served, and can be changed."""
         self.check_apps()
         self.check_records()
@@ -154,8 +154,7 @@ class HomeTests(SynchronousTestCase):
 
 
 class RaftTests(TestCase):
-    async def test_log(self) -> None:
-        """A Raft node recovers every value from the old log."""
+    async def test_node_recovers_every_value_from_the_old_log(self) -> None:
         sys.path.insert(0, str(ROOT / "examples" / "raft-kv"))
         self.addCleanup(sys.path.pop, 0)
         from machine import KeyValue

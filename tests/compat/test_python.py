@@ -9,7 +9,7 @@ from tests.compat.surface import arguments, released, resolve, takes
 
 
 class PythonTests(SynchronousTestCase):
-    def test_names(self) -> None:
+    def test_released_calls_are_still_accepted(self) -> None:
         """Each function and class still accepts every call that used to work."""
         for line in released("python.txt"):
             name, called, wanted = line.removesuffix(")").partition("(")

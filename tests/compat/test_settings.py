@@ -21,7 +21,7 @@ BASES: dict[str, dict[str, Any]] = {
 
 
 class SettingsTests(SynchronousTestCase):
-    def test_values(self) -> None:
+    def test_each_released_value_is_stored_as_before(self) -> None:
         """Each released value is stored as before; former defaults need only be accepted."""
         for table, keys in json.loads("\n".join(released("settings.json"))).items():
             for key, values in keys.items():
