@@ -41,7 +41,7 @@ class BuildsTests(SynchronousTestCase):
         order = Order(source="https://ann:secret@git.example/shop.git", ref="main")
         return self.builds.record(app, order, self.told.append, work), gate
 
-    def test_success(self) -> None:
+    def test_late_follower_gets_the_output_from_the_start(self) -> None:
         """A late follower gets the output from the start, and sees the build end."""
         result, gate = self.begin("shop", "added 3 packages")
         (build,) = self.builds.present()
@@ -59,7 +59,7 @@ class BuildsTests(SynchronousTestCase):
         *_, last = again.follow("shop", build.name, heard.append).splitlines()
         self.assertEqual(json.loads(last)["release"], RELEASE)
 
-    def test_failure(self) -> None:
+    def test_failed_build_is_listed_until_dismissed(self) -> None:
         """The failed build of an app that was never created is listed until dismissed."""
         for error, state in (
             (WorkerError("it died", "see above", ("ENOENT",)), "failed"),
@@ -75,7 +75,7 @@ class BuildsTests(SynchronousTestCase):
         self.builds.dismiss("shop", build.name)
         self.assertEqual((self.builds.present(), self.builds.listed("shop")), ([], [first]))
 
-    def test_cancelled(self) -> None:
+    def test_dismissing_a_running_build_cancels_it(self) -> None:
         """Dismissing a running build cancels it and keeps its record."""
         result, _ = self.begin()
         self.builds.dismiss("shop", self.builds.present()[0].name)
@@ -83,13 +83,12 @@ class BuildsTests(SynchronousTestCase):
         self.assertEqual(self.builds.present(), [])
         self.assertEqual([build.state for build in self.builds.listed("shop")], ["cancelled"])
 
-    def test_lost(self) -> None:
-        """A build that was running when ood was killed is reported as failed."""
+    def test_build_interrupted_by_a_kill_is_reported_as_failed(self) -> None:
         self.begin()
         (build,) = Builds(self.place, self.apps.__contains__).listed("shop")
         self.assertEqual((build.state, build.reason), ("failed", "ood exited during the build"))
 
-    def test_kept(self) -> None:
+    def test_oldest_builds_are_pruned(self) -> None:
         """The oldest builds are pruned, and names can't escape the directory."""
         for _ in range(BUILDS_KEPT + 2):
             self.begin()[1].callback(None)

@@ -27,7 +27,7 @@ class ConfiguredTests(SynchronousTestCase):
         self.assertLessEqual({event.kind for event in self.told}, {"configured"})
         return [(one.app, one.data["what"], one.data["keys"]) for one in self.told]
 
-    def test_apps(self) -> None:
+    def test_each_changed_app_gets_one_event_with_the_changed_keys(self) -> None:
         """Each added, removed or changed app gets one event with the changed keys."""
         apps = dict(self.document.apps)
         apps["shop"] = msgspec.structs.replace(apps["shop"], env={"KEY": "s3cret"}, instances=2)
@@ -38,13 +38,11 @@ class ConfiguredTests(SynchronousTestCase):
         self.assertEqual(self.change(apps={}), [("api", "removed", []), ("shop", "removed", [])])
         self.assertEqual(self.change(apps={}), [])
 
-    def test_started(self) -> None:
-        """Setting ``running`` is worded as "was started"."""
+    def test_setting_running_is_worded_as_started(self) -> None:
         shop = msgspec.structs.replace(self.document.apps["shop"], running=True)
         self.assertEqual(self.change(apps={"shop": shop}), [("shop", "changed", ["running"])])
         self.assertEqual(self.told[0].text, "shop was started")
 
-    def test_settings(self) -> None:
-        """An event for global settings has no app."""
+    def test_event_for_global_settings_has_no_app(self) -> None:
         changed = self.change(settings=Settings(http_port=81))
         self.assertEqual(changed, [("", "changed", ["httpPort"])])

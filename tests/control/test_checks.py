@@ -21,15 +21,14 @@ class IndexTests(SynchronousTestCase):
             (directory / name).write_text("")
         return App(type="static", cwd=str(directory), port=3001)
 
-    def test_missing(self) -> None:
-        """A release without an index page can't replace one that has it."""
+    def test_release_without_an_index_cannot_replace_one_that_has_it(self) -> None:
         before = self.site("index.html")
         for names in ((), ("about.html", "style.css")):
             error = self.assertRaises(InvalidError, check_index, before, self.site(*names))
             self.assertIn("there is no index.html in the new release", error.message)
             self.assertIn(", ".join(names), error.message)
 
-    def test_right(self) -> None:
+    def test_index_in_capitals_counts_and_none_is_needed_at_first(self) -> None:
         """index.HTM counts as an index, and a site that never had one needs none."""
         check_index(self.site("index.html"), self.site("index.HTM"))
         check_index(self.site("data.json"), self.site("data.json"))

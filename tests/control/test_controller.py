@@ -116,7 +116,7 @@ class Verbs(ControllerCase):
             error = self.failureResultOf(self.controller.init("api", values), InvalidError)
             self.assertIn("is ood itself", str(error.value))
 
-    def test_reload(self):
+    def test_reload_applies_edits_and_refuses_conflicting_ports(self):
         """reload applies edits to config.json, and refuses conflicting ports."""
         (self.directory / "config.json").write_text('{"settings": {"accessLog": "json"}}')
         for changed in (True, False):
@@ -130,8 +130,7 @@ class Verbs(ControllerCase):
         taken = self.successResultOf(self.controller.reload())
         self.assertEqual(taken["atNextStart"], ["httpPort"])
 
-    def test_old_fault(self):
-        """An existing conflict doesn't block changes to unrelated settings."""
+    def test_existing_conflict_does_not_block_unrelated_changes(self):
         self.successResultOf(self.init())
         http, _ = Settings().ports(root=os.geteuid() == 0)
         change = msgspec.structs.replace(self.app(), port=http)
@@ -141,7 +140,7 @@ class Verbs(ControllerCase):
         changed = self.controller.configure("example.com", {"port": 2016})
         self.failureResultOf(changed, InvalidError)
 
-    def test_unknown_user(self):
+    def test_unknown_user_or_group_is_refused_when_set(self):
         """An unknown user or group is refused when set, not when the app starts."""
         error = self.failureResultOf(self.init(user="nobody-has-this"), InvalidError).value
         self.assertIn("there is no user nobody-has-this", str(error))
@@ -163,8 +162,7 @@ class Verbs(ControllerCase):
         (status,) = off.status("example.com")
         self.assertFalse(any(url.startswith("https") for url in status.urls))
 
-    def test_interfaces(self):
-        """The controller and the test doubles provide their interfaces."""
+    def test_controller_and_doubles_provide_their_interfaces(self):
         verifyObject(IController, self.controller)
         verifyObject(IApps, self.monitor)
         verifyObject(IReleases, self.releases)
@@ -175,13 +173,12 @@ class Verbs(ControllerCase):
         self.assertEqual(self.successResultOf(self.init("b", port=3002))["port"], 3002)
         self.assertEqual(self.successResultOf(self.init("c"))["port"], 3003)
 
-    def test_another_port(self):
-        """Unsetting an app's port assigns the next free one."""
+    def test_unsetting_the_port_assigns_the_next_free_one(self):
         self.successResultOf(self.init())
         changed = self.successResultOf(self.controller.configure("example.com", {"port": None}))
         self.assertEqual(changed["port"], 3002)
 
-    def test_init_refuses(self):
+    def test_init_reports_all_invalid_values_and_adds_no_app(self):
         """All invalid values are reported at once, and no app is added."""
         error = self.failureResultOf(
             self.init(port="x", instances=0, intances=1, running=True), InvalidError
@@ -201,7 +198,7 @@ class Verbs(ControllerCase):
         error = self.failureResultOf(self.init("b", script="../none.js"), InvalidError).value
         self.assertIn("relative to cwd", str(error))
 
-    def test_init_twice(self):
+    def test_second_init_changes_nothing(self):
         """A second init of the same name, port or host changes nothing."""
         self.assertTrue(self.successResultOf(self.init())["changed"])
         self.assertFalse(self.successResultOf(self.init())["changed"])
@@ -218,7 +215,7 @@ class Verbs(ControllerCase):
         wanted = {"httpPort": 90, "httpsPort": 90}  # the option may be gone at the next start
         self.failureResultOf(self.controller.configure(None, wanted), InvalidError)
 
-    def test_trouble(self):
+    def test_trouble_from_the_proxy_is_in_every_status(self):
         """Trouble that the proxy reports is in the status that every command returns."""
         told = {"example.com": ("its port is in use",)}
         controller = self.make_controller(trouble=lambda name: told.get(name, ()))
@@ -247,7 +244,7 @@ class Verbs(ControllerCase):
         self.assertEqual(error.log, ("boom",))
         self.assertTrue(self.app().running)
 
-    def test_start_again(self):
+    def test_starting_a_running_app_retries_its_dead_workers(self):
         """Starting an app that is already set to run retries its dead workers at once."""
         self.successResultOf(self.init())
         self.successResultOf(self.controller.start("example.com"))
@@ -256,7 +253,7 @@ class Verbs(ControllerCase):
         self.successResultOf(self.controller.stop("example.com"))
         self.assertEqual(self.monitor.retried, ["example.com"])
 
-    def test_unknown_app(self):
+    def test_every_command_refuses_an_unknown_app(self):
         """Every command refuses an unknown app, and the hint lists the existing ones."""
         self.successResultOf(self.init())
         for verb in ("start", "stop", "restart", "delete"):
@@ -269,7 +266,7 @@ class Verbs(ControllerCase):
         self.assertRaises(NotFoundError, self.controller.configuration, "nope")
         self.assertRaises(NotFoundError, self.controller.tail, "nope", 1, None)
 
-    def test_scale(self):
+    def test_scale_takes_absolute_and_relative_numbers_and_max(self):
         """scale takes absolute and relative numbers and "max", and refuses other values."""
         self.successResultOf(self.init())
         for wanted, instances in (("3", 3), ("+2", 5), ("-4", 1), ("max", "max")):
@@ -279,7 +276,7 @@ class Verbs(ControllerCase):
             self.failureResultOf(self.controller.scale("example.com", wanted), InvalidError)
         self.assertEqual(self.app().instances, "max")
 
-    def test_scale_alone(self):
+    def test_app_with_data_in_one_process_is_not_scaled_up(self):
         """An app that keeps its data in one process isn't scaled up unless overridden."""
         (self.site / "package.json").write_text('{"dependencies": {"lowdb": "7"}}')
         self.successResultOf(self.init())
@@ -290,7 +287,7 @@ class Verbs(ControllerCase):
         self.successResultOf(self.controller.scale("example.com", "3"))
         self.assertEqual(self.app().instances, 3)
 
-    def test_scale_staying(self):
+    def test_sticky_sessions_are_advised_once_with_the_second_worker(self):
         """Sticky sessions are advised once, when the second worker is added."""
         (self.site / "package.json").write_text('{"dependencies": {"socket.io": "4"}}')
         self.successResultOf(self.init())
@@ -315,15 +312,14 @@ class Verbs(ControllerCase):
         self.successResultOf(self.controller.restart("example.com"))
         self.assertEqual(self.data.owners["example.com"], "root")
 
-    def test_restart(self):
-        """A running app is rolled; a stopped one is started."""
+    def test_restart_rolls_a_running_app_and_starts_a_stopped_one(self):
         self.successResultOf(self.init())
         self.successResultOf(self.controller.restart("example.com"))
         self.assertEqual((self.app().running, self.monitor.restarted), (True, []))
         self.successResultOf(self.controller.restart("example.com"))
         self.assertEqual(self.monitor.restarted, ["example.com"])
 
-    def test_delete(self):
+    def test_deleting_an_app_leaves_its_directory(self):
         """A deleted app is gone from the document; its directory stays."""
         self.successResultOf(self.init())
         self.successResultOf(self.controller.start("example.com"))
@@ -354,7 +350,7 @@ class Verbs(ControllerCase):
         self.successResultOf(self.controller.configure("shop", {"routes": {}}))
         self.successResultOf(self.controller.delete("example.com"))
 
-    def test_configure_app(self):
+    def test_one_invalid_key_rejects_the_whole_change(self):
         """Keys can be set and reset; one invalid key rejects the whole change."""
         self.successResultOf(self.init())
         configure = self.controller.configure
@@ -370,7 +366,7 @@ class Verbs(ControllerCase):
             self.failureResultOf(configure("example.com", changes), InvalidError)
         self.assertEqual(self.app().env, {"A": "1"})
 
-    def test_configure_settings(self):
+    def test_global_settings_are_validated_and_changed(self):
         """Global settings can be changed; port collisions and unknown keys are refused."""
         values = self.successResultOf(self.controller.configure(None, {"httpPort": "8081"}))
         self.assertEqual(values["httpPort"], 8081)
@@ -402,11 +398,11 @@ class NodeOfARelease(ControllerCase):
             self.successResultOf(getattr(self.controller, command)(self.NAME))
         return self.app().node_version()
 
-    def test_stays(self):
+    def test_release_keeps_its_node(self):
         """The release keeps its Node, for which its native modules were built."""
         self.assertEqual("22.1.0", self.after("restart", "stop", "start"))
 
-    def test_removed(self):
+    def test_release_moves_to_another_node_if_its_own_was_removed(self):
         self.nodes.kept.clear()
         self.assertEqual("24.1.0", self.after("start"))
 
@@ -438,7 +434,7 @@ class Deployments(ControllerCase):
     def names(self):
         return [one.name for one in self.controller.releases(self.NAME)]
 
-    def test_running(self):
+    def test_new_workers_are_tried_before_the_document_changes(self):
         """New workers are tried first; then the document changes and releases are pruned."""
         self.start_app()
         status = self.successResultOf(self.deploy())
@@ -451,7 +447,7 @@ class Deployments(ControllerCase):
         self.assertEqual(self.steps[0].step, "copying")
         self.assertIn("starting it beside the old one", [step.step for step in self.steps])
 
-    def test_address(self):
+    def test_status_after_a_deployment_includes_the_https_url(self):
         """The status after a deployment or rollback includes the app's HTTPS URL."""
         names = AppCertificate(state="valid", names=(self.NAME,))
         overrides = {"httpsPort": 443}
@@ -462,13 +458,13 @@ class Deployments(ControllerCase):
         status = self.successResultOf(self.controller.rollback(self.NAME, None))
         self.assertEqual(status.urls[0], f"https://{self.NAME}")
 
-    def test_stopped(self):
+    def test_deploying_to_a_stopped_app_starts_no_workers(self):
         """Deploying to a stopped app switches the release without starting workers."""
         status = self.successResultOf(self.deploy())
         self.assertEqual((status.state, self.monitor.restarted), ("stopped", []))
         self.assertEqual([one.current for one in self.controller.releases(self.NAME)], [True])
 
-    def test_started_meanwhile(self):
+    def test_workers_started_meanwhile_get_the_new_release(self):
         """Workers that start while a deployment waits for its Node get the new release, too."""
         chosen = Deferred()
         choosing = self.patch(self.nodes, "choose", lambda _app: chosen)
@@ -479,7 +475,7 @@ class Deployments(ControllerCase):
         self.successResultOf(deployed)
         self.assertEqual(self.monitor.candidates, [self.monitor.document.apps[self.NAME]])
 
-    def test_bad_release(self):
+    def test_release_that_fails_to_start_changes_nothing(self):
         """A release that fails to start leaves the document and the disk unchanged."""
         self.start_app()
         self.successResultOf(self.deploy())
@@ -492,7 +488,7 @@ class Deployments(ControllerCase):
         self.assertEqual(self.names(), [self.app().release])
         self.assertFalse(Path(second).exists())
 
-    def test_without_script(self):
+    def test_release_without_the_script_is_refused_before_any_start(self):
         """A release that lacks the script is refused before any worker starts."""
         self.start_app()
         self.releases.file = "other.js"
@@ -500,14 +496,13 @@ class Deployments(ControllerCase):
         self.assertIn("server.js", error.message)
         self.assertEqual((self.monitor.candidates, self.names()), ([], []))
 
-    def test_build_fails(self):
+    def test_build_failure_does_not_block_the_next_deployment(self):
         """A build failure is reported and doesn't block the next deployment."""
         self.releases.failure = ReleaseError("npm failed")
         self.failureResultOf(self.deploy(), ReleaseError)
         self.successResultOf(self.deploy())
 
-    def test_store_fails(self):
-        """If the document can't be written, the old release is run again."""
+    def test_old_release_runs_again_if_the_document_cannot_be_written(self):
         self.start_app()
         before = self.app()
         self.store.update = lambda change: maybeDeferred(_raise, StoreError("disk full"))
@@ -556,7 +551,7 @@ class Deployments(ControllerCase):
         self.successResultOf(first)
         self.assertIsNotNone(self.app().release)
 
-    def test_rollback(self):
+    def test_rollback_goes_to_the_previous_or_a_named_release(self):
         """Rollback goes to the previous release, a named one, or the app's own directory."""
         self.start_app()
         for _ in range(3):
@@ -567,7 +562,7 @@ class Deployments(ControllerCase):
             self.assertEqual((self.app().release, status.release), (release, release or ""))
         self.assertEqual(self.monitor.candidates[-1].cwd, str(self.site))
 
-    def test_script_moved(self):
+    def test_rollback_restores_the_script_of_its_release(self):
         """A release can change the script, and a rollback restores that release's script."""
         self.start_app()
         self.successResultOf(self.deploy())
@@ -592,7 +587,7 @@ class Deployments(ControllerCase):
         self.failureResultOf(self.deploy(script="a\nb"), InvalidError)
         self.assertEqual((self.app().script, self.app().release), ("server.js", None))
 
-    def test_rollback_refused(self):
+    def test_rollback_to_a_missing_or_current_release_is_refused(self):
         """Rollback is refused without a previous release, or to an unknown or current one."""
         self.failureResultOf(self.controller.rollback(self.NAME, None), ReleaseError)
         self.failureResultOf(self.controller.rollback(self.NAME, "cwd"), ConflictError)
@@ -610,7 +605,7 @@ class Deployments(ControllerCase):
             error = self.failureResultOf(self.controller.configure(self.NAME, values)).value
             self.assertIn("ood deploy and ood rollback", error.message)
 
-    def test_told(self):
+    def test_each_deployment_and_rollback_publishes_one_event(self):
         """Each deployment and rollback publishes one event with its outcome."""
         events, told = EventBus(), []
         events.subscribe(told.append)
@@ -655,8 +650,7 @@ class Deployments(ControllerCase):
         lines = [step.line for step in self.steps if step.step == "starting it beside the old one"]
         self.assertEqual(lines, ["", "watching worker 0 for 3 s"])
 
-    def test_delete(self):
-        """Releases and logs stay when an app is deleted, unless they are purged."""
+    def test_releases_and_logs_of_a_deleted_app_stay_unless_purged(self):
         self.successResultOf(self.deploy())
         self.logs.notice(self.NAME, "hello")
         self.successResultOf(self.controller.delete(self.NAME))

@@ -168,21 +168,19 @@ class CopiesTests(ControllerCase):
             self.copies.keep(app, self.copies.occasion("", kind=UPDATE))
         self.assertEqual([copy.apps for copy in self.listed()], [(SITE,), (SITE, PART)])
 
-    def test_no_room(self) -> None:
-        """A full disk stops the copy, not the update."""
+    def test_full_disk_stops_the_copy_but_not_the_update(self) -> None:
         self.copies.full = True
         self.successResultOf(self.deploy())
         self.assertIn(
             "no copy of its data from before the update is kept: there is no room", self.notes
         )
 
-    def test_without_copies(self) -> None:
+    def test_data_rollback_fails_without_copies(self) -> None:
         """A data rollback fails with NotFoundError if the service keeps no copies."""
         self.controller = super().make_controller()
         self.failureResultOf(self.controller.rollback("example.com", None, "0"), NotFoundError)
 
-    def test_purge(self) -> None:
-        """Purging a site removes its copies."""
+    def test_purging_a_site_removes_its_copies(self) -> None:
         self.successResultOf(self.deploy())
         self.successResultOf(self.controller.delete("example.com", purge=True))
         self.assertEqual(self.copies.kept[SITE], [])

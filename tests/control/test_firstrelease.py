@@ -56,7 +56,7 @@ class SourceCase(ControllerCase):
 class InitTests(SourceCase):
     """init creates the app with its first release, or nothing at all."""
 
-    def test_made(self) -> None:
+    def test_new_app_is_stopped_and_has_its_source_and_script(self) -> None:
         """The new app is stopped, and has its source and the detected script."""
         status = self.successResultOf(self.bring(instances=2))
         app = self.app(self.NAME)
@@ -65,7 +65,7 @@ class InitTests(SourceCase):
         self.assertIn("Express", self.notes)
         self.assertIn(app.release, self.data.shared)
 
-    def test_twice(self) -> None:
+    def test_repeating_the_same_init_changes_nothing(self) -> None:
         """Repeating the same init changes nothing; a different one is refused."""
         self.successResultOf(self.bring(instances=2))
         before = self.store.document
@@ -95,7 +95,7 @@ class InitTests(SourceCase):
         self.assertEqual((self.store.document.apps, self.data.users), ({}, {}))
         self.assertFalse((self.directory / "apps" / self.NAME).exists())
 
-    def test_port_taken(self) -> None:
+    def test_port_taken_during_the_build_is_replaced_unless_explicit(self) -> None:
         """A port that another app took during the build is replaced, unless explicitly set."""
         for port in ({}, {"port": 3004}):
             self.releases.held = []
@@ -112,7 +112,7 @@ class InitTests(SourceCase):
                 self.assertNotEqual(self.app(self.NAME).port, taken)
                 self.successResultOf(self.controller.delete(self.NAME))
 
-    def test_users(self) -> None:
+    def test_app_gets_its_own_user_unless_one_is_named(self) -> None:
         """Under root the app gets its own user unless one is named; a purge removes it."""
         self.root = True
         self.successResultOf(self.bring())
@@ -141,7 +141,7 @@ class PartsTests(SourceCase):
     def running(self) -> list[bool]:
         return [self.app(name).running for name in (self.API, self.NAME)]
 
-    def test_made(self) -> None:
+    def test_front_end_has_the_address_and_routes_to_the_api(self) -> None:
         """The front end has the site's address and routes the API's paths to the API app."""
         self.successResultOf(self.bring_both())
         api, site = self.app(self.API), self.app(self.NAME)
@@ -175,7 +175,7 @@ class PartsTests(SourceCase):
         self.fail_front_end()
         self.assertEqual((self.store.document.apps, self.data.users), ({}, {}))
 
-    def test_together(self) -> None:
+    def test_commands_on_the_site_apply_to_its_api_too(self) -> None:
         """Commands on the site apply to its API too, and are undone if the site fails."""
         self.successResultOf(self.bring_both())
         self.successResultOf(self.controller.start(self.NAME))
@@ -204,7 +204,7 @@ class LaterTests(SourceCase):
         super().setUp()
         self.successResultOf(self.bring(ref="main"))
 
-    def test_again(self) -> None:
+    def test_deploying_without_a_source_reuses_the_stored_one(self) -> None:
         """Deploying without a source reuses the stored one and detects the settings again."""
         self.releases.file = "main.js"
         self.releases.found = {"script": "main.js"}
@@ -215,20 +215,19 @@ class LaterTests(SourceCase):
         self.successResultOf(self.controller.rollback(self.NAME, None))
         self.assertEqual(self.app(self.NAME).script, "server.js")
 
-    def test_no_directory(self) -> None:
+    def test_app_from_a_source_has_no_directory_to_roll_back_to(self) -> None:
         """An app created from a source has no cwd to roll back to."""
         back = self.controller.rollback(self.NAME, "cwd")
         error = self.failureResultOf(back, NotFoundError).value
         self.assertIn("has only releases", error.message)
 
-    def test_nothing_new(self) -> None:
-        """With ``if_new`` and no changes, the deployment does nothing."""
+    def test_if_new_deploys_nothing_without_changes(self) -> None:
         before = self.store.document
         self.successResultOf(self.deploy(if_new=True))
         self.assertIs(self.store.document, before)
         self.assertIn("nothing new", self.notes[-1])
 
-    def test_moved(self) -> None:
+    def test_new_source_is_stored_only_once_the_deployment_succeeds(self) -> None:
         """A new source and answers are stored only once the deployment succeeds."""
         self.successResultOf(self.controller.start(self.NAME))
         self.monitor.broken.add(self.NAME)
@@ -241,7 +240,7 @@ class LaterTests(SourceCase):
             (app.source, app.ref, app.answers), ("/srv/new", None, {"directory": "web"})
         )
 
-    def test_by_hand(self) -> None:
+    def test_user_setting_overrides_later_releases_until_unset(self) -> None:
         """A user's setting overrides later releases, with a note, until it is unset."""
         self.releases.config = {"instances": 4}
         self.successResultOf(self.deploy())
@@ -253,7 +252,7 @@ class LaterTests(SourceCase):
         self.successResultOf(self.controller.configure(self.NAME, {"instances": None}))
         self.assertEqual(self.app(self.NAME).instances, 4)
 
-    def test_data(self) -> None:
+    def test_written_files_are_shared_and_survive_a_rollback(self) -> None:
         """Files that the app wrote are recorded as shared, and survive a rollback too."""
         self.data.wrote = Written(("uploads",), ("public/a.png",))
         self.successResultOf(self.deploy())

@@ -46,7 +46,7 @@ class FirstStartTests(SynchronousTestCase):
     def watch(self, min_uptime: float = 1.0) -> Deferred[None]:
         return Deferred.fromCoroutine(self.first.watch(NAME, self.app, min_uptime))
 
-    def test_works(self) -> None:
+    def test_start_succeeds_once_the_app_responds_and_stays_up(self) -> None:
         """The start succeeds once the app has responded and stayed up for minUptime."""
         watched = self.watch()
         self.page.callback(Page(404))
@@ -55,7 +55,7 @@ class FirstStartTests(SynchronousTestCase):
         self.successResultOf(watched)
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
-    def test_dies(self) -> None:
+    def test_death_fails_the_start_at_once_with_the_log(self) -> None:
         """The app's death fails the start at once with its log; other apps' are ignored."""
         watched = self.watch(min_uptime=5)
         self.events.publish("death", "worker 0 died", "other.example")
@@ -67,7 +67,7 @@ class FirstStartTests(SynchronousTestCase):
         self.assertIn("exited with status 1 soon after it started", error.message)
         self.assertEqual((error.log, self.clock.getDelayedCalls()), (("boom",), []))
 
-    def test_not_ready(self) -> None:
+    def test_app_that_returns_503_is_polled_until_ready(self) -> None:
         """An app that returns 503 is polled until it is ready, up to a time limit."""
         for seconds, last in ((30, 200), (int(READY_SECONDS_MAX), 503)):
             self.page = Deferred()
@@ -84,8 +84,7 @@ class FirstStartTests(SynchronousTestCase):
                 self.assertIn("GET / returned 503", error.message)
             self.assertEqual(self.clock.getDelayedCalls(), [])
 
-    def test_error_page(self) -> None:
-        """An error on the front page is reported with the app's log."""
+    def test_error_on_the_front_page_is_reported_with_the_log(self) -> None:
         watched = self.watch()
         self.page.callback(Page(500))
         self.clock.advance(1)
@@ -105,7 +104,7 @@ class FirstStartTests(SynchronousTestCase):
 
 
 class ScriptTests(SynchronousTestCase):
-    def test_scripts(self) -> None:
+    def test_only_scripts_of_the_site_itself_are_listed(self) -> None:
         """Only the site's own scripts are listed, resolved as a browser would."""
         for html, wanted in (
             (

@@ -33,13 +33,12 @@ class TakenTests(SynchronousTestCase):
         with bind_ports(settings, SystemdNotifier({}, 0)).api as sock:
             return int(sock.getsockname()[1])
 
-    def test_by_another_user(self) -> None:
-        """Another user can't block ood's start by taking the API port."""
+    def test_another_user_cannot_block_the_start_by_taking_the_port(self) -> None:
         if os.geteuid() != 0 or not owners_supported():
             self.skipTest("needs root, and a kernel that tells who listens")
         os.fchown(self.other.fileno(), STRANGER, -1)
         self.assertNotIn(self.bind(), {0, self.other.getsockname()[1]})
 
-    def test_by_ood(self) -> None:
+    def test_start_fails_if_the_same_user_has_the_port(self) -> None:
         """If ood's own user has the port, as with a second ood, the start fails."""
         self.assertIn("is in use", self.assertRaises(StartupError, self.bind).message)

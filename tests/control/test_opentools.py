@@ -12,7 +12,7 @@ from ood.model.document import App
 class OpenToolsTests(SynchronousTestCase):
     """A tool is recognized by its source or script."""
 
-    def test_found(self) -> None:
+    def test_running_tool_gets_a_warning_until_protected(self) -> None:
         """A running tool from npm, git or node_modules gets a warning until protected."""
         app = App(cwd="/srv", port=3001, running=True)
         for changes in (
@@ -29,8 +29,7 @@ class OpenToolsTests(SynchronousTestCase):
                 self.assertEqual(open_tool("flows", replace(tool, **safe)), ())
             self.assertEqual(open_tool("flows", replace(tool, running=False)), ())
 
-    def test_others(self) -> None:
-        """A name that merely resembles a tool's gets no warning."""
+    def test_name_that_merely_resembles_a_tool_gets_no_warning(self) -> None:
         for source in (None, "npm:node-red-contrib-x", "/srv/my-node-red-site", "npm:express"):
             app = App(cwd="/srv", port=3001, running=True, source=source, script="server.js")
             self.assertEqual(open_tool("a", app), (), source)

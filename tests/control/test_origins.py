@@ -38,7 +38,7 @@ class OriginsTests(TestCase):
         self.assertEqual(second.env, {"TOKEN": "t"})
         self.assertEqual(without_release(second), self.app)
 
-    def test_people_win(self) -> None:
+    def test_user_value_wins_even_if_it_is_the_default(self) -> None:
         """A user's value wins even if it is the default; unsetting restores the release's."""
         brought = release({"script": "server.js"}, {"instances": 4, "killTimeout": "10s"})
         app, _ = with_release("a", self.app, brought)
@@ -58,7 +58,7 @@ class OriginsTests(TestCase):
         again, _ = with_release("a", mine, brought)
         self.assertEqual((again.rewrites, again.headers), ({"/%C3%A4": "/b"}, {"X-A": "b"}))
 
-    def test_written_paths(self) -> None:
+    def test_written_paths_stay_shared_along_with_declared_ones(self) -> None:
         """Paths that the app wrote stay shared, along with those that a release declares."""
         brought = release({"shared": ["count.txt"]})
         first, _ = with_release("a", self.app, brought)
@@ -68,14 +68,13 @@ class OriginsTests(TestCase):
         self.assertEqual(third.shared, ("count.txt", "uploads", "data.db"))
         self.assertEqual(with_release("a", first, release({}))[0].shared, ())
 
-    def test_same_value(self) -> None:
+    def test_equal_value_is_not_reported_as_overriding(self) -> None:
         """A user's value equal to the release's isn't reported as overriding it."""
         mine = self.change(self.app, args="--a b", killTimeout="10s")
         brought = release({"args": ["--a", "b"]}, {"killTimeout": 10_000})
         self.assertEqual(with_release("a", mine, brought)[1], ())
 
-    def test_faults(self) -> None:
-        """The error for an invalid value says where the value came from."""
+    def test_error_says_where_an_invalid_value_came_from(self) -> None:
         for brought, words in (
             (release({}, {"instances": "many"}), "instances: comes from ood.json"),
             (release({"type": "static", "script": "x"}), "script: was found in the release"),

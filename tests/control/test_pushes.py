@@ -64,7 +64,7 @@ class PushTests(SynchronousTestCase):
         body = json.dumps({**PUSH, **message}).encode()
         return int(self.hooks.take(NAME, signed(body), body)[0])
 
-    def test_signatures(self) -> None:
+    def test_only_authenticated_pushes_are_accepted(self) -> None:
         """GitHub, Gitea and GitLab authentication is accepted; anything else gets 403."""
         secret, body = SECRET.secret, json.dumps({"zen": "x"}).encode()
         plain = hmac.new(secret.encode(), body, hashlib.sha256).hexdigest()
@@ -81,15 +81,13 @@ class PushTests(SynchronousTestCase):
             self.assertEqual(self.hooks.take(NAME, fields, body)[0], status, fields)
         self.assertEqual(self.orders, [])
 
-    def test_address(self) -> None:
-        """An app has its own webhook path only while onPush is set."""
+    def test_webhook_path_exists_only_while_on_push_is_set(self) -> None:
         address = SECRET.address.encode()
         self.assertEqual(self.hooks.targets(), {NAME: address})
         self.keep(on_push=False)
         self.assertEqual(self.hooks.targets(), {})
 
-    def test_branches(self) -> None:
-        """Only pushes to the app's branch trigger a deployment."""
+    def test_only_pushes_to_the_branch_trigger_a_deployment(self) -> None:
         for ref, message, status in (
             (None, {}, 202),
             (None, {"ref": "refs/heads/work"}, 200),
@@ -102,13 +100,12 @@ class PushTests(SynchronousTestCase):
             self.keep(ref=ref)
             self.assertEqual(self.push(**message), status, (ref, message))
 
-    def test_form(self) -> None:
+    def test_form_encoded_payloads_are_accepted(self) -> None:
         """Form-encoded payloads, GitHub's default, are accepted."""
         body = b"payload=%7B%22ref%22%3A+%22refs%2Fheads%2Fmain%22%7D"
         self.assertEqual(self.hooks.take(NAME, signed(body), body)[0], 202)
 
-    def test_many(self) -> None:
-        """Any number of pushes during a deployment cause exactly one more."""
+    def test_pushes_during_a_deployment_cause_exactly_one_more(self) -> None:
         for _ in range(5):
             self.assertEqual(self.push(), 202)
         self.assertEqual(len(self.deployments), 1)
@@ -119,7 +116,7 @@ class PushTests(SynchronousTestCase):
         self.push()
         self.assertEqual(len(self.deployments), 3)
 
-    def test_failures(self) -> None:
+    def test_push_waits_for_a_deployment_and_failures_are_logged(self) -> None:
         """A push waits for a deployment in progress, and failures go to the app's log."""
         self.failure = ConflictError("shop.example is already being deployed", "")
         self.push()

@@ -17,7 +17,7 @@ class UserTests(ControllerCase):
         self.patch(os, "geteuid", lambda: 0)
         self.owner = directory_owner(str(self.site))
 
-    def test_owner(self):
+    def test_app_runs_as_the_owner_of_its_directory(self):
         """An app runs as its directory's owner, initially and after ``user`` is unset."""
         self.successResultOf(self.init())
         self.assertEqual(self.app().user, self.owner)
@@ -25,7 +25,7 @@ class UserTests(ControllerCase):
         self.successResultOf(self.controller.configure("example.com", {"user": None}))
         self.assertEqual(self.app().user, self.owner)
 
-    def test_root_directory(self):
+    def test_app_in_a_directory_of_root_gets_its_own_user(self):
         """An app in a root-owned directory gets its own user, who must be able to enter it."""
         self.data.users["example.com"] = "nobody"
         self.successResultOf(self.init(cwd="/usr", script="bin", interpreter="none"))
@@ -34,7 +34,7 @@ class UserTests(ControllerCase):
         error = self.failureResultOf(self.init("b.example", user="new"), InvalidError).value
         self.assertIn("is closed to other users", error.message)
 
-    def test_another_type(self):
+    def test_user_comes_and_goes_with_the_type_of_the_app(self):
         """A proxy app gets a user when it becomes a Node app, and loses it when changed back."""
         self.data.users["api"] = "nobody"
         values = {"type": "proxy", "upstreams": ["10.0.0.1:80"]}
@@ -53,7 +53,7 @@ class UserTests(ControllerCase):
         self.assertEqual((self.directory / "config.json").read_text(), text)
         return [app.user for app in store.document.apps.values()]
 
-    def test_by_hand(self):
+    def test_apps_in_a_hand_written_config_get_users_too(self):
         """Apps in a hand-written config get users too, unless an older ood ran them as root."""
         app = '{{"port": {}, "cwd": "{}", "script": "server.js"}}'
         apps = [app.format(3001, self.site), app.format(3002, "/usr")]
