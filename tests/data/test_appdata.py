@@ -54,11 +54,11 @@ class AppDataCase(TestCase):
 class DataTests(AppDataCase):
     """The data directory and the releases' links into it."""
 
-    def test_interface(self) -> None:
+    def test_app_data_interface_is_provided(self) -> None:
         verifyObject(IAppData, self.keeper)
 
     @run
-    async def test_moves_along(self) -> None:
+    async def test_second_release_sees_the_files_of_the_first(self) -> None:
         """The second release sees the first one's files, and both can write there."""
         first = self.release(self.app, "server.js", "db.json", "public/logo.png")
         await self.keeper.share("shop", self.app, None, ())
@@ -131,7 +131,7 @@ class DataTests(AppDataCase):
         self.assertEqual((second / "db.json").read_text(), "newest")
 
     @run
-    async def test_open_database(self) -> None:
+    async def test_open_database_stays_intact_across_releases(self) -> None:
         """An open database stays intact, and both releases see each other's writes."""
         first = self.release(self.app, "server.js")
         await self.keeper.share("shop", self.app, None, ())
@@ -276,7 +276,7 @@ class UserTests(AppDataCase):
             self.assertRaises(KeyError, pwd.getpwnam, name)
 
     @run
-    async def test_restored(self) -> None:
+    async def test_restored_app_gets_its_user_and_file_ownership_back(self) -> None:
         """A restored app gets its missing user recreated and its files chowned."""
         name, user = f"r{os.getpid()}", f"ood-r{os.getpid()}"
         app = msgspec.structs.replace(self.app, user=user)
@@ -294,7 +294,7 @@ class UserTests(AppDataCase):
         await self.keeper.settle(name, msgspec.structs.replace(app, user="nobody-has-this"))
 
     @run
-    async def test_another_user(self) -> None:
+    async def test_new_user_owns_the_files_and_the_old_group_is_kept(self) -> None:
         """During a change of user, the new user owns the files and the old one's group is kept."""
         app = msgspec.structs.replace(self.app, user="nobody")
         release, nobody = self.release(app, "server.js"), pwd.getpwnam("nobody")
@@ -341,8 +341,7 @@ class UserTests(AppDataCase):
         self.assertEqual({path.stat().st_uid for path in (release, *release.rglob("*"))}, {12345})
 
     @run
-    async def test_refused(self) -> None:
-        """A failure to create the user is reported with a hint to use --user."""
+    async def test_failure_to_create_the_user_is_reported_with_a_hint(self) -> None:
         keeper = AppData(reactor, MonotonicClock(reactor), Path("/no:colon"), maybeDeferred)
         with self.assertRaises(WorkerError) as caught:
             await keeper.make_user(f"u{os.getpid()}.example")

@@ -30,7 +30,7 @@ class TimeoutTests(TestCase):
         while not (path.exists() and path.read_text()):
             await deferLater(reactor, 0.01)
 
-    async def test_query(self):
+    async def test_query_without_an_answer_times_out(self):
         path = Path(self.mktemp()).absolute()
         client = ClientProgram(arguments=("/bin/sh", "-c", 'echo >"$0"; exec sleep 60', str(path)))
         asking = Deferred.fromCoroutine(self.clients.query(client, "", None))
@@ -38,8 +38,7 @@ class TimeoutTests(TestCase):
         self.clock.advance(QUERY_SECONDS)
         self.assertIn("no answer", self.failureResultOf(asking, DatabaseError).value.message)
 
-    async def test_dump(self):
-        """A dump may take any time, as long as it grows."""
+    async def test_dump_may_take_any_time_as_long_as_it_grows(self):
         path = Path(self.mktemp())
         client = ClientProgram(arguments=("/bin/sh", "-c", "echo a table; exec sleep 60"))
         dumping = Deferred.fromCoroutine(self.clients.dump_to(client, path))

@@ -66,7 +66,7 @@ class CopyingCase(SynchronousTestCase):
 
 
 class InterruptedTests(CopyingCase):
-    def test_small_files(self) -> None:
+    def test_copy_can_be_interrupted_between_empty_files(self) -> None:
         """A copy checks for interruption even between empty files."""
         (self.site / "empty").touch()
         interrupt = Event()
@@ -108,7 +108,7 @@ class PausingTests(CopyingCase):
         before = self.sizes(self.site)
         wait_until(lambda: self.sizes(self.site) != before, "the program goes on")
 
-    def test_one_moment(self) -> None:
+    def test_writer_is_paused_for_a_consistent_copy(self) -> None:
         """The writer is paused for a consistent copy and resumed afterwards."""
         uid = self.site.stat().st_uid
         work = TreeCopy(Reader(identity_of(uid), frozenset({uid}), workers=(self.writer.pid,)))
@@ -126,8 +126,7 @@ class PausingTests(CopyingCase):
         copy = self.copy(workers=(self.writer.pid,))
         self.assertEqual(sorted(os.listdir(copy.directory)), sorted(os.listdir(self.site)))
 
-    def test_killed_meanwhile(self) -> None:
-        """The writer also resumes if ood is killed while it is paused."""
+    def test_writer_resumes_if_ood_is_killed_while_it_is_paused(self) -> None:
         pid = os.fork()
         if pid == 0:
             with pausing.paused([self.writer.pid]):
@@ -137,7 +136,7 @@ class PausingTests(CopyingCase):
 
 
 class TreeTests(CopyingCase):
-    def test_all_kinds(self) -> None:
+    def test_links_holes_names_owners_and_times_are_preserved(self) -> None:
         """Links, holes, odd names, owners and times are preserved; sockets are skipped."""
         odd = os.fsencode(self.site) + b"/caf\xe9\n"
         Path(os.fsdecode(odd)).write_text("odd")
@@ -166,7 +165,7 @@ class TreeTests(CopyingCase):
         self.assertEqual(copied.files, 2)
 
     @skipUnless(os.geteuid() == 0, "only root can read what the site can't")
-    def test_others_secrets(self) -> None:
+    def test_file_that_the_site_cannot_read_is_not_copied(self) -> None:
         """A file that the site's user can't read is named in the error and not copied."""
         self.give()
         (self.site / "shadow").write_text("secret")
@@ -213,7 +212,7 @@ class TreeTests(CopyingCase):
             TreeCopy(None, interrupt=Rotating()).copy(source, str(self.copies), "")
         self.assertEqual((self.copies / "log.1").read_text(), "lines")
 
-    def test_unchanged_files(self) -> None:
+    def test_later_copy_hard_links_only_unchanged_files(self) -> None:
         """A later copy hard-links only unchanged files, even if an mtime has been reset."""
         self.patch(cloning, "CHANGING_SECONDS", 0)
         for name in ("kept", "changed"):
@@ -276,7 +275,7 @@ class DatabaseTests(CopyingCase):
         self.assertEqual(site.stdout.readline(), b"\n")
         return site.pid
 
-    def test_in_use(self) -> None:
+    def test_copy_has_exactly_the_committed_rows(self) -> None:
         """A copy has exactly the committed rows, with both WAL and rollback journals."""
         unfinished = ("BEGIN IMMEDIATE", "INSERT INTO notes VALUES ('unfinished')")
         self.run_site(("WAL", "WAL", *unfinished), ("DELETE", "DELETE", *unfinished))

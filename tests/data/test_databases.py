@@ -32,7 +32,7 @@ class DatabasesTests(TestCase):
         engines = {"postgres": lambda: self.engine}
         return Databases(self.path, self.path.parent, lambda: engines, lambda: self.apps)
 
-    async def test_databases(self):
+    async def test_databases_are_provided_and_clients_run_as_the_site(self):
         """The checks share one server, since starting one takes seconds."""
         await self.check_provided()
         await self.check_unfinished()
@@ -106,7 +106,7 @@ class DatabasesTests(TestCase):
 
 
 class StartTests(TestCase):
-    def test_engines(self):
+    def test_engines_are_loaded_at_startup_only_if_needed(self):
         """Engines are loaded at startup only if there are databases or a leftover server."""
         top = Path(self.mktemp())
         top.mkdir()
@@ -120,7 +120,7 @@ class StartTests(TestCase):
 
 
 class TextTests(TestCase):
-    def test_urls(self):
+    def test_url_is_parsed_as_drivers_parse_it(self):
         """A URL is parsed as drivers parse it, and round-trips."""
         url = "postgresql://me:p%40%2Fss@[::1]:5433/my%20db?sslmode=require"
         login = parse_url("postgres", 5432, url)
@@ -139,7 +139,7 @@ class TextTests(TestCase):
         login = parse_url("postgres", 5432, "postgres://me@azure:p@ss@db/shop?user=me@azure")
         self.assertEqual((login.user, login.password, login.host), ("me@azure", "p@ss", "db"))
 
-    def test_names(self):
+    def test_names_need_no_quoting_and_avoid_those_already_taken(self):
         """Database names need no quoting and avoid names already taken."""
         self.assertEqual(database_name("Wiki.example", (), 63), "wiki_example")
         self.assertEqual(database_name("1-shop", (), 63), "db_1_shop")

@@ -93,7 +93,7 @@ class KilledTests(SynchronousTestCase):
         subprocess.run(["cp", "-a", self.top / "home", home], check=True)
         return home
 
-    def test_load(self) -> None:
+    def test_killed_load_leaves_the_previous_or_the_saved_state(self) -> None:
         """After a restart, the site is entirely in either its previous or its saved state."""
         machine, saved = Machine(self.top / "home"), self.top / "saved"
         machine.make()
@@ -116,7 +116,7 @@ class KilledTests(SynchronousTestCase):
             shutil.rmtree(home)
         self.assertEqual(put_back, sorted(put_back), "once it is done, it stays so")
 
-    def test_create(self) -> None:
+    def test_killed_creation_is_complete_or_can_be_repeated(self) -> None:
         """A site created from a copy is either complete or can be created again."""
         machine, saved = Machine(self.top / "first"), self.top / "saved"
         machine.make()

@@ -87,7 +87,7 @@ class ManagedServerTests(TestCase):
     skip = NO_MARIADB or None
     timeout = 300
 
-    async def test_engine(self):
+    async def test_sites_are_isolated_and_time_zones_are_known(self):
         """A server that ood runs keeps sites apart, and knows time zones by name."""
         server, clients = managed(self, ManagedMariadb), Clients(reactor)
         engine = MariadbEngine(clients, server, server.directory, clock)

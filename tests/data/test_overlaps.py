@@ -50,8 +50,7 @@ class OverlapTests(SiteDataCase):
     def delete(self) -> None:
         self.machine.store.update(lambda document: document.without_app("shop"))
 
-    def test_started(self) -> None:
-        """Workers that were started meanwhile don't go on writing to the replaced files."""
+    def test_workers_started_meanwhile_do_not_write_to_replaced_files(self) -> None:
         running, exchange = set(), ReplaceableDirectory.replace
 
         def exchanged(directory: ReplaceableDirectory, spared: Iterable[str]) -> None:
@@ -63,7 +62,7 @@ class OverlapTests(SiteDataCase):
         self.assertEqual(running, {False})
         self.assertEqual(self.machine.state()["running"], (True, None))
 
-    def test_stopped(self) -> None:
+    def test_site_stopped_meanwhile_stays_stopped(self) -> None:
         """A site that was stopped while its files were being prepared stays stopped."""
         self.restore(lambda: self.change(running=False))
         state = self.machine.state()
@@ -79,8 +78,7 @@ class OverlapTests(SiteDataCase):
         self.restore(stop, fails=True)
         self.assertEqual(self.machine.state()["running"], (False, None))
 
-    def test_configured(self) -> None:
-        """A setting that was changed meanwhile stays."""
+    def test_setting_changed_meanwhile_stays(self) -> None:
         self.restore(lambda: self.change(env={"KEY": "new"}))
         shop = self.machine.store.document.app("shop")
         self.assertEqual((shop.env, shop.release), ({"KEY": "new"}, OLD))
@@ -105,12 +103,11 @@ class OverlapTests(SiteDataCase):
         self.assertEqual((shop.env, shop.release), ({"KEY": "new"}, NEW))
         self.assertEqual((shop.running, shop.maintenance), (True, None))
 
-    def test_deleted(self) -> None:
-        """A site that was deleted meanwhile stays deleted."""
+    def test_site_deleted_meanwhile_stays_deleted(self) -> None:
         self.restore(self.delete, fails=True)
         self.assertEqual(self.machine.store.document.apps, {})
 
-    def test_purged(self) -> None:
+    def test_site_purged_meanwhile_does_not_block_its_name(self) -> None:
         """A site whose files were removed meanwhile doesn't block its name."""
         self.restore(
             lambda: (self.delete(), shutil.rmtree(self.machine.apps / "shop")), during="dump"

@@ -40,7 +40,7 @@ class PostgresTests(TestCase):
     skip = NO_POSTGRES or None
     timeout = 120
 
-    async def test_engine(self):
+    async def test_sites_are_isolated_and_loading_a_dump_is_atomic(self):
         """Sites are isolated from each other, and loading a dump is atomic."""
         self.server = managed(self, ManagedPostgres)
         self.engine = PostgresEngine(Clients(reactor), self.server)

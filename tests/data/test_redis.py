@@ -100,7 +100,7 @@ class RedisTests(TestCase):
             await redis_cli(engine, login, f"SELECT 2\n{undo}")
         await engine.compare(login, directory)
 
-    async def test_engine(self):
+    async def test_each_site_has_its_own_server_and_loading_is_atomic(self):
         """Each site has its own server, and loading a dump is atomic."""
         servers = server_directory(self) / "redis"
         engine = redis(self, servers)

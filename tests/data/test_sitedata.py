@@ -66,10 +66,10 @@ class SiteDataCase(SynchronousTestCase):
 
 
 class LoadTests(SiteDataCase):
-    def test_interface(self) -> None:
+    def test_site_data_interface_is_provided(self) -> None:
         verifyObject(ISiteData, self.machine.sites)
 
-    def test_replaced(self) -> None:
+    def test_restore_replaces_everything_and_keeps_the_old_state(self) -> None:
         """Code, files and databases are restored; the replaced state is kept and can return."""
         old = self.machine.state()
         self.save()
@@ -82,7 +82,7 @@ class LoadTests(SiteDataCase):
         self.done(self.machine.sites.take_back("shop", [("shop", kept.name)]))
         self.assertEqual(self.machine.state(), new)
 
-    def test_another_machine(self) -> None:
+    def test_restoring_on_another_machine_creates_the_site_there(self) -> None:
         """Restoring on another machine creates the site there, with a free port."""
         self.machine.certificates.kept["shop.localhost"] = b"PEM"
         self.save()
@@ -101,7 +101,7 @@ class LoadTests(SiteDataCase):
         self.assertNotEqual(other.store.document.apps["shop"].port, 3001)
         self.assertEqual(other.certificates.kept, self.machine.certificates.kept)
 
-    def test_spent(self) -> None:
+    def test_spent_files_are_moved_and_live_ones_never_shared(self) -> None:
         """Saved files that aren't needed afterwards are moved; live ones are never shared."""
         package = f"releases/{OLD}/node_modules/left/index.js"
         self.save()
@@ -120,7 +120,7 @@ class LoadTests(SiteDataCase):
         text = self.refused(self.machine.sites.load("shop", self.saved, spent=True), UnsafeError)
         self.assertIn(f"lacks its directory {app.cwd}", text)
 
-    def test_without_port(self) -> None:
+    def test_portless_program_stays_portless(self) -> None:
         """A portless program stays portless, even next to other portless programs."""
         self.machine.make(release=NEW, port=0, type=WORKER)
         self.save()
@@ -129,8 +129,7 @@ class LoadTests(SiteDataCase):
         self.done(other.sites.load("shop", self.saved))
         self.assertEqual(other.store.document.apps["shop"].port, 0)
 
-    def test_routes(self) -> None:
-        """A site's routes to another site are restored."""
+    def test_routes_to_another_site_are_restored(self) -> None:
         self.machine.make("stock", port=3002)
         old = self.machine.make(release=NEW, routes={"/stock": Route("stock")})
         self.save()
@@ -139,7 +138,7 @@ class LoadTests(SiteDataCase):
         self.done(other.sites.load("shop", self.saved))
         self.assertEqual(other.store.document.apps["shop"].routes, old.routes)
 
-    def test_another_architecture(self) -> None:
+    def test_native_code_is_rebuilt_on_another_architecture(self) -> None:
         """On another architecture, native code is rebuilt from the sources and the lock file."""
         release = self.machine.apps / f"shop/releases/{OLD}"
         self.machine.write(release / "package-lock.json", "{}")
@@ -174,7 +173,7 @@ class LoadTests(SiteDataCase):
         self.failureResultOf(failed, UnavailableError)
         self.assertEqual(self.machine.state(), before)
 
-    def test_external_redis(self) -> None:
+    def test_server_that_cannot_take_a_dump_does_not_block_the_rest(self) -> None:
         """A server that can't take a dump doesn't keep the rest of the site from being restored."""
         databases: Any = self.machine.databases
         lines, (own,) = databases.engine("lines"), databases.of("shop")
@@ -191,7 +190,7 @@ class LoadTests(SiteDataCase):
         self.done(self.machine.sites.load("shop", self.saved))
         self.assertEqual(self.machine.state(), old)
 
-    def test_finished_later(self) -> None:
+    def test_restore_interrupted_by_an_io_error_is_retried(self) -> None:
         """A restore interrupted by an I/O error is retried while visitors are held."""
         old = self.machine.state()
         self.save()
@@ -212,7 +211,7 @@ class LoadTests(SiteDataCase):
         self.machine.clock.pump(RETRY_SECONDS)
         self.assertEqual(self.machine.state(), old)
 
-    def test_interrupted_backup(self) -> None:
+    def test_restore_interrupts_a_running_backup(self) -> None:
         """A restore interrupts a running backup, which can be repeated later."""
         old = self.machine.state()
         self.save()
@@ -230,8 +229,7 @@ class LoadTests(SiteDataCase):
         self.successResultOf(loads[0])
         self.assertEqual(self.machine.state(), old)
 
-    def test_stopped_dump(self) -> None:
-        """Stopping the service does not wait for a database dump."""
+    def test_stopping_does_not_wait_for_a_database_dump(self) -> None:
         engine: Any = self.machine.databases.engine("lines")
         self.patch(engine, "dump", lambda *_: Deferred())
         backup = Deferred.fromCoroutine(self.machine.sites.save("shop", self.saved))
@@ -239,7 +237,7 @@ class LoadTests(SiteDataCase):
         self.successResultOf(self.machine.sites.stopService())
         self.failureResultOf(backup)
 
-    def test_stopped_removal(self) -> None:
+    def test_stopping_does_not_wait_for_replaced_files_to_be_deleted(self) -> None:
         """Stopping does not wait for replaced files to be deleted; the next start deletes them."""
         old = self.machine.state()
         self.save()
@@ -256,7 +254,7 @@ class LoadTests(SiteDataCase):
         self.assertIn(STAGING, os.listdir(self.machine.apps / "shop/data"))
         self.assertEqual(Machine(self.machine.home).state(), old)
 
-    def test_links_elsewhere(self) -> None:
+    def test_symlink_targets_on_another_disk_are_listed_but_not_copied(self) -> None:
         """Symlink targets on another disk are listed rather than copied."""
         disk, data = self.top / "disk", self.machine.apps / "shop/data"
         self.machine.write(disk / "photos/1.png", "")

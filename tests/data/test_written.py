@@ -21,7 +21,7 @@ RELEASE = dict.fromkeys(
 
 
 class WrittenTests(TestCase):
-    def test_shared(self) -> None:
+    def test_new_directory_is_shared_whole_and_new_file_alone(self) -> None:
         """A new directory is shared as a whole; in an existing directory, only the file is."""
         for path, shared in (
             ("uploads/2026/a.png", "uploads"),
@@ -36,7 +36,7 @@ class WrittenTests(TestCase):
             found = written(RELEASE, {**RELEASE, path: (2, 2)})
             self.assertEqual((found.shared, found.along), ((shared,), ()), path)
 
-    def test_left_behind(self) -> None:
+    def test_code_build_output_and_temporary_files_are_left_behind(self) -> None:
         """Code, build output and temporary files are not carried over."""
         for path in (
             "server.js",
@@ -54,7 +54,6 @@ class WrittenTests(TestCase):
         found = written(RELEASE, {**RELEASE, **pictures, "db.json": (2, 2)})
         self.assertEqual((found.shared, set(found.along)), (("db.json",), set(pictures)))
 
-    def test_outermost(self) -> None:
-        """Paths inside a shared directory are dropped as redundant."""
+    def test_paths_inside_a_shared_directory_are_dropped(self) -> None:
         paths = ("data/x.db", "data/", "database", "a/b")
         self.assertEqual(outermost(paths), ("data/", "database", "a/b"))
