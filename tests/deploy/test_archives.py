@@ -119,17 +119,17 @@ def found(root: Path) -> dict[str, bool]:
 
 
 class SampleTests(ArchiveCase):
-    def test_samples(self) -> None:
+    def test_samples_of_all_tools_unpack_to_the_same_site(self) -> None:
         """Samples unpack to the same site regardless of tool, compression, wrapper or name."""
         for path in sorted(SAMPLES.iterdir()):
             with self.subTest(path.name):
                 self.assertEqual(found(self.unpack(path.read_bytes())), OTHERS.get(path.name, SITE))
 
-    def test_compressed_twice(self) -> None:
+    def test_archive_compressed_twice_is_unpacked(self) -> None:
         """An archive that the server compressed a second time is unpacked."""
         self.assertEqual(found(self.unpack(gzip.compress(tar(page(), compress=True)))), PAGE)
 
-    def test_archive_within(self) -> None:
+    def test_archive_inside_a_zip_is_unpacked(self) -> None:
         """An archive inside a zip (a GitHub workflow artifact) is unpacked; a PDF stays a file."""
         for name, content, wanted in (
             ("site-1.0.0.tgz", tar(page(), compress=True), PAGE),
@@ -140,13 +140,12 @@ class SampleTests(ArchiveCase):
                 made.writestr(name, content)
             self.assertEqual(found(self.unpack(outer.getvalue())), wanted)
 
-    def test_no_archives(self) -> None:
-        """The error for a non-archive says what the file is instead."""
+    def test_error_for_a_non_archive_says_what_the_file_is(self) -> None:
         for data, words in NO_ARCHIVES:
             with self.subTest(words):
                 self.assertIsInstance(self.refused(data, words), NoArchiveError)
 
-    def test_cut_off(self) -> None:
+    def test_truncated_download_is_refused(self) -> None:
         """A truncated download is refused, not partly deployed."""
         for name in ("github.tar.gz", "y.txz", "y.tbz", "flat.zip"):
             data = (SAMPLES / name).read_bytes()
@@ -159,7 +158,7 @@ class SampleTests(ArchiveCase):
         for size in (1024, 1100):
             self.refused(data[:size], "the archive is damaged")
 
-    def test_damaged_content(self) -> None:
+    def test_damaged_content_is_noticed(self) -> None:
         """A changed byte in a file is noticed, and so is an end within a large file."""
         data = gzip.compress(tar(page(), ("a/b", tarfile.REGTYPE, "x" * 300_000)), 0)
         self.refused(data.replace(b"page", b"rage"), "the archive is damaged")
@@ -170,8 +169,7 @@ class SampleTests(ArchiveCase):
         self.refused(zipped.getvalue().replace(b"page", b"rage"), "the archive is damaged")
 
     @skipUnless(shutil.which("zstd"), "needs zstd")
-    def test_program_fails(self) -> None:
-        """The verdict of a program that decompresses counts."""
+    def test_failure_of_the_decompressing_program_counts(self) -> None:
         command = ("zstd", "--check")
         data = subprocess.run(command, input=tar(page()), capture_output=True, check=True).stdout
         self.refused(data[:-4] + bytes(4), "the archive is damaged")
@@ -189,7 +187,7 @@ class NameTests(ArchiveCase):
             file.writestr(info, "#!/bin/sh\n")
         return buffer.getvalue().replace(b"x" * len(raw), raw)
 
-    def test_code_pages(self) -> None:
+    def test_names_are_decoded_from_code_pages_and_utf8(self) -> None:
         """Names are decoded from DOS code pages (Windows), Latin-1 (old Unix tools) and UTF-8."""
         for raw, system in (
             ("Grüße.sh".encode("cp850"), 0),
@@ -199,7 +197,7 @@ class NameTests(ArchiveCase):
             self.assertEqual(found(self.unpack(self.zipped(raw, system))), {"Grüße.sh": True})
 
     @skipUnless(os.geteuid() == 0, "only root becomes somebody else")
-    def test_as_user(self) -> None:
+    def test_unpacking_as_the_user_needs_no_private_python_files(self) -> None:
         """Unpacking as the app's user needs no Python files that only ood's user can read."""
         archive, root = self.directory / "site.zip", self.directory / "site"
         with zipfile.ZipFile(archive, "w") as file:
@@ -213,11 +211,11 @@ class NameTests(ArchiveCase):
             subprocess.run(command, stdin=file, check=True, cwd=Path(__file__).parents[2])
         self.assertEqual((root / "index.html").stat().st_uid, 65534)
 
-    def test_unknown(self) -> None:
+    def test_name_in_an_unrecognized_encoding_is_refused(self) -> None:
         """A name in an unrecognized encoding is refused, not guessed."""
         self.refused(self.zipped("Привет.txt".encode("cp866"), 0), "the encoding of the name")
 
-    def test_taken_apart(self) -> None:
+    def test_decomposed_names_are_normalized(self) -> None:
         """Decomposed names from macOS are normalized to NFC."""
         root = self.unpack(tar(page("a/u\u0308.html")))
         self.assertEqual(os.listdir(root), ["\u00fc.html"])
@@ -226,7 +224,7 @@ class NameTests(ArchiveCase):
 class TreeTests(ArchiveCase):
     """The unpacked file tree."""
 
-    def test_dangerous(self) -> None:
+    def test_escaping_special_and_conflicting_members_are_refused(self) -> None:
         """Escaping, special and conflicting members are refused, and nothing is written outside."""
         link = ("a/x", tarfile.SYMTYPE, str(self.directory))
         for members, words in (
@@ -239,7 +237,7 @@ class TreeTests(ArchiveCase):
         outside = [path.name for path in self.directory.iterdir() if not path.is_dir()]
         self.assertEqual(outside, ["archive"])
 
-    def test_links(self) -> None:
+    def test_links_within_the_archive_are_kept(self) -> None:
         """Links within the archive are kept, such as those in node_modules/.bin."""
         root = self.unpack(
             tar(
@@ -252,7 +250,7 @@ class TreeTests(ArchiveCase):
         self.assertEqual((root / "m/.bin/run").read_text(), "page")
         self.assertEqual((root / "same").read_text(), "page")
 
-    def test_odd_links(self) -> None:
+    def test_repeated_files_and_links_to_links_are_accepted(self) -> None:
         """A file may be listed twice, and links may name another link or a decomposed name."""
         root = self.unpack(
             tar(
@@ -264,23 +262,23 @@ class TreeTests(ArchiveCase):
         )
         self.assertEqual(sorted(found(root)), ["home.html", "index.html", "\u00fc.html"])
 
-    def test_absolute(self) -> None:
+    def test_absolute_names_are_relative_to_the_release(self) -> None:
         """Absolute names are taken as relative to the release, as tar does."""
         self.assertEqual(found(self.unpack(tar(page("/srv/site/index.html")))), PAGE)
 
-    def test_kept(self) -> None:
+    def test_requested_directory_is_not_stripped_as_a_wrapper(self) -> None:
         """A directory that is part of the requested path is not stripped as a wrapper."""
         root = self.unpack(tar(page("repository/apps/web/index.html")), "apps/web")
         self.assertEqual(os.listdir(root), ["apps"])
 
-    def test_times(self) -> None:
+    def test_modification_times_are_kept_unless_they_are_placeholders(self) -> None:
         """Modification times are kept for browser caches, unless they are a fixed placeholder."""
         (path,) = self.unpack(tar(page())).iterdir()
         self.assertEqual(path.stat().st_mtime, 1_700_000_000)
         (path,) = self.unpack(tar(page(), modified=499_162_500)).iterdir()
         self.assertGreater(path.stat().st_mtime, 1_700_000_000)
 
-    def test_bounds(self) -> None:
+    def test_archive_bomb_is_stopped_by_the_limits(self) -> None:
         """An archive bomb is stopped by the limits on files, size and free disk space."""
         data = tar(page(), page("a/b"), page("a/c"))
         for name, most, words in (
@@ -360,7 +358,7 @@ class DownloadTests(ReleasesCase):
             self.addCleanup(end)
 
     @run
-    async def test_proxy(self) -> None:
+    async def test_proxy_may_be_private_but_a_redirect_target_may_not(self) -> None:
         """A proxy may be in a private network; the target of a redirect still may not."""
         proxy = ThreadingHTTPServer(("127.0.0.1", 0), Proxy)
         self.serve(proxy)
@@ -371,19 +369,17 @@ class DownloadTests(ReleasesCase):
         await self.made(source=f"{self.url}/same.tgz")
 
     @run
-    async def test_capitals(self) -> None:
-        """The host that the administrator named is trusted in any spelling."""
+    async def test_named_host_is_trusted_in_any_spelling(self) -> None:
         await self.made(source=f"{self.url.replace('localhost', 'LocalHost')}/site.tgz")
 
     @run
-    async def test_fetched(self) -> None:
-        """The archive is unpacked whatever its URL looks like."""
+    async def test_archive_is_unpacked_whatever_its_url_looks_like(self) -> None:
         for path in ("site.tgz", "same.tgz", "download?id=5", "my bücher.zip"):
             release = await self.made(source=f"{self.url}/{path}")
             self.assertLessEqual(SITE.items(), found(release).items())
 
     @run
-    async def test_refused(self) -> None:
+    async def test_unsafe_redirects_errors_and_non_archives_are_refused(self) -> None:
         """Redirects to a private address or plain HTTP, errors and non-archives are refused."""
         for path, words in (
             ("inside.tgz", "it redirects to 127.0.0.1, whose address 127.0.0.1 is in a private"),

@@ -17,7 +17,7 @@ def heard(lines: Iterable[str]) -> CommandErrors:
 
 
 class CommandErrorsTests(SynchronousTestCase):
-    def test_reasons(self) -> None:
+    def test_only_known_error_messages_map_to_a_reason(self) -> None:
         """Known error messages map to a reason, and others to none."""
         for line, reason in (
             ("npm error code ENOSPC", "the disk is full"),
@@ -55,20 +55,19 @@ class CommandErrorsTests(SynchronousTestCase):
             self.assertIn(reason, heard(["first", line]).explain()[0])
         self.assertEqual(heard(["first", "boom"]).explain(), ("", "see the lines above"))
 
-    def test_stack(self) -> None:
-        """A long stack trace doesn't push out the error line."""
+    def test_long_stack_trace_does_not_push_out_the_error_line(self) -> None:
         told = heard(
             ["Error: no fonts", *["    at async load (a.js:1:2)"] * 2 * LINES_KEPT, "done"]
         )
         self.assertEqual((told.lines[0], told.explain()[0]), ("Error: no fonts",) * 2)
 
-    def test_older_node(self) -> None:
+    def test_failed_addon_suggests_the_previous_node_version(self) -> None:
         """When an addon doesn't compile, the hint suggests the previous Node version."""
         error = "npm error a.cc:1: error: 'X' is not a member of 'v8::Isolate'"
         for line, older in (("gyp ERR! node -v v18.20.8", 16), ("gyp info using node@23.1.0", 22)):
             self.assertIn(f"--node {older},", heard([error, line]).explain()[1])
 
-    def test_other_node(self) -> None:
+    def test_hint_has_the_node_version_that_a_package_requires(self) -> None:
         """The hint has the Node version that a package requires, for npm, yarn and pnpm."""
         for lines in (
             (
@@ -80,8 +79,7 @@ class CommandErrorsTests(SynchronousTestCase):
         ):
             self.assertIn("ood config -a APP -s node '>=22'", heard(lines).explain()[1])
 
-    def test_variable(self) -> None:
-        """The hint has the command that sets the variable the build is missing."""
+    def test_hint_has_the_command_that_sets_a_missing_variable(self) -> None:
         for lines in (
             ("error Error: Failed to replace env in config: ${NPM_TOKEN}",),
             ("The following environment variables are not defined:", " -  NPM_TOKEN"),
@@ -94,13 +92,13 @@ class CommandErrorsTests(SynchronousTestCase):
         self.assertTrue(reason.endswith("that is not set"), reason)
         self.assertIn("_authToken", heard(["npm error code E401"]).explain()[1])
 
-    def test_conflict(self) -> None:
+    def test_npm_error_code_stays_the_first_line(self) -> None:
         """npm's error code stays the first line, however much output follows."""
         result = heard(["npm error code ERESOLVE", *["npm error   peer x"] * 50])
         self.assertEqual(result.lines[0], "npm error code ERESOLVE")
         self.assertIn("conflicting versions", result.explain()[0])
 
-    def test_options(self) -> None:
+    def test_usage_text_of_npm_does_not_hide_the_error(self) -> None:
         """The usage text that npm prints after an error hides neither the error nor the reason."""
         missing = [f"npm error Missing: p{number}@1.0.0 from lock file" for number in range(50)]
         options = [f"npm error   --option-{number}" for number in range(80)]

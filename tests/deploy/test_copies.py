@@ -76,7 +76,7 @@ class CopiesTests(TestCase):
         return self.there.files.directory("shop", NAME)
 
     @run
-    async def test_copy(self) -> None:
+    async def test_names_contents_modes_links_and_times_are_copied(self) -> None:
         """Names, contents, modes, links and times are the same, to the nanosecond."""
         self.fill()
         copy = await self.copied()
@@ -126,8 +126,7 @@ class CopiesTests(TestCase):
         self.assertLessEqual({*modes}, {0o600})
 
     @run
-    async def test_damaged(self) -> None:
-        """A truncated archive leaves no release behind."""
+    async def test_truncated_archive_leaves_no_release_behind(self) -> None:
         self.fill()
         await self.here.pack("shop", NAME)
         self.there.files.make_passages("shop")
@@ -139,8 +138,7 @@ class CopiesTests(TestCase):
         self.assertIsNone(self.there.files.read("shop", NAME))
 
     @run
-    async def test_removed(self) -> None:
-        """Removing a release also removes its record and archive."""
+    async def test_removing_a_release_removes_its_record_and_archive(self) -> None:
         self.fill()
         await self.copied()
         await self.there.remove("shop", NAME)

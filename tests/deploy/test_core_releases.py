@@ -20,15 +20,14 @@ class NameTests(SynchronousTestCase):
     """Names sort by time, and are never paths."""
 
     @given(st.lists(st.tuples(moments, chances)))
-    def test_sorted(self, made):
-        """A later release has a greater name, even if the clock goes back."""
+    def test_later_release_has_a_greater_name_even_if_the_clock_goes_back(self, made):
         names = []
         for moment, chance in made:
             names.append(releases.release_id(moment, chance, names))
         self.assertTrue(all(map(releases.is_release_id, names)))
         self.assertEqual(names, sorted(set(names)))
 
-    def test_same_second(self):
+    def test_suffix_is_incremented_within_a_second(self):
         """Within a second the suffix is incremented, and overflows into the seconds."""
         moment = datetime(2026, 12, 31, 23, 59, 59, tzinfo=timezone.utc)
         one = releases.release_id(moment, 0xFFFE, ())
@@ -36,7 +35,7 @@ class NameTests(SynchronousTestCase):
         three = releases.release_id(moment, 4, (one, two))
         self.assertEqual((two, three), ("20261231-235959-ffff", "20270101-000000-0000"))
 
-    def test_no_names(self):
+    def test_path_traversals_and_near_misses_are_not_release_ids(self):
         """Path traversals and near misses are not valid release ids."""
         name = releases.release_id(datetime(2026, 1, 2, 3, 4, 5, tzinfo=timezone.utc), 0x1A2B, ())
         self.assertEqual(name, "20260102-030405-1a2b")
@@ -52,7 +51,7 @@ class NameTests(SynchronousTestCase):
             self.assertFalse(releases.is_release_id(text), text)
 
     @given(st.sets(st.builds(releases.release_id, moments, chances, st.just(()))), st.data())
-    def test_superfluous(self, names, data):
+    def test_current_and_newest_releases_are_kept(self, names, data):
         """Five releases are kept: the current one, however old, and the newest others."""
         current = data.draw(st.sampled_from(sorted(names))) if names else None
         gone = set(releases.superfluous({*names, "x.json"}, current))
@@ -69,7 +68,7 @@ FORGE = "https://forge.example/me"
 class SourceTests(SynchronousTestCase):
     """Parsing a source string."""
 
-    def test_kinds(self):
+    def test_source_is_recognized_as_directory_repository_or_archive(self):
         """A source is recognized as a directory, a repository or an archive URL."""
         for text, ref, source in (
             ("/srv/site", None, DirectorySource("/srv/site")),
@@ -94,7 +93,7 @@ class SourceTests(SynchronousTestCase):
         ):
             self.assertEqual(releases.parse_source(text, ref), source)
 
-    def test_refused(self):
+    def test_malformed_and_option_like_sources_are_refused(self):
         """Sources and refs that are empty, malformed, or could inject an option are refused."""
         for text, ref in (
             ("site", None), ("", None), ("ext::sh -c x", None), ("--upload-pack=x", None),
@@ -105,7 +104,7 @@ class SourceTests(SynchronousTestCase):
         self.assertRaises(releases.RefError, releases.parse_source, "/srv/x", "main~1")
 
     @given(st.text(), st.none() | st.text(max_size=9))
-    def test_anything(self, text, ref):
+    def test_no_input_becomes_an_argument_that_looks_like_an_option(self, text, ref):
         """Any input gives a source or a ValueError, and never an argument that looks like an
         option.
         """
@@ -118,8 +117,7 @@ class SourceTests(SynchronousTestCase):
             self.assertEqual(remote[remote.index("--") + 1 :][0], "origin")
             self.assertFalse(fetch[-1].startswith("-"))
 
-    def test_secret(self):
-        """Credentials in a URL are masked in errors."""
+    def test_credentials_in_a_url_are_masked_in_errors(self):
         for text, shown in (
             (
                 "fetching https://me:secret@example.com/x now",
@@ -146,8 +144,7 @@ class SourceTests(SynchronousTestCase):
         self.assertIn(b"username=me\npassword=s=cret\\n\n", told)
         self.assertEqual(releases.git_environment("https://example.com/x:y@z"), {})
 
-    def test_packages(self):
-        """An npm package can be named with or without a version."""
+    def test_npm_package_is_named_with_or_without_a_version(self):
         for text, ref, name, version in (
             ("npm:node-red", None, "node-red", ""),
             ("npm:node-red@4.0.2", None, "node-red", "4.0.2"),
@@ -162,7 +159,7 @@ class SourceTests(SynchronousTestCase):
 class InstallTests(SynchronousTestCase):
     """The environment of install commands."""
 
-    def test_environment(self):
+    def test_build_gets_app_variables_but_not_those_of_workers(self):
         """A build gets the app's own variables, but not those that only apply to workers."""
         worker = {"NODE_OPTIONS": "--require x", "PORT": "1", "NPM_TOKEN": "t", "CI": "0"}
         env = releases.build_environment(worker, "/cache")

@@ -47,7 +47,7 @@ class DeployKeyTests(ReleasesCase):
         return f"ssh://{getpass.getuser()}@127.0.0.1:{port}{self.site}"
 
     @run
-    async def test_key(self) -> None:
+    async def test_private_repository_deploys_once_its_key_is_authorized(self) -> None:
         """A private repository gets a deploy key, and deploys once that key is authorized.
 
         The system's ssh-keygen generates the key, even if the app's PATH has another.

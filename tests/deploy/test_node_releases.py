@@ -44,7 +44,7 @@ class ReleasesTests(unittest.TestCase):
         self.mirror.files[f"/{path}"] = data
 
     @run
-    async def test_mirror(self) -> None:
+    async def test_release_from_a_mirror_is_verified_and_installed(self) -> None:
         """A release from a mirror is verified against its checksum and installed with npm."""
         self.mirror.publish("99.2.0", security=True)
         self.mirror.publish("99.1.0", damage=b"x", security=False)
@@ -87,7 +87,7 @@ class ReleasesTests(unittest.TestCase):
         self.assertEqual(installer.installed(), [(99, 2, 0)])
 
     @run
-    async def test_half_removed(self) -> None:
+    async def test_version_is_unlisted_before_its_first_file_is_removed(self) -> None:
         """A version stops being installed before its first file is removed."""
         (self.home / "nodes/99.2.0/bin").mkdir(parents=True)
         installer = self.installer()
@@ -98,7 +98,7 @@ class ReleasesTests(unittest.TestCase):
         self.assertEqual(os.listdir(self.home / "nodes"), [])
 
     @run
-    async def test_registry(self) -> None:
+    async def test_npm_is_installed_separately_with_node_from_the_registry(self) -> None:
         """Node's npm packages lack npm, so a contemporary npm major is installed separately."""
         kept = {}
         for name, files in (

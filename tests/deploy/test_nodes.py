@@ -38,7 +38,7 @@ class RequirementTests(unittest.SynchronousTestCase):
         names = {name.replace("_", ".", 1).replace("_", "-"): text for name, text in files.items()}
         return [*map(str, requirements.requirements(package, names.get))]
 
-    def test_files(self) -> None:
+    def test_requirements_are_read_most_specific_first(self) -> None:
         """Requirements are read from all known places, most specific first."""
         package = {
             "volta": {"node": "20.11.1"},
@@ -63,7 +63,7 @@ class RequirementTests(unittest.SynchronousTestCase):
             ],
         )
 
-    def test_old(self) -> None:
+    def test_old_image_or_tool_pins_an_old_node(self) -> None:
         """An old image, gulp or node-sass pins an old Node; images from 12 on allow newer."""
         image = "# ours\nFROM --platform=linux/amd64 docker.io/library/{} AS x\nRUN true\n"
         for name, text in (("node:6-onbuild", "6"), ("node:20.1-alpine", ">=20")):
@@ -75,7 +75,7 @@ class RequirementTests(unittest.SynchronousTestCase):
             asked = self.asked({"dependencies": {"node-sass": version}})
             self.assertTrue(asked[0].endswith(f": {wanted}"), asked)
 
-    def test_odd(self) -> None:
+    def test_empty_and_mistyped_values_are_ignored(self) -> None:
         """Empty values and values of the wrong type are ignored."""
         for package in ({"engines": "20"}, {"engines": {"node": 20}}, {"volta": None}):
             self.assertEqual(self.asked(package, _nvmrc="\n"), [])
@@ -89,7 +89,7 @@ class NeedTests(unittest.SynchronousTestCase):
         found = package_requirements(package, {file: text.encode()}.get)
         return [*map(str, found.direct), "others:", *map(str, found.indirect)]
 
-    def test_npm(self) -> None:
+    def test_direct_and_required_indirect_dependencies_count(self) -> None:
         """Direct dependencies (also in workspaces) and required indirect ones count."""
         packages = {
             "": {"dependencies": {"next": "^16"}, "devDependencies": {"old": "1", "plain": "1"}},
@@ -111,7 +111,7 @@ class NeedTests(unittest.SynchronousTestCase):
         for lock in ("", "[", {"packages": 3}, {"lockfileVersion": 1, "dependencies": {}}):
             self.assertEqual(self.asked(lock), ["others:"])
 
-    def test_pnpm(self) -> None:
+    def test_old_and_new_pnpm_lock_files_are_read(self) -> None:
         """Both old and new pnpm lock file formats are read."""
         lock = """lockfileVersion: '9.0'
 
@@ -172,7 +172,7 @@ class AdviceTests(unittest.SynchronousTestCase):
 class WheelTests(unittest.SynchronousTestCase):
     """Unpacking a wheel."""
 
-    def test_damaged(self) -> None:
+    def test_corrupt_or_escaping_wheel_is_refused(self) -> None:
         """A wheel is refused if a file is corrupt or would land outside the target."""
         directory = Path(self.mktemp())
         directory.mkdir()
@@ -185,7 +185,7 @@ class WheelTests(unittest.SynchronousTestCase):
             unpack(wheel, directory / "outside")
         self.assertFalse((directory.parent / "x").exists())
 
-    def test_absolute_name(self) -> None:
+    def test_doubled_slash_does_not_lead_out_of_the_target(self) -> None:
         """A doubled slash after the wheel's own directory doesn't lead out of the target."""
         directory = Path(self.mktemp()).absolute()
         directory.mkdir()
@@ -194,7 +194,7 @@ class WheelTests(unittest.SynchronousTestCase):
         self.assertRaises(UnavailableError, unpack, wheel, directory / "target")
         self.assertFalse(outside.exists())
 
-    def test_readable(self) -> None:
+    def test_unpacked_node_is_executable_by_app_users(self) -> None:
         """The unpacked Node is executable by app users despite the service's restrictive umask."""
         directory = Path(self.mktemp())
         directory.mkdir()
@@ -267,7 +267,7 @@ class VersionsTests(unittest.TestCase):
         return "system" if choice is None else choice.version
 
     @run
-    async def test_packages(self) -> None:
+    async def test_minimum_version_of_a_dependency_counts_but_not_its_maximum(self) -> None:
         """When installing, a dependency's minimum Node version counts, but not its maximum."""
         npm = self.directory / "npm"
         npm.write_text("#!/bin/sh\n")
@@ -298,7 +298,7 @@ class VersionsTests(unittest.TestCase):
             self.assertEqual(choice.because, reason)
 
     @run
-    async def test_choice(self) -> None:
+    async def test_system_node_is_preferred_then_installed_then_oldest_lts(self) -> None:
         """The system's Node is preferred, then an installed one, then the oldest matching LTS."""
         seen = [await self.choose(self.app(one)) for one in (None, ">=18", ">=20.6 <23", "^22")]
         self.assertEqual(seen, ["system", "system", "22.3.0", "22.3.0"])
@@ -327,7 +327,7 @@ class VersionsTests(unittest.TestCase):
             await self.versions.choose(self.app(node="16"))
 
     @run
-    async def test_pip(self) -> None:
+    async def test_package_index_is_the_last_source_of_node(self) -> None:
         """If neither nodejs.org nor an npm registry answers, Node comes from a package index."""
         self.mirror.files.clear()
         for version in ("22.1.0", "22.4.0", "24.1.0"):
@@ -336,7 +336,7 @@ class VersionsTests(unittest.TestCase):
         self.assertTrue(os.access(self.directory / "nodes/22.4.0/bin/npm", os.X_OK))
 
     @run
-    async def test_no_index(self) -> None:
+    async def test_error_says_what_to_do_if_no_version_can_be_fetched(self) -> None:
         """When no version can be fetched, the error says how to fix that."""
         self.mirror.files.clear()
         with self.assertRaisesRegex(UnavailableError, "pip says.*find-links"):
@@ -358,7 +358,7 @@ class VersionsTests(unittest.TestCase):
         self.assertEqual(await self.choose(self.app("^22.99.1 || ^26.1")), "22.3.0")
 
     @run
-    async def test_open_choice(self) -> None:
+    async def test_open_range_gets_the_oldest_lts_not_about_to_end(self) -> None:
         """An open range gets the oldest LTS not about to end, not another app's newer Node."""
         self.versions = self.service(None)
         self.assertEqual(await self.choose(self.app(node=">=20")), "24.2.0")
@@ -376,13 +376,12 @@ class VersionsTests(unittest.TestCase):
         self.assertEqual(choice, NodeChoice(version="24.2.0", because=choice.because))
 
     @run
-    async def test_failed_download(self) -> None:
-        """The closest version replaces one that is listed but fails to download."""
+    async def test_closest_version_replaces_one_that_fails_to_download(self) -> None:
         self.mirror.publish("22.1.0", damage=b"x")
         self.assertEqual(await self.choose(self.app("22.1.0")), "22.3.0")
 
     @run
-    async def test_missing_library(self) -> None:
+    async def test_node_that_lacks_a_library_falls_back_or_is_refused(self) -> None:
         """A Node that lacks a library falls back to an older one, or is refused with a hint."""
         said = "error while loading shared libraries: libatomic.so.1: cannot open shared object"
         node = f"#!/bin/sh\necho $0: {said} >&2; exit 127\n"
@@ -407,7 +406,7 @@ class VersionsTests(unittest.TestCase):
             self.assertEqual(choice, NodeChoice(version=wanted, because="this machine has no npm"))
 
     @run
-    async def test_newest(self) -> None:
+    async def test_update_stays_within_the_major_version(self) -> None:
         """An update stays within the major version, and pruning removes unused versions."""
         app = self.app("^22", node_choice=NodeChoice(version="22.1.0", because="x"))
         choice = await self.versions.newest(app)
@@ -417,7 +416,7 @@ class VersionsTests(unittest.TestCase):
         self.assertEqual(self.versions.present(), ["24.2.0"])
 
     @run
-    async def test_missing(self) -> None:
+    async def test_missing_version_in_use_is_fetched_again(self) -> None:
         """A missing version that an app uses is fetched again, as on a new machine."""
         choice = NodeChoice(version="22.1.0")
         apps = {"shop": self.app(running=True, node_choice=choice)}
@@ -426,7 +425,7 @@ class VersionsTests(unittest.TestCase):
         self.assertEqual((self.restored, self.versions.present()), (["shop"], ["22.1.0"]))
 
     @run
-    async def test_no_node(self) -> None:
+    async def test_running_apps_get_a_node_if_the_system_has_none(self) -> None:
         """Without a system Node, only running Node apps with no version get one, with retries."""
         self.patch(versions, "RETRY_PAUSES_SECONDS", (0.0, 0.0))
         apps = {

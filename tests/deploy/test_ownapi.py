@@ -25,8 +25,7 @@ class ApiAddressTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.address = ApiAddress.read(str(ApiAddress.of(SITE, 3001)))
 
-    def test_variables(self) -> None:
-        """Variables that are exposed to browsers get the site's address."""
+    def test_variables_for_browsers_get_the_address_of_the_site(self) -> None:
         files = {
             ".env.example": "API=http://localhost:5000/v1\nPUBLIC_API=http://localhost:5000\n",
             "nuxt.config.ts": "runtimeConfig: { public: { apiBase: 'http://localhost:5000/v1' } }",
@@ -46,7 +45,7 @@ class ApiAddressTests(SynchronousTestCase):
         (text,) = self.address.files(nuxt).values()
         self.assertIn("'http://127.0.0.1:3001' + event.path.slice(\"/api\".length)", text)
 
-    def test_files(self) -> None:
+    def test_built_files_and_their_compressed_copies_are_rewritten(self) -> None:
         """Built files and their compressed copies are rewritten; Nitro's files keep their size."""
         node = shutil.which("node")
         if node is None:

@@ -112,11 +112,11 @@ class ReleasesCase(TestCase):
 class MakingTests(ReleasesCase):
     """Building from each kind of source, and each way to fail."""
 
-    def test_interface(self) -> None:
+    def test_releases_interface_is_provided(self) -> None:
         verifyObject(IReleases, self.releases)
 
     @run
-    async def test_directory(self) -> None:
+    async def test_directory_is_copied_with_its_symlinks(self) -> None:
         """A directory is copied with its symlinks, and its origin is recorded."""
         (self.site / "link").symlink_to("server.js")
         release = await self.made()
@@ -129,7 +129,7 @@ class MakingTests(ReleasesCase):
         self.assertEqual(self.progress[0], (f"copying {self.site}", ""))
 
     @run
-    async def test_release_command(self) -> None:
+    async def test_release_command_runs_except_for_a_rebuild(self) -> None:
         """The Procfile's release command runs, except when a release is rebuilt for its data."""
         self.write("site/Procfile", "release: echo ran > ran")
         self.assertEqual(((await self.made()) / "ran").read_text(), "ran\n")
@@ -137,8 +137,7 @@ class MakingTests(ReleasesCase):
         self.assertFalse((self.apps / "app/releases" / again / "ran").exists())
 
     @run
-    async def test_linked_directory(self) -> None:
-        """A source that is a symlink is resolved and copied."""
+    async def test_source_that_is_a_symlink_is_resolved_and_copied(self) -> None:
         link = self.directory / "current"
         link.symlink_to(self.site)
         release = await self.made(source=str(link))
@@ -151,7 +150,7 @@ class MakingTests(ReleasesCase):
         return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
 
     @run
-    async def test_git(self) -> None:
+    async def test_branch_tag_or_commit_is_fetched(self) -> None:
         """The default branch, a tag, a branch or a commit is fetched; bad refs are explained."""
         self.git("init", "-q", "-b", "main")
         self.git("add", ".")
@@ -181,7 +180,7 @@ class MakingTests(ReleasesCase):
         self.assertIn("the git repository doesn't exist", error.message)
 
     @run
-    async def test_uploaded(self) -> None:
+    async def test_error_names_an_expired_upload(self) -> None:
         """An upload expires after an hour; the error names it instead of its internal path."""
         error = await self.refused(ReleaseError, source="/srv/ood/run/uploads/1a2b/shop-2.tgz")
         self.assertIn("shop-2.tgz was uploaded in the browser", error.message)
@@ -228,7 +227,7 @@ class MakingTests(ReleasesCase):
             self.assertEqual((release / name).read_text(), "large")
 
     @run
-    async def test_archives(self) -> None:
+    async def test_archive_is_unpacked_without_its_top_level_directory(self) -> None:
         """Archives are unpacked, and a single top-level directory is stripped."""
         for end, mode, wrapper in (
             ("tar", "w", "."),
@@ -245,7 +244,7 @@ class MakingTests(ReleasesCase):
             self.assertFalse((release / ".ood-unpacked").exists())
 
     @run
-    async def test_bad_archives(self) -> None:
+    async def test_invalid_archives_are_refused_and_write_nothing_outside(self) -> None:
         """Invalid archives are refused, and nothing is written outside the release."""
         broken = self.write("broken.tgz", "not an archive")
         error = await self.refused(ReleaseError, source=str(broken))
@@ -260,8 +259,7 @@ class MakingTests(ReleasesCase):
         await self.refused(InvalidError, source=str(fifo))
 
     @run
-    async def test_no_source(self) -> None:
-        """The error for a missing source or an invalid ref names the key."""
+    async def test_error_for_a_missing_source_or_invalid_ref_names_the_key(self) -> None:
         for order, key in (
             ({"source": "/no/such"}, "source"),
             ({"source": "/no.tgz"}, "source"),
@@ -271,7 +269,7 @@ class MakingTests(ReleasesCase):
             self.assertEqual([key], [fault.key for fault in error.faults])
 
     @run
-    async def test_npm(self) -> None:
+    async def test_dependencies_are_installed_from_any_lock_file(self) -> None:
         """Dependencies are installed, from any lock file, without the worker's NODE_OPTIONS."""
         self.package()
         release = await self.made()
@@ -297,7 +295,7 @@ class MakingTests(ReleasesCase):
         self.assertEqual(self.releases.listed("app", None)[0].notes[0], warning)
 
     @run
-    async def test_npm_fails(self) -> None:
+    async def test_failed_install_shows_its_output_and_leaves_no_release(self) -> None:
         """The error includes npm's output, and no release is left behind."""
         self.package(dependencies={"dep": "file:dep/none.tgz"})
         error = await self.refused(ReleaseError)
@@ -358,7 +356,7 @@ class MakingTests(ReleasesCase):
         self.assertTrue((release / "node_modules/plugin/package.json").exists())
 
     @run
-    async def test_build(self) -> None:
+    async def test_build_script_runs_on_request_with_dev_dependencies(self) -> None:
         """The build script runs on request, with dev dependencies, including a subdirectory's."""
         needs = {"devDependencies": {"dep": "file:dep"}}
         self.write(
@@ -380,7 +378,7 @@ class MakingTests(ReleasesCase):
         self.assertIn("no script build", (await self.refused(ReleaseError, build=True)).message)
 
     @run
-    async def test_other_user(self) -> None:
+    async def test_release_is_built_by_and_belongs_to_the_user_of_the_app(self) -> None:
         """The release is built by and belongs to the app's user, who needs no home directory."""
         if os.geteuid() != 0:
             raise SkipTest("only root can become another user")
@@ -395,7 +393,7 @@ class MakingTests(ReleasesCase):
         self.assertEqual(stat.S_IMODE(release.parent.stat().st_mode), 0o711)
 
     @run
-    async def test_unreadable(self) -> None:
+    async def test_error_names_a_source_that_the_user_cannot_read(self) -> None:
         """The error names a source file or directory that the app's user can't read."""
         if os.geteuid() != 0:
             raise SkipTest("only root can become another user")
@@ -431,8 +429,7 @@ class MakingTests(ReleasesCase):
         self.assertIn(f"can't read {hidden}", error.message)
 
     @run
-    async def test_environment(self) -> None:
-        """The app's environment doesn't affect the programs that root runs for it."""
+    async def test_app_environment_does_not_affect_programs_that_root_runs(self) -> None:
         if os.geteuid() != 0:
             raise SkipTest("only root can become another user")
         seen = self.write("seen/by", "").parent
@@ -466,7 +463,7 @@ class MakingTests(ReleasesCase):
             await self.refused(OodError, source=str(source))
 
     @run
-    async def test_locked_repository(self) -> None:
+    async def test_private_repository_is_fetched_but_not_via_a_foreign_link(self) -> None:
         """A private repository, as in root's home, is fetched, but not via another's link."""
         if os.geteuid() != 0:
             raise SkipTest("only root can become another user")
@@ -511,7 +508,7 @@ class MakingTests(ReleasesCase):
         self.assertEqual((release / "server.js").read_text(), "// newer")
 
     @run
-    async def test_worker(self) -> None:
+    async def test_program_that_opens_no_port_is_a_worker(self) -> None:
         """A program that opens no port is a worker, unless it has domains or a healthPath."""
         self.write("site/server.js", "setInterval(() => console.log('job'), 1000)")
         source = str(self.site)
@@ -539,7 +536,7 @@ class MakingTests(ReleasesCase):
         self.assertIn("package.json is not valid JSON", error.message)
 
     @run
-    async def test_type_errors(self) -> None:
+    async def test_type_errors_do_not_fail_a_build_that_emitted_the_server(self) -> None:
         """Type errors don't fail the build as long as the compiler emitted the server."""
         (self.site / "server.js").unlink()
         self.write("site/index.ts", "")
@@ -558,14 +555,14 @@ class MakingTests(ReleasesCase):
             await self.releases.remove("app", release.name)
 
     @run
-    async def test_old_openssl(self) -> None:
+    async def test_build_tools_that_need_old_openssl_algorithms_work(self) -> None:
         """Build tools that use algorithms disabled in OpenSSL 3 still work."""
         algorithm = "require('crypto').createHash('md4')"
         self.package(scripts={"build": f'node -e "{algorithm}" && touch built'})
         self.assertTrue((await self.made(build=True) / "built").exists())
 
     @run
-    async def test_settings(self) -> None:
+    async def test_sample_config_file_is_copied_into_place(self) -> None:
         """A sample config file is copied into place for a new site and its later releases."""
         self.app = App(port=3001, source=str(self.site))
         before = await self.made(source=str(self.site))
@@ -581,7 +578,7 @@ class MakingTests(ReleasesCase):
             self.assertEqual((made / "config.yml").exists(), has)
 
     @run
-    async def test_secrets(self) -> None:
+    async def test_new_site_gets_its_url_and_random_secrets_and_keeps_them(self) -> None:
         """A new site gets its URL and random secrets and keeps them, but no third-party keys."""
         self.write("site/server.js", "sign(env.JWT_SECRET, env.STRIPE_SECRET, env.SESSION_SECRET)")
         self.write("site/.env", "SESSION_SECRET=own")
@@ -598,7 +595,7 @@ class MakingTests(ReleasesCase):
         self.assertEqual(await self._variables(), {})
 
     @run
-    async def test_volume(self) -> None:
+    async def test_container_data_paths_move_only_for_a_new_site(self) -> None:
         """A new site's container data paths move to its data directory; existing sites' don't."""
         self.write("site/Dockerfile", "FROM node\nENV DB_FILE=/data/db/site.db")
         self.app = App(port=3001, source=str(self.site))
@@ -608,7 +605,7 @@ class MakingTests(ReleasesCase):
         self.assertEqual(await self._variables(), {})
 
     @run
-    async def test_sqlite(self) -> None:
+    async def test_site_migrates_at_startup_only_if_it_did_before(self) -> None:
         """A site that migrates at startup keeps doing so; other existing sites don't start to."""
         self.write("site/sqlite/package.json", json.dumps({"name": "sqlite", "version": "1.0.0"}))
         self.package(scripts={"migrate": "true"}, dependencies={"sqlite": "file:sqlite"})
@@ -629,7 +626,7 @@ class MakingTests(ReleasesCase):
         return found
 
     @run
-    async def test_frontend(self) -> None:
+    async def test_server_and_front_end_form_one_release(self) -> None:
         """A server and its front end form one release, and each is built separately."""
         build = {"build": 'mkdir -p dist && cp index.* dist && echo "$API" > dist/api.js'}
         for name, script in (("client", {}), ("server", {"start": "node dist/index.js"})):
@@ -667,7 +664,7 @@ class MakingTests(ReleasesCase):
         self.assertEqual(record.found, {"script": "server.js"})
 
     @run
-    async def test_package_elsewhere(self) -> None:
+    async def test_package_json_is_in_place_before_node_is_chosen(self) -> None:
         """A package.json that belongs in the root is in place before the Node version is chosen."""
         self.write("site/install/package.json", json.dumps({"main": "server.js"}))
         nodes = Mock(choose=Mock(side_effect=lambda *_, **__: succeed(None)))
@@ -680,7 +677,7 @@ class MakingTests(ReleasesCase):
         nodes.choose.assert_called_once()
 
     @run
-    async def test_no_compiler(self) -> None:
+    async def test_system_package_is_suggested_only_if_its_program_is_missing(self) -> None:
         """A system package is suggested only if its program is missing, whatever is printed."""
         fails = "echo 'gyp ERR! stack Error: not found: make'; false"
         self.package(scripts={"preinstall": fails})
@@ -691,7 +688,7 @@ class MakingTests(ReleasesCase):
             self.assertEqual(error.packages, packages)
 
     @run
-    async def test_nothing_new(self) -> None:
+    async def test_if_new_reuses_the_release_only_for_unchanged_sources(self) -> None:
         """With ``if_new``, unchanged sources reuse the current release; changed ones don't."""
         self.package(ood={"instances": 2, "user": "root"})
         first = await self.build()
@@ -706,15 +703,14 @@ class MakingTests(ReleasesCase):
         self.assertNotEqual(await self.build(if_new=True), first)
 
     @run
-    async def test_no_room(self) -> None:
+    async def test_failure_to_create_the_release_directory_is_reported(self) -> None:
         """The error says so when the release directory can't be created."""
         self.write("apps", "a file")
         error = await self.refused_without_room()
         self.assertIn("can't create", error.message)
 
     @run
-    async def test_full_disk(self) -> None:
-        """A full disk is reported even if the failed command gives no reason."""
+    async def test_full_disk_is_reported_even_if_the_command_gives_no_reason(self) -> None:
         self.patch(steps, "FULL_BYTES", sys.maxsize)
         self.package(scripts={"build": "exit 4"})
         error = await self.refused(ReleaseError, build=True)
@@ -728,8 +724,7 @@ class MakingTests(ReleasesCase):
         raise AssertionError("it was made")
 
     @run
-    async def test_too_slow(self) -> None:
-        """A command that times out is ended together with its children."""
+    async def test_command_that_times_out_is_ended_with_its_children(self) -> None:
         self.settings = Settings(build_timeout=1500)
         self.write("site/Procfile", f"release: sleep {LONG} & sleep {LONG}")
         error = await self.refused(ReleaseError)
@@ -738,12 +733,12 @@ class MakingTests(ReleasesCase):
         self.assertEqual(sleepers(), [])
 
     @run
-    async def test_cancelled(self) -> None:
+    async def test_cancelling_a_build_leaves_nothing_behind(self) -> None:
         """Cancelling a build ends its commands and leaves nothing behind."""
         await self.interrupted(lambda build: build.cancel())
 
     @run
-    async def test_service_stops(self) -> None:
+    async def test_stopping_cancels_running_builds_and_refuses_new_ones(self) -> None:
         """Stopping the service cancels running builds and refuses new ones."""
         await self.interrupted(lambda _: self.releases.stopService())
         await self.refused(UnavailableError)
@@ -775,7 +770,7 @@ class KeepingTests(ReleasesCase):
     """Keeping and removing releases."""
 
     @run
-    async def test_next_try(self) -> None:
+    async def test_packages_of_a_failed_build_are_kept_private_for_a_retry(self) -> None:
         """A retry reuses the failed build's packages, even as another user, until they expire."""
         self.package(
             scripts={"build": 'ls -a node_modules >seen; touch node_modules/.x; test "$KEY"'}
@@ -805,7 +800,7 @@ class KeepingTests(ReleasesCase):
             raise AssertionError("it was made")
 
     @run
-    async def test_prune(self) -> None:
+    async def test_pruning_keeps_five_releases_and_removes_unfinished_ones(self) -> None:
         """Pruning keeps five releases, including the current one, and removes unfinished ones."""
         names = [(await self.made()).name for _ in range(7)]
         names.sort()
@@ -819,8 +814,7 @@ class KeepingTests(ReleasesCase):
         self.assertEqual(directories, kept)
 
     @run
-    async def test_remove(self) -> None:
-        """Removing a release doesn't follow its symlinks."""
+    async def test_removing_a_release_does_not_follow_its_symlinks(self) -> None:
         release = await self.made()
         (release / "away").symlink_to(self.site)
         await self.releases.remove("app", release.name)
@@ -828,14 +822,14 @@ class KeepingTests(ReleasesCase):
         self.assertTrue((self.site / "server.js").exists())
 
     @run
-    async def test_purge(self) -> None:
+    async def test_purging_removes_all_files_and_can_be_repeated(self) -> None:
         """Purging removes all of an app's files, and can be repeated."""
         await self.made()
         await self.releases.purge("app")
         await self.releases.purge("app")
         self.assertEqual(os.listdir(self.apps), [])
 
-    def test_placed(self) -> None:
+    def test_app_runs_in_its_release_with_placeholders_filled_in(self) -> None:
         """An app runs in its release if it has one, with the placeholders in its settings filled
         in.
         """
@@ -869,7 +863,7 @@ class RunnerTests(TestCase):
         return self.runner.run(command, env, seconds=20, on_line=self.said.append, **options)
 
     @run
-    async def test_lines(self) -> None:
+    async def test_all_lines_are_reported_and_a_progress_bar_only_once(self) -> None:
         """All lines are reported, a progress bar only once; the outcome has the last lines."""
         outcome = await self.sh("seq 30; printf '10%%\\r100%%\\nssh\\r\\nno end'")
         self.assertEqual(self.said, [*map(str, range(1, 31)), "100%", "ssh", "no end"])
@@ -877,14 +871,13 @@ class RunnerTests(TestCase):
         self.assertEqual(outcome.fault, "")
 
     @run
-    async def test_faults(self) -> None:
-        """Exit statuses are distinguished from signals."""
+    async def test_exit_statuses_are_distinguished_from_signals(self) -> None:
         self.assertEqual((await self.sh("exit 7")).fault, "exited with status 7")
         fault = (await self.sh("kill -KILL $$")).fault
         self.assertEqual(fault, f"was killed by {signal.SIGKILL.name}")
 
     @run
-    async def test_stdin(self) -> None:
+    async def test_command_reads_the_given_stdin_or_an_empty_one(self) -> None:
         """A command reads the given stdin, or else an empty one."""
         with tempfile.TemporaryFile() as file:
             file.write(b"given\n")
@@ -895,7 +888,7 @@ class RunnerTests(TestCase):
         self.assertEqual(self.said, ["given", "end"])
 
     @run
-    async def test_directory(self) -> None:
+    async def test_command_cannot_start_in_an_unreachable_directory(self) -> None:
         """A command can't start in a directory that its user can't reach."""
         if os.geteuid() != 0:
             raise SkipTest("only root can become another user")
@@ -908,14 +901,14 @@ class RunnerTests(TestCase):
         self.assertNotIn(command.cwd, self.said)
 
     @run
-    async def test_flood(self) -> None:
+    async def test_long_lines_are_truncated_and_the_end_is_kept(self) -> None:
         """Very long lines are truncated, and the end of the output is kept."""
         outcome = await self.sh("head -c 30000000 /dev/zero | tr '\\0' x; echo; echo end")
         self.assertEqual(outcome.lines[-1], "end")
         self.assertTrue(all(len(line) <= 2000 for line in outcome.lines))
 
     @run
-    async def test_left_behind(self) -> None:
+    async def test_child_left_behind_by_a_command_is_ended(self) -> None:
         """A child that a command left behind, holding its output, is ended."""
         await self.sh("sleep 603 & echo $!")
         self.assertFalse(alive(int(self.said[0])))
