@@ -16,7 +16,7 @@ WHOLE = {
 
 
 class AppJsonTests(SynchronousTestCase):
-    def test_whole(self) -> None:
+    def test_scripts_and_health_path_are_read_and_omissions_noted(self) -> None:
         project = Project(Tree({"app.json": WHOLE}), "")
         self.assertEqual("npm run db", appjson.before_release(project))
         self.assertEqual("/ready", appjson.health_path(project))
@@ -24,7 +24,7 @@ class AppJsonTests(SynchronousTestCase):
         self.assertIn("postdeploy isn't run (say)", later)
         self.assertIn("ood init shop-job /srv/shop --schedule @daily --script FILE", job)
 
-    def test_variables(self) -> None:
+    def test_env_list_says_which_variables_to_set_or_generate(self) -> None:
         """Heroku's env list says which variables the user must set and which to generate."""
         variables = {
             "TOKEN": {"required": True, "description": "of the bot"},
@@ -37,7 +37,7 @@ class AppJsonTests(SynchronousTestCase):
         self.assertEqual([("TOKEN", "of the bot")], [*appjson.needed_variables(project)])
         self.assertEqual(("SALT",), appjson.generated_secrets(project))
 
-    def test_others(self) -> None:
+    def test_unrelated_files_are_ignored(self) -> None:
         """Unrelated app.json files, such as React Native's, are ignored."""
         for content in (
             {"expo": {"scripts": 1}},

@@ -22,21 +22,20 @@ def found(files: dict[str, Any]) -> Result:
 class ApplicationTests(SynchronousTestCase):
     """Choosing the command for an app from npm."""
 
-    def test_program(self) -> None:
+    def test_release_runs_the_bin_of_its_package(self) -> None:
         """The release runs its package's bin, whether or not ood knows the package."""
         for name in ("node-red", "some-tool"):
             files = {"package.json": package(name, ood={"app": name}), **program(name, "cli.js")}
             self.assertEqual(found(files).serving.command(), f"node node_modules/{name}/cli.js")
 
-    def test_only_installed(self) -> None:
-        """A directory with only a known app installed runs that app."""
+    def test_directory_with_only_a_known_app_installed_runs_it(self) -> None:
         made = package("node-red", name="x", main="index.js", scripts={"test": "echo no"})
         files = {"package.json": made, **program("node-red", "red.js")}
         self.assertEqual(found(files).serving.command(), "node node_modules/node-red/red.js")
         own = found({**files, "index.js": ""})
         self.assertEqual(own.serving.command(), "node index.js")
 
-    def test_any_installed(self) -> None:
+    def test_bin_of_an_unknown_installed_package_is_run(self) -> None:
         """An unknown installed package's bin is run too; a library leads to a question."""
         made = package("flows", name="x", main="index.js", scripts={"test": "echo no"})
         files = {"package.json": made, **program("flows", "bin/flows")}
@@ -48,7 +47,7 @@ class ApplicationTests(SynchronousTestCase):
         tree = Tree({"package.json": made, "node_modules/flows/package.json": {}})
         self.assertIsInstance(result(tree, plan(tree)), Question)
 
-    def test_unpacked(self) -> None:
+    def test_unpacked_tarball_is_started_by_its_bin(self) -> None:
         """An unpacked npm tarball is started by its bin, even in a subdirectory."""
         made = package("express", name="ep_pad", bin={"pad": "node/server.js"})
         for above in ("", "src/"):
@@ -57,8 +56,7 @@ class ApplicationTests(SynchronousTestCase):
             self.assertEqual(served.serving.command(), "node node/server.js")
             self.assertEqual(served.directory, above.rstrip("/"))
 
-    def test_start_file(self) -> None:
-        """A known app can come with a generated start file."""
+    def test_known_app_can_come_with_a_generated_start_file(self) -> None:
         for about in ({"ood": {"app": "directus"}}, {"name": "my-cms"}):
             tree = Tree(
                 {"package.json": package("directus", **about), **program("directus", "cli.js")}
@@ -69,7 +67,7 @@ class ApplicationTests(SynchronousTestCase):
             assert isinstance(served, Result)
             self.assertEqual(served.settings()["script"], "start.mjs")
 
-    def test_project(self) -> None:
+    def test_package_without_a_bin_is_the_release_itself(self) -> None:
         """A package without a bin is the release itself; a known one gets its settings."""
         files = {"index.js": "", "pnpm-lock.yaml": ""}
         plain = found({"package.json": package("express", name="some-blog"), **files})

@@ -27,7 +27,7 @@ class DatabaseDetectionTests(SynchronousTestCase):
     def needs(self, found, *engines, known=(), **others):
         self.assertEqual(found.needs(known), Needs(engines, **others))
 
-    def test_needs(self):
+    def test_driver_dependency_implies_a_database(self):
         """A driver dependency implies a database, unless the site can run without a server."""
         self.needs(site("pg"), "postgres")
         self.needs(site("mysql2", "ioredis"), "mariadb", "redis")
@@ -51,7 +51,7 @@ class DatabaseDetectionTests(SynchronousTestCase):
         self.needs(sqlite)
         self.assertEqual(sqlite.variable_of_file(), "MAIN_URL")
 
-    def test_typeorm(self):
+    def test_typeorm_settings_choose_among_several_drivers(self):
         """TypeORM's settings choose among several drivers."""
         several = ("typeorm", "pg", "mysql2", "better-sqlite3")
         self.needs(site(*several))
@@ -60,14 +60,13 @@ class DatabaseDetectionTests(SynchronousTestCase):
             code = f"import {{ DataSource }} from 'typeorm'; new DataSource({{ type: '{name}' }})"
             self.needs(site(*several, source__ts=code), *engines)
 
-    def test_known(self):
-        """No database is needed if its variable is already set."""
+    def test_no_database_is_needed_if_its_variable_is_set(self):
         self.needs(site("pg"), known=("DATABASE_URL",))
         self.needs(site("pg"), "postgres", known=("REDIS_URL", "DB_PASSWORD"))
         self.needs(site("pg", __env="SHOP_DB_HOST=db\n", app__js="process.env.SHOP_DB_HOST"))
         self.needs(site("@prisma/client", schema__prisma=PRISMA), known=("MAIN_URL",))
 
-    def test_variables(self):
+    def test_variables_are_named_as_in_code_and_example_files(self):
         """Database variables are named as in the site's code and example files."""
         self.assertEqual(site("mysql2").variables("mariadb"), {"DATABASE_URL": "{mariadb.url}"})
         self.assertEqual(site("redis").variables("redis"), {"REDIS_URL": "{redis.url}"})
@@ -95,7 +94,7 @@ class DatabaseDetectionTests(SynchronousTestCase):
         self.assertNotIn("DATABASE_URL", prisma)
         self.assertEqual(site(src__js=code).variables("redis"), {"REDIS_HOST": "{redis.host}"})
 
-    def test_mongodb(self):
+    def test_mongodb_url_variable_is_found(self):
         """The MongoDB URL variable is found in an example file or in the code."""
         for files, name in (
             ({"__env__example": "PORT=1\nDATABASE=mongodb://localhost/x"}, "DATABASE"),
@@ -106,7 +105,7 @@ class DatabaseDetectionTests(SynchronousTestCase):
         ):
             self.assertEqual(site("mongoose", **files).variable_of_mongodb(), name, files)
 
-    def test_long_texts(self):
+    def test_huge_sources_do_not_stall_the_service(self):
         """Huge sources don't stall the service. With a slow regex this test takes hours."""
         texts = {
             "a__js": "A" * 500_000 + "b",
@@ -119,7 +118,7 @@ class DatabaseDetectionTests(SynchronousTestCase):
 
 
 class MigrationTests(SynchronousTestCase):
-    def test_command(self):
+    def test_migration_command_is_chosen_unless_the_site_migrates_itself(self):
         """The tool's production command or a script migrates, unless the site does itself."""
         scripts = {"migrate": "prisma migrate dev", "db:migrate": "sequelize-cli db:migrate"}
         prisma = {"prisma/migrations/1/migration.sql": ""}

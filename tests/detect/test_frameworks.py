@@ -132,7 +132,7 @@ ROWS = (
 
 
 class FrameworkTests(SynchronousTestCase):
-    def test_rows(self) -> None:
+    def test_each_framework_is_built_and_served_from_its_output(self) -> None:
         """Each framework gets the right build command and is served from its output."""
         for row in ROWS:
             tree = Tree(row.sources)
@@ -144,7 +144,7 @@ class FrameworkTests(SynchronousTestCase):
             self.assertEqual((found.title, found.serving.command()), (row.title, row.command))
             self.assertEqual({**found.settings(), **row.settings}, found.settings())
 
-    def test_adapters(self) -> None:
+    def test_project_with_a_cloud_adapter_is_built_for_node(self) -> None:
         """A project configured for a cloud provider's adapter is built for Node instead."""
         for kit, name, text, adapter in (
             ("@sveltejs/kit", "svelte.config.js", "@sveltejs/adapter-vercel", "adapter-node@5"),

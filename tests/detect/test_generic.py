@@ -39,7 +39,7 @@ def served(files: dict[str, Any], built: dict[str, Any] | None = None) -> tuple[
 class StartTests(SynchronousTestCase):
     """Finding the start command."""
 
-    def test_scripts(self) -> None:
+    def test_start_script_is_reduced_to_its_node_command(self) -> None:
         """A start script is reduced to its Node command, without development tools."""
         fastify = program("fastify-cli", "cli.js")
         fastify["node_modules/fastify-cli/package.json"] = {"bin": {"fastify": "cli.js"}}
@@ -86,7 +86,7 @@ class StartTests(SynchronousTestCase):
             _, found = served(files)
             self.assertEqual(found.serving.command(), command, scripts)
 
-    def test_other_words(self) -> None:
+    def test_procfile_comes_before_main_and_usual_file_names(self) -> None:
         """A Procfile comes first; without any script, main and the usual file names count."""
         express = package("express")
         for files, command in (
@@ -106,7 +106,7 @@ class StartTests(SynchronousTestCase):
             _, found = served(files)
             self.assertEqual(found.serving.command(), command, files)
 
-    def test_dockerfile(self) -> None:
+    def test_command_of_the_last_dockerfile_stage_is_used(self) -> None:
         """The last stage's command is used with its variables, if its file exists."""
         built = "FROM node:22 AS build\nRUN npm ci && \\\n  npm run build\nCMD node no.js\n"
         for text, command in (
@@ -129,7 +129,7 @@ class StartTests(SynchronousTestCase):
             _, found = served({**files, "lib/service.js": "", "a.js": ""})
             self.assertEqual(found.serving.command(), command, text)
 
-    def test_contained(self) -> None:
+    def test_container_is_assembled_as_its_dockerfile_does_it(self) -> None:
         """A multi-package container is assembled as its Dockerfile does it."""
         text = """
             FROM node AS builder
@@ -161,7 +161,7 @@ class StartTests(SynchronousTestCase):
         wanted_copies = [("client/dist", "public"), ("server/out/index.cjs", "index.cjs")]
         self.assertEqual(copies, wanted_copies)
 
-    def test_typescript(self) -> None:
+    def test_output_of_tsc_is_run(self) -> None:
         """tsc's output is run, with or without a build script."""
         for scripts, build in (
             ({"build": "tsc", "start": "node dist/index.js"}, ("run", "build")),
@@ -173,7 +173,7 @@ class StartTests(SynchronousTestCase):
             self.assertEqual([one.arguments for one in made.build], [build])
             self.assertEqual(found.serving.command(), "node dist/index.js")
 
-    def test_output_server(self) -> None:
+    def test_server_in_a_common_output_location_is_found(self) -> None:
         """A server in a common output location is found without knowing the build tool."""
         values = package("solid-js", scripts={"build": "vinxi build", "dev": "vinxi dev"})
         _, found = served({"package.json": values}, {".output/server/index.mjs": ""})
@@ -183,26 +183,24 @@ class StartTests(SynchronousTestCase):
 class FileTests(SynchronousTestCase):
     """Static sites, whose sources must never be published."""
 
-    def test_directory(self) -> None:
-        """Plain HTML needs no package manager or build."""
+    def test_plain_html_needs_no_package_manager_or_build(self) -> None:
         made, found = served({"index.html": "", "style.css": ""})
         self.assertEqual((made.manager, found.settings()), (None, {"type": "static"}))
 
-    def test_router(self) -> None:
+    def test_client_side_router_implies_a_fallback_to_the_index(self) -> None:
         """A client-side router implies a fallback to index.html, whatever the build tool."""
         for router, fallback in (("react-router-dom", "index.html"), ("left-pad", None)):
             files = {"package.json": package(router, scripts={"start": "rsbuild dev"})}
             _, found = served(files, {"dist/index.html": ""})
             self.assertEqual(found.settings().get("fallback"), fallback)
 
-    def test_output(self) -> None:
-        """The output directory of an unknown build tool is published."""
+    def test_output_of_an_unknown_build_tool_is_published(self) -> None:
         values = package(dev=["webpack"], scripts={"build": "webpack", "start": "webpack serve"})
         files = {"package.json": values, "public/index.html": "", "src/index.js": ""}
         _, found = served(files, {"dist/index.html": ""})
         self.assertEqual(found.settings(), {"type": "static", "root": "dist"})
 
-    def test_file_servers(self) -> None:
+    def test_static_file_servers_are_replaced_by_ood(self) -> None:
         """ood replaces static file servers such as serve and http-server."""
         for start, settings in (
             ("serve -s build", {"type": "static", "root": "build", "fallback": "index.html"}),
@@ -216,8 +214,7 @@ class FileTests(SynchronousTestCase):
 class PruneTests(SynchronousTestCase):
     """Dev dependencies are pruned unless the app loads them at run time."""
 
-    def test_imports(self) -> None:
-        """Imports are followed from the start file."""
+    def test_imports_are_followed_from_the_start_file(self) -> None:
         for text, prune in (
             ("require('express')", True),
             ("const x = require( './lib/b' )", False),
@@ -232,7 +229,7 @@ class PruneTests(SynchronousTestCase):
             }
             self.assertEqual(served(files)[1].prune, prune, text)
 
-    def test_unlisted(self) -> None:
+    def test_import_of_an_unlisted_package_prevents_pruning(self) -> None:
         """An imported package that is only a dev tool's dependency prevents pruning."""
         files = {"package.json": package("express", dev=["gulp"]), "server.js": "require('ms')"}
         for entry, prune in (({"dev": True}, False), ({}, True)):
@@ -241,7 +238,7 @@ class PruneTests(SynchronousTestCase):
         installed = {"package-lock.json": "", "node_modules/ms/package.json": {}}
         self.assertFalse(served({**files, **installed})[1].prune)
 
-    def test_configuration(self) -> None:
+    def test_imports_in_the_config_file_of_a_tool_count(self) -> None:
         """Imports in a tool's config file count, since the tool loads it at each start."""
         for tool, file in (("gulp", "gulpfile.js"), ("next", "next.config.mjs")):
             own = package(tool, dev=["plugin"], scripts={"start": f"{tool} start"})
@@ -255,7 +252,7 @@ class PruneTests(SynchronousTestCase):
             files = {"package.json": package(*packages, dev=["eslint"]), "server.js": ""}
             self.assertEqual(served({**files, "config/default.yml": ""})[1].prune, prune)
 
-    def test_packed(self) -> None:
+    def test_prebuilt_package_without_a_lock_file_is_not_built(self) -> None:
         """A prebuilt package without a lock file, as from ``npm pack``, is not built."""
         values = package("express", scripts={"build": "tsc", "start": "node dist/a.js"})
         for lock, builds in (({}, 0), (LOCK, 1)):
@@ -273,7 +270,7 @@ class WorkspaceTests(SynchronousTestCase):
     WEB = package("next", "ui", name="web", scripts={"build": "next build", "start": "next start"})
     UI = package(name="ui", scripts={"build": "tsc"}, exports={})
 
-    def test_one(self) -> None:
+    def test_app_is_built_after_the_packages_that_it_depends_on(self) -> None:
         """The app is found, and built after the packages that it depends on."""
         files = {
             "package.json": self.ROOT,
@@ -292,7 +289,7 @@ class WorkspaceTests(SynchronousTestCase):
         self.assertEqual(found.serving.command(), command)
         self.assertEqual(found.settings()["directory"], "apps/web")
 
-    def test_choice(self) -> None:
+    def test_user_is_asked_to_choose_among_several_apps(self) -> None:
         """With several apps the user is asked to choose, and each choice is described."""
         admin = package("express", name="admin", scripts={"start": "node a"}, description="Orders")
         tree = Tree(
@@ -318,7 +315,7 @@ class WorkspaceTests(SynchronousTestCase):
         made = plan(tree, {"directory": "apps/admin/"})
         self.assertEqual((made.title, made.directory, made.base), ("Express", "apps/admin", ""))
 
-    def test_deep(self) -> None:
+    def test_deeply_nested_packages_are_found(self) -> None:
         """Packages nested in directories without a package.json are found too."""
         server = package(scripts={"start": "node index.js"})
         files = {f"{one}/server/package.json": server for one in ("final", "start")}
@@ -327,7 +324,7 @@ class WorkspaceTests(SynchronousTestCase):
         found = [one.value for one in question.choices]
         self.assertEqual(found, ["final/server", "start/server"])
 
-    def test_started_together(self) -> None:
+    def test_server_and_its_static_front_end_are_one_site(self) -> None:
         """A server and its static front end are one site, whichever serves the pages."""
         start = 'concurrently "npm run start --prefix server" "npm run preview --prefix client"'
         client = {"client/package.json": package(dev=["vite"], scripts={"build": "vite build"})}
@@ -347,7 +344,7 @@ class WorkspaceTests(SynchronousTestCase):
         assert question is not None
         self.assertEqual([one.value for one in question.choices], ["server", "client"])
 
-    def test_frontend(self) -> None:
+    def test_front_end_is_found_beside_or_below_its_server(self) -> None:
         """A front end is found beside or below its server, with or without a package.json."""
         server = package("express", scripts={"start": "node index.js"})
         vite = package("react", dev=["vite"], scripts={"build": "vite build"})
@@ -382,7 +379,7 @@ class WorkspaceTests(SynchronousTestCase):
             made = plan(Tree({**files, "app/webpack.config.js": settings}))
             self.assertEqual([one.directory for one in made.build], built)
 
-    def test_vacancy(self) -> None:
+    def test_missing_static_directory_gets_the_front_end(self) -> None:
         """A static directory that the server uses but the sources lack gets the front end."""
         for code, wanted in (
             ("use(express.static(__dirname + '/static'))", ("api/src/static", False)),
@@ -440,8 +437,7 @@ class WorkspaceTests(SynchronousTestCase):
         command = "NODE_ENV=production node --require tsx/cjs node/server.ts"
         self.assertEqual(found.serving.command(), command)
 
-    def test_beside(self) -> None:
-        """Packages outside a workspace are installed on their own."""
+    def test_packages_outside_a_workspace_are_installed_on_their_own(self) -> None:
         server = package("express", scripts={"start": "node server.js"})
         files = {
             "README.md": "",
@@ -453,7 +449,7 @@ class WorkspaceTests(SynchronousTestCase):
         self.assertEqual((made.directory, made.base), ("server", "server"))
         self.assertEqual(found.settings(), {"script": "server.js", "directory": "server"})
 
-    def test_pages_beside(self) -> None:
+    def test_served_pages_of_a_sibling_package_are_built_too(self) -> None:
         """If the server serves a sibling package's pages, they are built as part of it."""
         server = package("express", scripts={"start": "node server.js"})
         client = {"client/package.json": package(dev=["vite"], scripts={"build": "vite build"})}
@@ -471,7 +467,7 @@ class WorkspaceTests(SynchronousTestCase):
             expected = [("install", "client"), ("run", "build", "client")] if sends else []
             self.assertEqual(builds, expected, code)
 
-    def test_pages_below(self) -> None:
+    def test_client_below_the_server_is_built_unless_a_script_does_it(self) -> None:
         """A root server's client is built too, unless the server's own scripts build it."""
         files = {
             "server.js": "app.use(express.static('client/build'))",
@@ -517,7 +513,7 @@ class WorkspaceTests(SynchronousTestCase):
         }
         self.assertEqual(plan(Tree(files)).directory, "packages/cli")
 
-    def test_build_script(self) -> None:
+    def test_framework_script_is_the_build_but_a_docs_build_is_not(self) -> None:
         """A script that calls the framework is the build; a documentation build is not."""
         for scripts, wanted in (
             ({"build:pages": "vite build -c pages/vite.config.ts"}, ["run", "build:pages"]),
@@ -527,7 +523,7 @@ class WorkspaceTests(SynchronousTestCase):
             made = plan(Tree({"package.json": values, "package-lock.json": "", "a.js": ""}))
             self.assertEqual([[*one.arguments] for one in made.build], [wanted])
 
-    def test_package_below(self) -> None:
+    def test_subpackage_that_the_root_starts_is_installed_too(self) -> None:
         """If the root starts a server in a subpackage, that package is installed too."""
         files = {
             "package.json": package("react", dev=["vite"], scripts={"start": "node server/main"}),
@@ -559,8 +555,7 @@ class WorkspaceTests(SynchronousTestCase):
             self.assertEqual(found.serving.command(), "node api.js")
             self.assertEqual(pages_beside(tree, found), pages)
 
-    def test_everywhere(self) -> None:
-        """A root that starts all of its packages isn't offered as a site itself."""
+    def test_root_that_starts_all_packages_is_not_offered_as_a_site(self) -> None:
         files = {
             "package.json": package(scripts={"start": "pnpm -r run start"}),
             "pnpm-workspace.yaml": "packages:\n  - apps/*\n",
@@ -597,7 +592,7 @@ class WorkspaceTests(SynchronousTestCase):
         assert question is not None
         self.assertIsNone(question.site)
 
-    def test_api_variables(self) -> None:
+    def test_front_end_is_built_with_example_api_urls_unless_set(self) -> None:
         """A front end is built with the example's API URLs, unless the user has set them."""
         example = (
             "# the API\nVITE_API='http://localhost:5000/api' # ours\nVITE_KEY=x\nB=http://a.example"
@@ -610,7 +605,7 @@ class WorkspaceTests(SynchronousTestCase):
 class VariableTests(SynchronousTestCase):
     """Environment variables that a program needs."""
 
-    def test_needed(self) -> None:
+    def test_variables_read_without_a_default_are_needed(self) -> None:
         """Variables read without a default are needed, unless already set or standard."""
         files = {
             ".env": "# ours\nexport IN_FILE=1\n",
@@ -622,7 +617,7 @@ class VariableTests(SynchronousTestCase):
         found = needed_variables(Project(Tree(files)), "index.js", ["SET"])
         self.assertEqual(found, ("SECRET", "DATABASE_URL", "API_KEY", "TOKEN"))
 
-    def test_example(self) -> None:
+    def test_blank_or_placeholder_example_values_are_needed(self) -> None:
         """Blank or placeholder values in .env.example are needed too, whoever reads them."""
         files = {
             ".env": "JWT_SECRET=1",
@@ -633,15 +628,14 @@ class VariableTests(SynchronousTestCase):
         found = needed_variables(Project(Tree(files)), "node_modules/cms/cli.js", ["SET"])
         self.assertEqual(found, ("APP_KEYS", "SALT", "MAIL_TO", "POOL"))
 
-    def test_addresses(self) -> None:
+    def test_site_url_variables_are_told_from_api_url_variables(self) -> None:
         """Variables for the site's own URL are distinguished from those for its API."""
         example = "SITE_URL=http://localhost:3000 # here\nBASE_URL=http://localhost:5000/api\n"
         files = {".env": "APP_URL=x", ".env.example": f'{example}APP_URL="http://localhost:1"'}
         found = addresses_in(Project(Tree({**files, "package.json": package("next-auth")})))
         self.assertEqual(found, ("SITE_URL", "NEXTAUTH_URL"))
 
-    def test_secrets(self) -> None:
-        """A secret whose absence turns logins off stays unset."""
+    def test_secret_whose_absence_turns_logins_off_stays_unset(self) -> None:
         default = "const APP_SECRET = env('APP_SECRET', '');"
         for code, wanted in (
             (f"{default} if (config.APP_SECRET === '') return 'guest'", ()),
@@ -651,7 +645,7 @@ class VariableTests(SynchronousTestCase):
         ):
             self.assertEqual(secrets_in(Project(Tree({})), ["APP_SECRET"], [code]), wanted, code)
 
-    def test_usual_values(self) -> None:
+    def test_example_values_fill_in_defaults_except_secrets_and_paths(self) -> None:
         """Example values fill in missing defaults, except secrets and local paths or URLs."""
         example = {
             "COOKIE_NAME": "'session' # any",
@@ -679,7 +673,7 @@ class VariableTests(SynchronousTestCase):
         own = {".env.example": text, ".env": "COOKIE_NAME=x\nTOKEN_LIFE=1d"}
         self.assertEqual(usual_values(Project(Tree(own)), [code]), {})
 
-    def test_absent_files(self) -> None:
+    def test_missing_env_files_are_found(self) -> None:
         """Missing env files are found, since Node and env-cmd won't run without them."""
         scripts = {
             "dev": "tsx --env-file=.env a.ts",
@@ -701,7 +695,7 @@ class SavingTests(SynchronousTestCase):
         files = {"index.js": self.READS + code, **{f"{name}.js": "" for name in more}}
         return saving_of(Project(Tree(files)), "index.js")
 
-    def test_saves(self) -> None:
+    def test_write_in_an_exit_handler_is_found(self) -> None:
         """A write in an exit handler or its callees is found, with the file name if literal."""
         for code, files in (
             ("process.on('SIGTERM', () => { fs.writeFileSync('a.json', x); process.exit() })", "a"),
@@ -714,7 +708,7 @@ class SavingTests(SynchronousTestCase):
             found = self.saving(code)
             self.assertEqual(found, Saving((f"{files}.json",) if files else ()), code)
 
-    def test_others(self) -> None:
+    def test_other_writes_do_not_count(self) -> None:
         """Writes at other times, and files that are never read, don't count."""
         for code in (
             "process.on('SIGTERM', () => app.close()); app.post('/', () => fs.writeFile('a', x))",
@@ -729,7 +723,7 @@ class SavingTests(SynchronousTestCase):
 class QuestionTests(SynchronousTestCase):
     """Questions for the user when detection fails."""
 
-    def test_start(self) -> None:
+    def test_scripts_and_files_are_offered_and_the_answer_is_used(self) -> None:
         """Scripts and files are offered as choices, and the answer is used."""
         scripts = {"hello": "made-up", "test": "jest"}
         files = {"package.json": package("x", scripts=scripts), "tool.js": "", **LOCK}
@@ -743,7 +737,7 @@ class QuestionTests(SynchronousTestCase):
             assert isinstance(found, Result)
             self.assertEqual(found.serving.command(), command)
 
-    def test_misnamed(self) -> None:
+    def test_start_file_that_the_build_put_elsewhere_is_offered(self) -> None:
         """A start file that the build put elsewhere is offered; development tools are not."""
         scripts = {"dev": "node dist/index.js", "check-types": "x", "install": "x"}
         tree = Tree({"package.json": package(scripts=scripts), ".eslintrc.cjs": "", **LOCK})
@@ -758,8 +752,7 @@ class QuestionTests(SynchronousTestCase):
 class OtherRuntimeTests(SynchronousTestCase):
     """Sites for runtimes other than Node."""
 
-    def test_lacking(self) -> None:
-        """A missing runtime is reported before anything is installed."""
+    def test_missing_runtime_is_reported_before_anything_is_installed(self) -> None:
         for files, name in (
             ({"package.json": package(scripts={"start": "bun index.ts"})}, "Bun"),
             ({"package.json": package(scripts={"start": "A=1 bun run --hot src/x.ts"})}, "Bun"),
@@ -770,8 +763,7 @@ class OtherRuntimeTests(SynchronousTestCase):
             self.assertEqual(plan(Tree(files)).lacking, name, files)
             self.assertEqual(plan(Tree(files), programs=["bun", "deno"]).lacking, "")
 
-    def test_deno(self) -> None:
-        """A Deno site is started with its own start task."""
+    def test_deno_site_is_started_with_its_own_start_task(self) -> None:
         _, found = served({"deno.json": {"tasks": {"start": "x"}}, "main.ts": ""})
         self.assertEqual(found.serving.command(), "exec deno task start")
 
@@ -779,15 +771,14 @@ class OtherRuntimeTests(SynchronousTestCase):
 class ExampleTests(SynchronousTestCase):
     """Example config files that apps leave for the installer to copy."""
 
-    def test_settings(self) -> None:
-        """An example config is reported if the real file doesn't exist."""
+    def test_example_config_is_reported_if_the_real_file_is_missing(self) -> None:
         names = ("config.sample.yml", "config/app-config.json.dist", "settings.json.template")
         files = dict.fromkeys((*names, "settings.json", "README.example.md", "config.yml.md"), "")
         found = [*missing_settings(Project(Tree(files)))]
         wanted = [("config.sample.yml", "config.yml"), (names[1], "config/app-config.json")]
         self.assertEqual(found, wanted)
 
-    def test_required_settings(self) -> None:
+    def test_config_file_is_required_if_the_program_needs_it(self) -> None:
         """A config file is required if the program can't run without it."""
         for code, required in (
             ("readFileSync(join(ROOT, 'config.json'))", True),
@@ -808,7 +799,7 @@ class ExampleTests(SynchronousTestCase):
             found = [*required_settings(Project(Tree(files)), "server.js")]
             self.assertEqual(bool(found), required, code)
 
-    def test_package(self) -> None:
+    def test_nested_package_counts_for_the_root_only_if_its_main_is_there(self) -> None:
         """A subdirectory's package.json counts for the root only if its main is there."""
         for main, path in (("app.js", "install/package.json"), ("other.js", "")):
             files = {"app.js": "", "install/package.json": package(main=main)}

@@ -45,7 +45,7 @@ def start(command: str, *names: str, **scripts: str) -> Found:
 class StartTests(SynchronousTestCase):
     """scripts.start comes first."""
 
-    def test_plain(self) -> None:
+    def test_plain_node_command_runs_without_npm(self) -> None:
         """A plain node command is parsed, so that it can run without npm."""
         for command, values in (
             ("node a.js", {"script": "a.js"}),
@@ -68,8 +68,7 @@ class StartTests(SynchronousTestCase):
             self.assertEqual(found.values(), values, command)
             self.assertEqual(found.why, "scripts.start in package.json")
 
-    def test_npm(self) -> None:
-        """Any other command is left to npm."""
+    def test_any_other_command_is_left_to_npm(self) -> None:
         for command in (
             "next start",
             "node a.js && echo done",
@@ -85,23 +84,20 @@ class StartTests(SynchronousTestCase):
                 start(command, "a.js").values(), {"script": "start", "interpreter": "npm"}, command
             )
 
-    def test_steps_around(self) -> None:
-        """A start script with a prestart step is left to npm."""
+    def test_script_with_a_prestart_step_is_left_to_npm(self) -> None:
         self.assertEqual(start("node a.js", "a.js", prestart="tsc").server.interpreter, "npm")
 
-    def test_directory(self) -> None:
+    def test_node_with_a_directory_is_left_to_npm(self) -> None:
         """``node DIRECTORY`` is left to npm, so that Node resolves it."""
         files = FakeFiles(package={"scripts": {"start": "node dist"}}, directories=("dist",))
         self.assertEqual(detect(files).server.interpreter, "npm")
 
-    def test_not_built(self) -> None:
-        """A missing start file is reported with a hint on how to build it."""
+    def test_missing_start_file_is_reported_with_a_build_hint(self) -> None:
         error = self.assertRaises(NotFoundError, start, "node dist/a.js", build="tsc")
         self.assertIn("dist/a.js, which does not exist", error.message)
         self.assertIn("ood init APP DIRECTORY", error.hint)
 
-    def test_command(self) -> None:
-        """The command is displayed as a user would type it."""
+    def test_command_is_displayed_as_a_user_would_type_it(self) -> None:
         self.assertEqual(start("A=1 node -r x a.js b", "a.js").command(), "A=1 node -r x a.js b")
         self.assertEqual(start("next start").command(), "npm run start")
 
@@ -109,8 +105,7 @@ class StartTests(SynchronousTestCase):
 class FallbackTests(SynchronousTestCase):
     """Without a start script, main and the usual file names are tried."""
 
-    def test_main(self) -> None:
-        """main is resolved as Node resolves it."""
+    def test_main_is_resolved_as_node_resolves_it(self) -> None:
         for main, file in (("a.js", "a.js"), ("./a", "a.js"), ("lib/", "lib/index.js")):
             found = detect(FakeFiles(file, "server.js", package={"main": main}))
             self.assertEqual((found.server.script, found.why), (file, "main in package.json"))
@@ -120,24 +115,22 @@ class FallbackTests(SynchronousTestCase):
         found = detect(FakeFiles("server.js", package={"main": "index.js"}))
         self.assertEqual(found.server.script, "server.js")
 
-    def test_names(self) -> None:
+    def test_most_specific_name_wins(self) -> None:
         """The most specific name wins, with any of Node's extensions."""
         names = ["server.js", "server.mjs", "server.cjs", "app.js", "app.mjs", "index.js"]
         for position, name in enumerate(names):
             self.assertEqual(detect(FakeFiles(*names[position:])).server.script, name)
 
-    def test_nothing(self) -> None:
+    def test_error_lists_the_names_that_were_tried(self) -> None:
         """If nothing is found, the error lists the names that were tried."""
         error = self.assertRaises(NotFoundError, detect, FakeFiles("README.md"))
         self.assertIn("server.js, app.js, index.js", error.message)
 
-    def test_broken_package(self) -> None:
-        """An invalid package.json is reported as such."""
+    def test_invalid_package_json_is_reported_as_such(self) -> None:
         error = self.assertRaises(NotFoundError, detect, FakeFiles("server.js", package="{"))
         self.assertIn("not valid JSON", error.message)
 
-    def test_uninstalled(self) -> None:
-        """Dependencies that are not installed are noticed."""
+    def test_uninstalled_dependencies_are_noticed(self) -> None:
         package = {"dependencies": {"koa": "1"}}
         self.assertTrue(detect(FakeFiles("app.js", package=package)).uninstalled)
         there = FakeFiles("app.js", package=package, directories=("node_modules",))
@@ -157,7 +150,7 @@ class FallbackTests(SynchronousTestCase):
             st.sampled_from(["scripts", "main", "dependencies", "name"]), _value, max_size=4
         )
     )
-    def test_strange_packages(self, package: dict[str, Any]) -> None:
+    def test_any_package_json_yields_a_result_or_a_hint(self, package: dict[str, Any]) -> None:
         """Any package.json yields either a result or an error with a hint."""
         try:
             found = detect(FakeFiles("server.js", package=package))
@@ -175,14 +168,13 @@ class WorkerTests(SynchronousTestCase):
         files.files.update({"worker.js": text, "lib/queue.js": other})
         self.assertIs(is_worker(files, {"script": "worker.js", **values}), wanted, text)
 
-    def test_workers(self) -> None:
+    def test_program_with_background_work_and_no_listener_is_a_worker(self) -> None:
         """A program with a timer, queue or bot package and no way to listen is a worker."""
         self.check(True, "setInterval(() => work(), 1000)  // listens to no server")
         self.check(True, "const { Worker } = require('bullmq'); new Worker('mail', send)")
         self.check(True, "require('./lib/queue')", "import { Client } from 'discord.js'")
 
-    def test_doubts(self) -> None:
-        """A program that might open a port is treated as a server."""
+    def test_program_that_might_open_a_port_is_a_server(self) -> None:
         self.check(False, "")
         self.check(False, "console.log('done')")
         self.check(False, "require('bullmq'); require('express')().listen(3000)")

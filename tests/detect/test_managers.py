@@ -32,7 +32,7 @@ BUILD = {"scripts": {"build": "x"}}
 class ManagerTests(SynchronousTestCase):
     """The lock file and ``packageManager`` decide."""
 
-    def test_choice(self) -> None:
+    def test_lock_file_selects_the_manager_and_its_version(self) -> None:
         """The lock file selects the manager and its version, unless a version is named."""
         modern = "__metadata:\n  version: 8\n"
         for files, named, wanted in (
@@ -82,7 +82,7 @@ class ManagerTests(SynchronousTestCase):
             self.assertEqual((found.name, found.version, found.because), wanted, files)
         self.assertIsNone(manager_of(Project(Tree({"server.js": ""}))))
 
-    def test_engines(self) -> None:
+    def test_engines_name_versions_too(self) -> None:
         """``engines`` and ``devEngines`` name versions, too."""
         lock = {"pnpm-lock.yaml": "lockfileVersion: '9.0'"}
         manager = {"name": "pnpm", "version": "^10.2.0"}
@@ -97,7 +97,7 @@ class ManagerTests(SynchronousTestCase):
             assert found is not None
             self.assertEqual((found.name, found.version), ("pnpm", wanted), values)
 
-    def test_install_scripts(self) -> None:
+    def test_install_scripts_run_unless_the_project_has_a_policy(self) -> None:
         """All packages may run install scripts, unless the project has its own policy."""
         pnpm = {"pnpm-lock.yaml": ""}
         for files, values, wanted in (
@@ -112,14 +112,13 @@ class ManagerTests(SynchronousTestCase):
             assert found is not None
             self.assertEqual(found.all_scripts, wanted, (files, values))
 
-    def test_bun(self) -> None:
-        """bun is used for a bun.lock if it is installed."""
+    def test_bun_is_used_for_its_lock_file_if_installed(self) -> None:
         tree = Tree({"package.json": package(), "bun.lock": ""})
         found = manager_of(Project(tree), {"bun"})
         assert found is not None
         self.assertEqual((found.name, found.because), ("bun", "bun.lock"))
 
-    def test_own_program(self) -> None:
+    def test_checked_in_yarn_release_is_used(self) -> None:
         """A yarn release checked into the project is used if the file exists."""
         settings = "nodeLinker: node-modules\nyarnPath: .yarn/releases/yarn-4.5.0.cjs\n"
         tree = Tree({"package.json": package(), "yarn.lock": "", ".yarnrc.yml": settings})
@@ -130,7 +129,7 @@ class ManagerTests(SynchronousTestCase):
             assert found is not None
             self.assertEqual(found.file, wanted)
 
-    def test_words(self) -> None:
+    def test_dev_dependencies_are_installed_only_for_builds(self) -> None:
         """Dev dependencies are installed only for builds, and lock files are frozen."""
         for files, everything, production in (
             (

@@ -22,7 +22,7 @@ def builds(files: dict[str, Any]) -> list[str]:
 
 
 class BuildTests(SynchronousTestCase):
-    def test_uninstalled_package(self) -> None:
+    def test_package_that_the_build_script_enters_is_installed(self) -> None:
         """A package that the build script enters is installed, unless a script does that."""
         for scripts, first in (
             ({"build": "cd client && npm run build"}, ["client: install"]),
@@ -50,7 +50,7 @@ class BuildTests(SynchronousTestCase):
         found = builds({"package.json": own, "index.js": "", "Dockerfile": image})
         self.assertEqual(found, [": run install:components", ": run build"])
 
-    def test_prisma_client(self) -> None:
+    def test_prisma_client_is_generated_unless_a_script_does_it(self) -> None:
         for scripts, wanted in (
             ({}, [": exec --no -- prisma generate"]),
             ({"postinstall": "prisma generate"}, []),
@@ -59,26 +59,25 @@ class BuildTests(SynchronousTestCase):
             own = package("@prisma/client", dev=["prisma"], scripts=scripts)
             self.assertEqual(builds({"package.json": own, "prisma/schema.prisma": ""}), wanted)
 
-    def test_warnings(self) -> None:
+    def test_create_react_app_does_not_fail_on_warnings(self) -> None:
         """Create React App gets CI=false, even when nested, or it would fail on warnings."""
         for client, env in ((package("react-scripts"), {"CI": "false"}), (VITE, {})):
             made = plan(Tree({"package.json": SERVER, "index.js": "", "web/package.json": client}))
             self.assertEqual(made.env, env)
 
-    def test_built_server(self) -> None:
-        """A framework's built server is preferred to the dev script."""
+    def test_built_server_is_preferred_to_the_dev_script(self) -> None:
         own = package("@adonisjs/core", scripts={"dev": "node ace serve --hmr", "build": "x"})
         _, found = served({"package.json": own, "ace.js": ""}, {"build/bin/server.js": ""})
         self.assertEqual(found.serving.script, "build/bin/server.js")
 
-    def test_nx(self) -> None:
+    def test_built_server_of_an_nx_project_is_found(self) -> None:
         own = package("express", dev=["@nx/node"], scripts={"start": "nx serve", "build": "x"})
         _, found = served({"package.json": own}, {"dist/api/main.js": ""})
         self.assertEqual(found.serving.command(), "node dist/api/main.js")
 
 
 class PackageTests(SynchronousTestCase):
-    def test_accessories(self) -> None:
+    def test_docs_package_causes_a_question_only_beside_a_library(self) -> None:
         """A docs package beside a site causes no question; beside a library it does."""
         docs = {"docs/package.json": package("@docusaurus/core", scripts={"start": "x"})}
         site = {"server/package.json": SERVER, "client/package.json": VITE}
@@ -99,8 +98,7 @@ class PackageTests(SynchronousTestCase):
 
 
 class DataTests(SynchronousTestCase):
-    def test_volumes(self) -> None:
-        """Only data paths outside the project are found."""
+    def test_only_data_paths_outside_the_project_are_found(self) -> None:
         image = (
             "FROM node\nWORKDIR /app\nENV FILES=/data/up STATE=/srv/state/a.db BASE_PATH=/shop\n"
             'ENV OWN=/app/own UP=/data/../etc\nVOLUME ["/srv/state", "/app/own"]'
@@ -110,7 +108,7 @@ class DataTests(SynchronousTestCase):
         wanted = {"FILES": "/data/up", "STATE": "/srv/state/a.db"}
         self.assertEqual(found, {**wanted, "SQLITE_DB_LOCATION": "/etc/a/a.db"})
 
-    def test_sqlite(self) -> None:
+    def test_sqlite_migrations_run_before_each_start(self) -> None:
         """SQLite migrations run before each start, unless the server runs them itself."""
         migrating = "flock ood-start.sh knex migrate:latest && exec node index.js"
         for driver, code, wanted in (
@@ -123,13 +121,13 @@ class DataTests(SynchronousTestCase):
             found = with_migration(Tree(files), served(files)[1])
             self.assertEqual(found.serving.command(), wanted)
 
-    def test_drizzle(self) -> None:
+    def test_drizzle_migrates_if_it_has_a_journal_and_pushes_otherwise(self) -> None:
         files = {"package.json": package(dev=["drizzle-kit"]), "drizzle.config.ts": "x"}
         self.assertEqual(migration(Project(Tree(files))), "drizzle-kit push")
         files["src/db/meta/_journal.json"] = "{}"
         self.assertEqual(migration(Project(Tree(files))), "drizzle-kit migrate")
 
-    def test_prisma_7(self) -> None:
+    def test_url_variable_of_prisma_7_is_read_from_its_config_file(self) -> None:
         """Prisma 7's URL variable is read from its config file instead of the schema."""
         for url in ('env("MY_DB")', "process.env.MY_DB", "process.env['MY_DB']"):
             files = {

@@ -8,7 +8,7 @@ from ood.detect.core.scaling import sharing
 
 
 class SharingTests(TestCase):
-    def test_packages(self) -> None:
+    def test_packages_that_limit_scaling_are_told_from_look_alikes(self) -> None:
         """Single-worker, sticky-session and SQLite packages are told from look-alikes."""
         for packages, known in (
             (("express",), (False, False, False)),

@@ -10,7 +10,7 @@ from tests.detect.support import Tree
 
 
 class SpellingTests(SynchronousTestCase):
-    def test_pnpm_workspace(self) -> None:
+    def test_pnpm_workspace_list_is_read_in_every_spelling(self) -> None:
         """The list may come from Windows, have comments, or be in brackets."""
         for text in (
             "packages:\r\n  - 'apps/*'\r\n  - lib\r\n",
@@ -21,7 +21,7 @@ class SpellingTests(SynchronousTestCase):
             project = Project(Tree({"pnpm-workspace.yaml": text}))
             self.assertEqual(workspaces.patterns(project), ("apps/*", "lib"), text)
 
-    def test_blank_lines(self) -> None:
+    def test_any_number_of_blank_lines_is_skipped_quickly(self) -> None:
         """Any number of blank lines is skipped without holding up the service."""
         project = Project(Tree({".env": " A=1" + "\n" * 500_000}))
         self.assertEqual(variables.own_variables(project), {"A": "1"})
