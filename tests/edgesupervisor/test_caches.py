@@ -22,7 +22,7 @@ class Edge:
 
 
 class ClearTests(SynchronousTestCase):
-    def test_paths(self) -> None:
+    def test_edges_get_a_path_as_browsers_send_it(self) -> None:
         """Edges get a path as browsers send it, and without a slash at its end."""
         edge: Any = Edge()
         caches = EdgeCaches(lambda: [edge])

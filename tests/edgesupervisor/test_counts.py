@@ -51,7 +51,7 @@ class Counting:
 
 class CountsTests(SynchronousTestCase):
     @given(EVENTS)
-    def test_all(self, events: list[tuple[str, str, int, bool]]) -> None:
+    def test_reports_from_two_edges_add_up(self, events: list[tuple[str, str, int, bool]]) -> None:
         """Periodic reports from two edges add up to the totals of all requests."""
         clock = Clock()
         access = AccessLogs(Path(tempfile.gettempdir()), clock, lambda *_: None)  # type: ignore[arg-type]

@@ -47,7 +47,7 @@ class EdgesCase(SynchronousTestCase):
 class KeptTests(EdgesCase):
     """Handing over from one version of ood to the next."""
 
-    def test_renewal(self) -> None:
+    def test_connection_returned_after_a_renewal_reaches_a_new_edge(self) -> None:
         """A connection returned after the old edges retired reaches a new edge."""
         old = self.edges({})
         old.retire()
@@ -71,7 +71,7 @@ class KeptTests(EdgesCase):
 class ReceivedTests(EdgesCase):
     """Messages from a compromised edge."""
 
-    def test_unknown_apps(self) -> None:
+    def test_lines_and_counts_for_unknown_apps_are_dropped(self) -> None:
         """Log lines and counts for unknown apps are dropped."""
         edges = self.edges({})
         edges.converge(Document(apps={"shop": App(running=False)}, settings=Settings(edges=1)))

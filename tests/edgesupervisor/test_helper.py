@@ -53,7 +53,7 @@ def writable_memory(pid: int) -> bytes:
 
 
 class LateAnswerTests(SynchronousTestCase):
-    def test_late_answer(self) -> None:
+    def test_late_answer_is_not_taken_for_the_next_one(self) -> None:
         """An answer that comes after its timeout isn't taken for the next one."""
         self.patch(helper, "ANSWER_SECONDS", 0.001)
         ours, theirs = socketpair(AF_UNIX, SOCK_SEQPACKET)
@@ -67,7 +67,7 @@ class LateAnswerTests(SynchronousTestCase):
 
 
 class HelperTests(SynchronousTestCase):
-    def test_nothing_of_workers(self) -> None:
+    def test_edge_inherits_no_descriptors_or_tokens_of_workers(self) -> None:
         """An edge inherits neither the helper's stored descriptors nor workers' tokens."""
         score = Path(self.mktemp())
         score.write_text("5")
@@ -96,6 +96,6 @@ class HelperTests(SynchronousTestCase):
         os.close(reader)
         os.close(writer)
 
-    def test_no_imports(self) -> None:
+    def test_edge_needs_no_imports_beyond_those_of_the_helper(self) -> None:
         """An edge needs no imports beyond the helper's, which all edges share."""
         subprocess.run([sys.executable, "-c", NO_MORE_IMPORTS], check=True)

@@ -18,8 +18,7 @@ def site(root: str, **more: Any) -> App:
 
 
 class OpenableTests(SynchronousTestCase):
-    def test_what(self) -> None:
-        """Only paths named by running sites are allowed."""
+    def test_only_paths_named_by_running_sites_are_allowed(self) -> None:
         upstreams = UPSTREAMS.parse(
             ["unix:/run/api.sock", "https://a.example certFile=/c keyFile=/k", "10.0.0.1:80"]
         )
@@ -38,7 +37,7 @@ class OpenableTests(SynchronousTestCase):
         }
         self.assertEqual(wanted, found)
 
-    def test_when(self) -> None:
+    def test_old_paths_stay_allowed_for_a_grace_period(self) -> None:
         """New paths are allowed at once; old ones stay allowed for a grace period."""
         clock = Clock()
         told: list[Openable] = []

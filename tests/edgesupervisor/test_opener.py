@@ -150,7 +150,7 @@ class EdgeTests(ClosedTestCase):
         path.unlink()
         self.assertIsInstance(as_edge(opener.unix_socket, str(path)), FileNotFoundError)
 
-    def test_a_link_to_another_socket(self) -> None:
+    def test_symlink_of_a_site_cannot_reach_a_socket_of_root(self) -> None:
         """A symlink in a site's directory can't be used to connect to root's socket."""
         site = self.open / "site"
         site.mkdir()
@@ -303,7 +303,7 @@ class AnswerTests(SynchronousTestCase):
             with open(self.opener.tls_file("/key")) as found:
                 self.assertEqual(os.fstat(due.fileno()).st_rdev, os.fstat(found.fileno()).st_rdev)
 
-    def test_no_answer(self) -> None:
+    def test_request_fails_on_timeout_or_without_a_server(self) -> None:
         """A request fails if it times out or the server is gone."""
         with mock.patch("ood.proxy.opener.ANSWER_SECONDS", 0.01):
             opener = Opener(Clock(), self.ours)

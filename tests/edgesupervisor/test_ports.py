@@ -13,7 +13,7 @@ from tests.support.ports import free_ports
 
 
 class PortsTests(SynchronousTestCase):
-    def test_swap(self) -> None:
+    def test_port_passes_to_another_app_at_once(self) -> None:
         """A port passes to another app at once, although edges still have it open."""
         served: dict[int, str] = {}
         errors: list[str] = []

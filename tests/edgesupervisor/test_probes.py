@@ -55,8 +55,7 @@ class EdgeProbesTests(SynchronousTestCase):
     def look(self) -> None:
         self.clock.advance(PROBE_INTERVAL_SECONDS)
 
-    def test_in_turn(self) -> None:
-        """While one edge is probed, the other is paused."""
+    def test_other_edge_is_paused_while_one_is_probed(self) -> None:
         self.look()
         first, second = self.edges
         self.assertEqual(first.heard, ["Ping", "Probe", "Pause", "Resume"])

@@ -47,7 +47,7 @@ class ProcessesTests(SynchronousTestCase):
         for link in [*self.reactor.getReaders()]:
             link.connectionLost(Failure(ConnectionDone()))
 
-    def test_turns(self) -> None:
+    def test_edges_are_picked_in_turn_except_retiring_ones(self) -> None:
         """Edges are picked round-robin, except retiring ones, which may exit at any time."""
         edges = self.edges
         self.assertIsNone(edges.next())
@@ -59,8 +59,7 @@ class ProcessesTests(SynchronousTestCase):
         edges.retire()
         self.assertIsNone(edges.next())
 
-    def test_silence(self) -> None:
-        """A stall of the service itself kills no edge; lasting silence does."""
+    def test_lasting_silence_kills_an_edge_but_a_service_stall_does_not(self) -> None:
         self.edges.scale_to(1)
         (edge,) = self.edges
         self.clock.advance(100 * CHECK_SECONDS)
@@ -69,7 +68,7 @@ class ProcessesTests(SynchronousTestCase):
         edge.kill.assert_called_once()
         self.edges.retire()
 
-    def test_obstacle(self) -> None:
+    def test_reason_why_no_edge_accepts_is_reported(self) -> None:
         """The reason why no edge accepts is reported, but starting up isn't trouble."""
         edges = self.edges
         edges.scale_to(1)
@@ -106,7 +105,7 @@ class ProcessesTests(SynchronousTestCase):
         self.assertNotIn(edge, edges.accepting())
         edges.retire()
 
-    def test_failed_fork(self) -> None:
+    def test_failed_fork_is_reported_and_tried_again(self) -> None:
         """While no process can be forked, that is reported as trouble and tried again."""
         self.forks_fail = True
         self.edges.scale_to(2)
@@ -117,7 +116,7 @@ class ProcessesTests(SynchronousTestCase):
         self.assertEqual(len(self.edges.accepting()), 2)
         self.edges.retire()
 
-    def test_hung_helper(self) -> None:
+    def test_blocking_forks_leave_most_of_the_time_for_other_work(self) -> None:
         """Forks that block until their timeout leave most of the time for other work."""
         self.forks_fail, self.fork_seconds = True, 10
         self.edges.scale_to(1)

@@ -36,7 +36,7 @@ class RecentTests(SynchronousTestCase):
         with open(self.recent.open(str(self.root), path.encode())[0]) as file:
             return os.pread(file.fileno(), 100, 0).decode()
 
-    def test_again(self) -> None:
+    def test_path_is_opened_once_per_cache_period(self) -> None:
         """A path is opened once per cache period, whether it exists or not."""
         (self.root / "a").write_text("one")
         for _ in range(3):
@@ -47,8 +47,7 @@ class RecentTests(SynchronousTestCase):
         (self.root / "b").write_text("two")
         self.assertEqual(("one", "two"), (self.content("a"), self.content("b")))
 
-    def test_changed(self) -> None:
-        """A file that was changed or replaced is served with its new content."""
+    def test_changed_file_is_served_with_its_new_content(self) -> None:
         (self.root / "a").write_text("one")
         self.content("a")
         (self.root / "a").write_text("two")
@@ -57,7 +56,7 @@ class RecentTests(SynchronousTestCase):
         (self.root / "new").rename(self.root / "a")
         self.assertEqual("three", self.content("a"))
 
-    def test_other_errors(self) -> None:
+    def test_errors_other_than_a_missing_file_are_not_cached(self) -> None:
         """Errors other than a missing file aren't cached, since they may be transient."""
         (self.root / "a").symlink_to("a")
         self.assertRaises(OSError, self.content, "a")
@@ -65,7 +64,7 @@ class RecentTests(SynchronousTestCase):
         (self.root / "a").write_text("one")
         self.assertEqual("one", self.content("a"))
 
-    def test_many(self) -> None:
+    def test_number_of_open_files_is_limited(self) -> None:
         """At most RECENT_MAX files are kept open."""
         for number in range(RECENT_MAX + 9):
             (self.root / str(number)).write_text("")

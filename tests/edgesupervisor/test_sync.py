@@ -29,7 +29,7 @@ class Edge:
 
 
 class SyncTests(SynchronousTestCase):
-    def test_edges(self) -> None:
+    def test_each_edge_gets_each_change_once(self) -> None:
         """Each edge gets each change once, and a new edge gets the full state."""
         early, late = Edge(1), Edge(2)
         edges = [early]
@@ -53,7 +53,7 @@ class SyncTests(SynchronousTestCase):
 
 
 class ShownTests(SynchronousTestCase):
-    def test_secrets(self) -> None:
+    def test_secrets_are_not_sent_to_edges(self) -> None:
         """Secrets that only the service and the app need aren't sent to edges."""
         secret = "s3cret"
         app = App(
@@ -71,7 +71,7 @@ class ShownTests(SynchronousTestCase):
 
 
 class AbsentTests(SynchronousTestCase):
-    def test_absent(self) -> None:
+    def test_app_with_absent_files_looks_like_one_without_workers(self) -> None:
         """To edges, an app whose files are absent looks like a Node app without workers."""
         sites = RedactedSites()
         document = Document(apps={"docs": App(cwd="/srv/docs", type="static", domains=("a.b",))})

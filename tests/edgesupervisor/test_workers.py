@@ -51,7 +51,7 @@ class LoadsTests(SynchronousTestCase):
         self.clock.advance(LOADS_SECONDS)
         return [call.args[0].changed.loads for call in self.edge.send.mock_calls]
 
-    def test_together(self) -> None:
+    def test_count_of_an_idle_worker_is_sent_again_with_another(self) -> None:
         """An idle worker's count is sent again with another's, since edges have added to both."""
         busy, _ = self.join(1), self.join(2)
         self.assertEqual(self.next_loads(), [{1: 0, 2: 0}])
