@@ -56,7 +56,7 @@ class AppsOnNode20(SynchronousTestCase):
             self.assertEqual(answer.json()["app"], name)
         return by_host.json(), host, port
 
-    def test_express(self) -> None:
+    def test_express_app_is_served_and_gets_the_variables_of_pm2(self) -> None:
         """Express echoes JSON, serves its own error page, and gets PM2's usual variables."""
         answer, host, port = self.answers("express")
         self.assertIn(answer["ip"], LOOPBACK)
@@ -73,7 +73,7 @@ class AppsOnNode20(SynchronousTestCase):
             )
             self.assertEqual(echoed.json(), json.loads(body))
 
-    def test_keep_alive(self) -> None:
+    def test_connection_stays_with_its_worker(self) -> None:
         """A connection stays with its worker; connections are spread over the workers."""
         host, _ = self.started("express", "--instances", "2")
         pids: set[int] = set()
@@ -92,19 +92,18 @@ class AppsOnNode20(SynchronousTestCase):
             names = [client.ask(host=host).json()["app"] for host in (koa, fastify, koa, fastify)]
         self.assertEqual(names, ["koa", "fastify", "koa", "fastify"])
 
-    def test_fastify(self) -> None:
+    def test_fastify_app_is_served_and_sees_the_client_address(self) -> None:
         """Fastify works although it binds only 127.0.0.1, and sees the client's address."""
         answer, _, _ = self.answers("fastify")
         self.assertIn(answer["ip"], LOOPBACK)
 
-    def test_koa(self) -> None:
+    def test_koa_app_is_served(self) -> None:
         self.answers("koa")
 
-    def test_es_module(self) -> None:
-        """An ES module can listen after a top-level await."""
+    def test_es_module_can_listen_after_a_top_level_await(self) -> None:
         self.answers("esm")
 
-    def test_npm_start(self) -> None:
+    def test_start_script_runs_under_npm_and_a_shell(self) -> None:
         """``ood init`` finds a start script that runs under npm, a shell and cross-env."""
         answer, _, _ = self.answers("npm-start")
         self.assertEqual(answer["greeting"], "hello")
@@ -122,7 +121,7 @@ class AppsOnNode20(SynchronousTestCase):
         self.answers("port-3000-one")
         self.answers("port-3000-two")
 
-    def test_own_cluster(self) -> None:
+    def test_each_process_of_an_own_cluster_gets_requests(self) -> None:
         """When an app forks its own cluster, each of its processes gets requests."""
         _, host, _ = self.answers("own-cluster")
         pids: set[int] = set()
@@ -133,7 +132,7 @@ class AppsOnNode20(SynchronousTestCase):
 
         wait_until(both, "both processes of the app's own cluster answer")
 
-    def test_web_socket(self) -> None:
+    def test_websocket_echoes_text_and_large_binary_frames(self) -> None:
         """A ws app echoes text and large binary frames, by Host and on its own port."""
         _, host, port = self.answers("ws")
         for to, name in ((self.service.http_port, host), (port, f"localhost:{port}")):
@@ -142,7 +141,7 @@ class AppsOnNode20(SynchronousTestCase):
                 frame = os.urandom(FRAME_BYTES)
                 self.assertEqual(socket.echo(frame, BINARY), frame)
 
-    def test_socket_io(self) -> None:
+    def test_socket_io_client_can_talk_to_the_app(self) -> None:
         """socket.io's own client can talk to the app over a WebSocket."""
         _, _, port = self.answers("socket.io")
         client: Path = installed("socket.io") / "client.js"

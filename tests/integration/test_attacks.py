@@ -91,7 +91,7 @@ class AttacksTestCase(SynchronousTestCase):
 
 
 class SlowTests(AttacksTestCase):
-    def test_heads(self) -> None:
+    def test_trickling_heads_get_408_at_the_deadline(self) -> None:
         """Request heads that trickle in get 408 at the deadline, even if bytes keep coming."""
         socks = {
             self.connect(GET[:4] + b"/ HTTP/1.1\r\nHost: %b.localhost\r\nX: " % name)
@@ -111,7 +111,7 @@ class SlowTests(AttacksTestCase):
             pause.wait(0.5)
         self.assertEqual({b"HTTP/1.1 408"}, {one[:12] for one in got})
 
-    def test_readers(self) -> None:
+    def test_slow_readers_cost_little_memory_and_block_no_app(self) -> None:
         """Clients that read a large response very slowly cost little memory and block no app."""
         memory = PeakMemory(self.service)
         socks = []
@@ -133,7 +133,7 @@ class SlowTests(AttacksTestCase):
 
 
 class ManyTests(AttacksTestCase):
-    def test_one_client(self) -> None:
+    def test_connections_without_a_request_are_limited_per_address(self) -> None:
         """Connections without a request are limited per address; other clients still get in."""
         socks = [self.connect(b"G", "127.0.0.2") for _ in range(HALF_OPEN_PER_CLIENT + 40)]
         over: set[socket.socket] = set()
@@ -146,7 +146,7 @@ class ManyTests(AttacksTestCase):
         self.assertEqual(40, len(over))
         self.served()
 
-    def test_idle_ones(self) -> None:
+    def test_idle_connections_do_not_lock_other_clients_out(self) -> None:
         """Ten thousand idle keep-alive connections don't lock other clients out."""
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         if hard < IDLE + 2000:
@@ -167,7 +167,7 @@ class ManyTests(AttacksTestCase):
             sock.sendall(GET % (b"", b"proxied", b""))
             self.assertTrue(sock.recv(4096).startswith(b"HTTP/1.1 200 "))
 
-    def test_large_heads(self) -> None:
+    def test_oversized_head_gets_431(self) -> None:
         """An oversized request head gets 431, whichever part of it is too large."""
         for bomb in (
             b"X: " + b"a" * 17_000,
@@ -205,7 +205,7 @@ class ExhaustionTests(AttacksTestCase):
         for sock in socks:
             sock.close()
 
-    def test_too_many(self) -> None:
+    def test_accepting_pauses_without_descriptors_and_resumes_later(self) -> None:
         """Without descriptors, accepting pauses but commands work; later it resumes."""
         with self.exhausted():
             late = self.connect(GET % (b"", b"proxied", b""))

@@ -50,7 +50,7 @@ class BackupTests(SynchronousTestCase):
         self.assertEqual(len(found), FILES)
         return set(found)
 
-    def test_by_command(self) -> None:
+    def test_backup_restore_and_undo_work_and_the_key_stays_out_of_logs(self) -> None:
         """Backup, restore and undo work; the key stays out of logs; status reports failures."""
         service = self.service
         self.assertEqual(service.json("status")["backups"]["wanted"], False)
@@ -81,7 +81,7 @@ class BackupTests(SynchronousTestCase):
         self.assertEqual(status.returncode, 3)
         self.assertIn("Backups have failed", status.stdout)
 
-    def test_killed(self) -> None:
+    def test_killed_restore_leaves_the_site_unchanged_or_restored(self) -> None:
         """After a kill the site is either unchanged or fully restored, and backups still work."""
         service, chance = self.service, random.Random(27)
         service.ood("backup")

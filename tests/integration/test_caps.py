@@ -49,7 +49,7 @@ class CapTests(AttacksTestCase):
             {"ood.proxy.limits.PENDING_MAX": CAP, "ood.proxy.limits.HEAD_DEADLINE_SECONDS": 3600}
         )
 
-    def test_everybody_together(self) -> None:
+    def test_only_the_oldest_connections_are_closed_above_the_cap(self) -> None:
         """Above the cap on connections without a request, only the oldest ones are closed."""
         socks = [
             self.connect(b"GET / HTTP/1.1\r\n", f"127.0.2.{1 + number // OF_EACH_CLIENT}")
@@ -92,7 +92,7 @@ class BodyTests(AttacksTestCase):
             pause.wait(0.2)
         raise AssertionError("no answer")
 
-    def test_bodies(self) -> None:
+    def test_stalled_or_trickling_body_gets_408(self) -> None:
         """A stalled or trickling request body gets 408; a complete one gets 200."""
         for drip in (b"", b"x"):
             sock = self.connect(HEAD % 1_000_000 + b"begun")

@@ -29,10 +29,10 @@ class GroupTests(SynchronousTestCase):
         self.assertEqual(0, result.status, result.output[-3000:] + result.errors[-3000:])
         return json.loads(result.output)
 
-    def test_processes(self) -> None:
+    def test_no_process_of_a_tree_outlives_its_worker(self) -> None:
         self.assertEqual({**RIGHT, "strays": ["parent"]}, self.found("tree"))
 
-    def test_service(self) -> None:
+    def test_limits_and_cleanup_hold_under_the_real_service(self) -> None:
         if not os.environ.get("OOD_TEST_SYSTEMD"):
             self.skipTest("OOD_TEST_SYSTEMD is not set: this takes more than a minute")
         self.assertEqual(RIGHT, self.found("service"))

@@ -37,7 +37,7 @@ class ClosedTests(SynchronousTestCase):
         found = get(self.service.http_port, f"{name}.localhost", path)
         return found.status, found.body
 
-    def test_files(self) -> None:
+    def test_site_in_a_private_home_serves_only_world_readable_files(self) -> None:
         """A site in a private home serves the current version of world-readable files only."""
         site = self.home / "www"
         site.mkdir()
@@ -54,7 +54,7 @@ class ClosedTests(SynchronousTestCase):
         site.rename(self.home / "away")
         wait_until(lambda: self.ask("docs")[0] == 503, "the site is away")
 
-    def test_servers(self) -> None:
+    def test_upstreams_work_with_restricted_sockets_and_keys(self) -> None:
         """Upstreams work with a restricted unix socket and with a key that only root can read."""
         path = self.service.directory / "api.sock"
         server = NodeServer(say("one"), path)

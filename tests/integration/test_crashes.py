@@ -48,7 +48,7 @@ class DeathTests(WorkersTestCase):
         return times
 
     @run
-    async def test_stopped_worker(self) -> None:
+    async def test_unacknowledged_connections_go_to_the_other_worker(self) -> None:
         """Connections that a stopped worker never acknowledged go to the other worker."""
         await self.run_app(instances=2)
         await until(lambda: len(self.edge.unacknowledged) == 2)
@@ -87,8 +87,7 @@ class DeathTests(WorkersTestCase):
             client.close()
 
     @run
-    async def test_orphans(self) -> None:
-        """A child in its own session is stopped along with its worker."""
+    async def test_child_in_its_own_session_is_stopped_with_its_worker(self) -> None:
         self.write(
             "server.js",
             "const child = require('child_process').spawn('sleep', ['600'], {detached: true});\n"
@@ -115,7 +114,7 @@ class DeathTests(WorkersTestCase):
         await until(lambda: not alive(int(line.split()[1])))
 
     @run
-    async def test_killed_launcher(self) -> None:
+    async def test_killing_only_npm_also_ends_its_child(self) -> None:
         """Killing only npm also ends its child, and a new worker takes over."""
         self.write("package.json", json.dumps({"scripts": {"start": "node server.js"}}))
         await self.run_app(interpreter="npm", script=None)
@@ -136,7 +135,7 @@ class DeathTests(WorkersTestCase):
         self.assertFalse([pid for pid in pids if alive(pid)])
 
     @run
-    async def test_misbehaving_process(self) -> None:
+    async def test_protocol_violation_affects_only_its_own_worker(self) -> None:
         """A process that breaks the join protocol affects only its own worker."""
         self.write(
             "server.js",
@@ -153,7 +152,7 @@ class DeathTests(WorkersTestCase):
         self.assertEqual((await self.answers(1))[0]["pid"], first)
 
     @run
-    async def test_foreign_process(self) -> None:
+    async def test_foreign_process_cannot_join_even_with_a_valid_token(self) -> None:
         """A process outside the worker's tree can't join, even with a valid token."""
         await self.run_app()
         container = self.node_app
@@ -249,7 +248,7 @@ class KillTests(WorkersTestCase):
         self.assertFalse(alive(child))
 
     @run
-    async def test_ignores_everything(self) -> None:
+    async def test_processes_that_ignore_sigterm_are_killed_after_the_timeout(self) -> None:
         """A worker and child that ignore SIGTERM are killed after killTimeout, mid-request."""
         self.write(
             "server.js",

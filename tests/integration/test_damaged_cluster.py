@@ -12,7 +12,7 @@ class DamagedTests(MachinesCase):
 
     names = ("server1",)
 
-    def test_damaged(self) -> None:
+    def test_sites_stay_up_and_leaving_by_force_recovers(self) -> None:
         """Sites stay up, commands report the damage, and ``cluster leave --force`` recovers."""
         one = self.machines["server1"]
         one.start()

@@ -93,7 +93,7 @@ class DataRollbackTests(SynchronousTestCase):
     def ask(self, path: str = "/") -> str:
         return str(get(self.service.http_port, HOST, path).json()["text"])
 
-    def test_ruined(self) -> None:
+    def test_rollback_restores_data_that_a_release_destroyed(self) -> None:
         """Rolling back a release that destroyed data restores it, and clients see no errors."""
         self.commit("v2")
         self.service.ood("update", HOST)
@@ -108,7 +108,7 @@ class DataRollbackTests(SynchronousTestCase):
         self.service.ood(*typed, "--yes")
         self.assertEqual(self.ask(), "v2 0 0")
 
-    def test_killed(self) -> None:
+    def test_code_and_data_are_both_old_or_both_new_after_a_kill(self) -> None:
         """After a kill at any point, code and data are both old or both new."""
         chance = random.Random(SEED)
         states = {self.release(): self.ask()}
@@ -136,7 +136,9 @@ class DataRollbackTests(SynchronousTestCase):
                 self.ask("/ruin")
 
     if KILLS == 0:
-        test_killed.skip = "OOD_ROLLBACK_KILLS is not set"  # type: ignore[attr-defined]
+        test_code_and_data_are_both_old_or_both_new_after_a_kill.skip = (
+            "OOD_ROLLBACK_KILLS is not set"  # type: ignore[attr-defined]
+        )
 
     def kill_during(self, command: list[str], seconds: float) -> None:
         """Kill the service during a command, then start it again."""

@@ -52,7 +52,7 @@ class DatabaseTests(SynchronousTestCase):
     def names(self) -> list[str]:
         return [one["app"] for one in self.service.json("database")["databases"]]
 
-    def test_site(self) -> None:
+    def test_site_gets_a_database_whose_password_is_never_shown(self) -> None:
         """Two commands bring up a site with a database, and its password is never shown."""
         service, source = self.service, str(self.source)
         self.addCleanup(service.run, "delete", "wiki", "--purge")
@@ -93,8 +93,7 @@ class DatabaseTests(SynchronousTestCase):
         service.ood("database", "remove", "wiki", "--yes")
         self.assertEqual(self.names(), [])
 
-    def test_in_place(self) -> None:
-        """An app run in place can get a new database or use an existing one."""
+    def test_app_run_in_place_gets_a_new_or_existing_database(self) -> None:
         service = self.service
         service.ood("init", "one", "--cwd", str(self.source), "--database", "postgres")
         self.addCleanup(service.run, "delete", "one", "--purge")

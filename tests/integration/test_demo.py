@@ -72,7 +72,7 @@ class Demo(SynchronousTestCase):
         self.assertEqual(running, [])
         self.assertEqual([path.name for path in self.temporary.iterdir()], ["output"])
 
-    def test_demo(self) -> None:
+    def test_demo_runs_in_both_modes(self) -> None:
         """Both modes share one test, since the second would only wait for the first's install."""
         self.once()
         self.until_ctrl_c()
@@ -104,7 +104,7 @@ class Demo(SynchronousTestCase):
         self.assertEqual(demo.wait(DEMO_SECONDS), 0, self.text())
         self.nothing_left(processes)
 
-    def test_usage(self) -> None:
+    def test_unknown_argument_is_refused_with_the_usage(self) -> None:
         """An unknown argument is refused with the usage and status 2."""
         demo = self.start("--fast")
         self.assertEqual(demo.wait(60), 2)

@@ -77,7 +77,7 @@ class DescriptorsTestCase(SynchronousTestCase):
 
 
 class WorkerTests(DescriptorsTestCase):
-    def test_others_serve(self) -> None:
+    def test_other_worker_serves_while_one_is_out_of_descriptors(self) -> None:
         """The other worker serves while one is out of descriptors; ood logs it, and it recovers."""
         for major, node in nodes().items():
             self.begin(node)
@@ -98,7 +98,7 @@ class WorkerTests(DescriptorsTestCase):
             self.assertEqual({short, other}, {worker["pid"] for worker in self.workers()})
             self.end()
 
-    def test_nothing_leaks(self) -> None:
+    def test_dropped_connections_leak_no_descriptors(self) -> None:
         """Dropped connections leak no descriptors in the service or the worker."""
         self.begin()
         short = self.workers()[0]["pid"]
@@ -124,7 +124,7 @@ class ClusterChannelTests(WorkerTests):
 class AloneTests(DescriptorsTestCase):
     instances = 1
 
-    def test_alone(self) -> None:
+    def test_clients_get_an_error_instead_of_hanging(self) -> None:
         """If the only worker is out of descriptors, clients get 502 or 503 instead of hanging."""
         self.begin()
         (worker,) = self.workers()
@@ -141,7 +141,7 @@ class AloneTests(DescriptorsTestCase):
         self.assertEqual(worker["pid"], self.workers()[0]["pid"])
         self.assertEqual(200, get(self.service.http_port, "app.localhost").status)
 
-    def test_comes_back(self) -> None:
+    def test_connection_is_answered_after_the_shortage(self) -> None:
         """A connection that arrives during the shortage gets a response (200 or 503) after it."""
         self.begin()
         (worker,) = self.workers()

@@ -65,7 +65,7 @@ class UsesTestCase(SynchronousTestCase):
 
 
 class WaysTests(UsesTestCase):
-    def test_ways(self) -> None:
+    def test_status_and_access_log_show_the_endpoint_in_use(self) -> None:
         """Status and the access log show the endpoint in use, which ``handoff`` selects."""
         self.set("accessLog", "json")
         wait_until(lambda: get(self.service.http_port, HOST).status == 200, "it answers")
@@ -88,8 +88,7 @@ class WaysTests(UsesTestCase):
             large = bytes(2000)
             wait_until(lambda: client.ask(method="POST", body=large).status == 413, "it is told")
 
-    def test_events(self) -> None:
-        """Each event of a compressed stream is readable as soon as it is sent."""
+    def test_compressed_events_are_readable_as_soon_as_they_are_sent(self) -> None:
         self.set("compress", "true")
         where = ("127.0.0.1", self.service.http_port)
         fields = f"Host: {HOST}\r\nAccept-Encoding: gzip\r\n\r\n".encode()
@@ -113,7 +112,7 @@ class RotationTests(UsesTestCase):
     def make_service(self) -> RunningOod:
         return LimitedOod({"ood.logfile.ROTATE_BYTES": 20_000})
 
-    def test_rotated(self) -> None:
+    def test_access_log_is_rotated_without_losing_lines(self) -> None:
         """A large access log is rotated and compressed without losing lines."""
         self.set("accessLog", "common")
         requests = 0
@@ -142,7 +141,7 @@ class RotationTests(UsesTestCase):
 
 
 class FilesTests(SynchronousTestCase):
-    def test_files(self) -> None:
+    def test_static_site_supports_ranges_etags_codings_and_fallback(self) -> None:
         """Static sites support ranges, ETags, precompressed files and a fallback page."""
         with RunningOod() as service:
             site = service.directory / "site"

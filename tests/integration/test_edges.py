@@ -48,8 +48,7 @@ class EdgesTests(SynchronousTestCase):
 
         wait_until(there, "there are two edges")
 
-    def test_privileges(self) -> None:
-        """Edges have no privileges and can't gain any."""
+    def test_edges_have_no_privileges_and_cannot_gain_any(self) -> None:
         certificate = self.service.home / "certs"
         for edge in self.edges():
             status = Path(f"/proc/{edge.pid}/status").read_text()
@@ -63,7 +62,7 @@ class EdgesTests(SynchronousTestCase):
             self.assertFalse(reads(certificate, uid, gid))
             self.assertFalse(reads(self.service.home / "api-token", uid, gid))
 
-    def test_killed(self) -> None:
+    def test_killed_edge_is_replaced_while_the_other_serves(self) -> None:
         """A killed edge is replaced; the other serves meanwhile, and handed-off clients stay."""
         clients = [Client(self.service.http_port, "site.localhost") for _ in range(8)]
         for client in clients:
@@ -75,7 +74,7 @@ class EdgesTests(SynchronousTestCase):
         for client in clients:
             self.assertEqual(client.ask("/b").body, b"/b 0")
 
-    def test_cache(self) -> None:
+    def test_all_edges_serve_a_cached_page_while_its_app_is_down(self) -> None:
         """All edges serve a cached page while its app is down; a restart invalidates it."""
         self.service.ood("config", "-a", "site", "-s", "cache", "true")
         self.assertEqual(self.page(), b"/page 0")
@@ -98,8 +97,7 @@ class EdgesTests(SynchronousTestCase):
         """Return the total memory used by the edges' caches."""
         return int(self.service.json("status", "site")["cache"]["memoryBytes"])
 
-    def test_hangs(self) -> None:
-        """An unresponsive edge is replaced."""
+    def test_unresponsive_edge_is_replaced(self) -> None:
         victim = self.edges()[0]
         os.kill(victim.pid, signal.SIGSTOP)
         self.until_two(victim.pid)
@@ -119,8 +117,7 @@ class EdgesTests(SynchronousTestCase):
             load.stop()
         self.assertEqual((load.failures[:5], load.closes), ([], 0), load.requests)
 
-    def test_one_truth(self) -> None:
-        """Rate limits and TLS sessions are shared by all edges."""
+    def test_rate_limits_and_tls_sessions_are_shared_by_all_edges(self) -> None:
         self.service.ood("config", "-a", "site", "-s", "rateLimit", "5/h")
         statuses = [self.get().status for _ in range(12)]
         self.assertEqual((statuses.count(200), statuses.count(429)), (5, 7))
@@ -137,8 +134,7 @@ class EdgesTests(SynchronousTestCase):
                 resumed.append(tls.session_reused)
         self.assertEqual(resumed, [False, *[True] * 7])
 
-    def test_counted_together(self) -> None:
-        """Edges' counters are summed, and survive an edge's death."""
+    def test_counters_are_summed_and_survive_the_death_of_an_edge(self) -> None:
         self.service.ood("config", "--set", "metricsAccess", "loopback")
         for _ in range(10):
             self.get(Connection="close")

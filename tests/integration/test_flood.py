@@ -65,7 +65,7 @@ class FloodTests(SynchronousTestCase):
     def state(self, path: str = "/") -> Any:
         return json.loads(get(self.port, "flood", path).body)
 
-    def test_flood(self) -> None:
+    def test_flooding_worker_keeps_answering_and_memory_is_bounded(self) -> None:
         """The worker keeps answering and finishes writing; the service's memory is bounded."""
         self.state()
         memory = PeakMemory(self.service)

@@ -57,7 +57,7 @@ class FullDiskTests(SynchronousTestCase):
         (app,) = self.service.json("status")["apps"]
         return str(app["state"])
 
-    def test_filled(self) -> None:
+    def test_app_can_be_stopped_on_a_full_disk(self) -> None:
         """The app can be stopped on a full disk, even if the service started with it full."""
         self.service.add_script("filler", FILLER)
         wait_until(self.is_full, "the disk is full")

@@ -69,7 +69,7 @@ class GrowthTests(SynchronousTestCase):
         self.assertEqual(answer.status, 200)
         return answer.body
 
-    def test_longest_turn(self) -> None:
+    def test_no_reactor_iteration_takes_long(self) -> None:
         """Status, changes, metrics and event streams never take a long reactor iteration."""
         self.service.count()
         self.assertEqual(len(self.service.json("status")["apps"]), APPS)

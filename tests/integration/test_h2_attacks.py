@@ -99,14 +99,14 @@ class Http2AttacksTests(SynchronousTestCase):
             return True
         return True
 
-    def test_floods(self) -> None:
+    def test_flood_gets_only_its_own_connection_closed(self) -> None:
         """Each flood gets only its own connection closed, whether or not the client reads."""
         for flood in h2frames.FLOODS:
             with self.bounded(flood.__name__):
                 for reads in (True, False):
                     self.assertTrue(self.cut_off(flood, reads=reads), (flood.__name__, reads))
 
-    def test_stalled(self) -> None:
+    def test_stalled_clients_cost_a_bounded_amount_of_memory(self) -> None:
         """Clients with zero windows, or that never read, cost a bounded amount of memory."""
         with self.bounded("stalled clients"):
             for window in (0, None):

@@ -44,7 +44,7 @@ class HandshakeTests(SynchronousTestCase):
         self.addCleanup(sock.close)
         return sock
 
-    def test_flood(self) -> None:
+    def test_stalled_handshakes_do_not_disturb_other_clients(self) -> None:
         """Stalled handshakes and connections without requests don't disturb other clients."""
         contexts = unverified("http/1.1"), unverified("h2")
         load = Load(self.service.https_port, 4, 0, contexts[0], HOST, 2, contexts[1])

@@ -77,12 +77,12 @@ class HangTests(HangTestCase):
         skip = "there is no node"
 
     @run
-    async def test_loop(self) -> None:
+    async def test_report_of_an_infinite_loop_has_stack_and_requests(self) -> None:
         """The report of an infinite loop has the stack and the open requests."""
         await self.check("/loop")
 
     @run
-    async def test_regular_expression(self) -> None:
+    async def test_stack_of_a_backtracking_regular_expression_is_captured(self) -> None:
         """The stack of a backtracking regular expression is captured, also under npm."""
         self.write("package.json", '{"scripts": {"start": "node server.js"}}')
         await self.check("/regex", interpreter="npm", script=None)
@@ -94,15 +94,14 @@ class HangTests(HangTestCase):
         self.assertEqual((death.cause, death.stack), ("hang", ()))
 
     @run
-    async def test_other_user(self) -> None:
+    async def test_root_captures_the_stack_of_another_user(self) -> None:
         """As root, ood captures the stack of another user's worker."""
         if os.getuid() != 0:
             self.skipTest("only root can run workers as another user")
         await self.check("/loop", user="nobody")
 
     @run
-    async def test_stopped(self) -> None:
-        """A worker stopped by SIGSTOP is reported as such."""
+    async def test_worker_stopped_by_sigstop_is_reported_as_such(self) -> None:
         await self.run_app()
         (pid,) = self.pids()
         os.kill(pid, signal.SIGSTOP)
@@ -112,7 +111,7 @@ class HangTests(HangTestCase):
         self.assertEqual(death.stack, ("(stopped by a signal such as SIGSTOP)",))
 
     @run
-    async def test_own_handler(self) -> None:
+    async def test_app_with_its_own_sigusr1_handler_is_still_ended(self) -> None:
         """A hung app with its own SIGUSR1 handler yields no stack, but is still ended."""
         self.write("server.js", "process.on('SIGUSR1', () => {});" + HANGING)
         death = await self.hang("/loop")
@@ -126,8 +125,7 @@ class EveryNodeTests(HangTestCase):
         skip = "OOD_TEST_NODES names no other node"
 
     @run
-    async def test_every_node(self) -> None:
-        """The stack is captured on every version."""
+    async def test_stack_is_captured_on_every_node_version(self) -> None:
         for runtime in node_runtimes()[1:]:
             self.context.runtime = runtime
             await self.check("/loop")
@@ -142,7 +140,7 @@ class QuietTests(MonitorTestCase):
         skip = "there is no node"
 
     @run
-    async def test_address(self) -> None:
+    async def test_inspector_reveals_its_url_only_on_stderr(self) -> None:
         """The inspector reveals its WebSocket URL only on stderr, not over HTTP."""
         await self.run_app()
         os.kill(self.pids()[0], signal.SIGUSR1)

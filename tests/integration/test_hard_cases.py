@@ -54,8 +54,7 @@ class OneService(SynchronousTestCase):
 class Apps(OneService):
     """When an app can't start, the command says why and the service keeps running."""
 
-    def test_unknown_app(self) -> None:
-        """Every command names the unknown app in its error."""
+    def test_every_command_names_the_unknown_app(self) -> None:
         for verb in ("start", "stop", "restart", "delete", "status", "log"):
             self.assertIn("nope", self.refused(verb, "nope"))
 
@@ -68,7 +67,7 @@ class Apps(OneService):
         (directory / "server.js").unlink()
         self.assertIn("server.js", self.refused("start", "gone"))
 
-    def test_syntax_error(self) -> None:
+    def test_start_shows_the_syntax_error_and_clients_get_503(self) -> None:
         """``ood start`` shows the app's syntax error, and clients get 503."""
         self.service.ood("init", "bad", "--cwd", str(self.site("bad", "this is no JavaScript")))
         error = self.refused("start", "bad")
@@ -95,7 +94,7 @@ class Apps(OneService):
         self.assertIn(str(directory), error)
         self.assertIn("nobody", error)
 
-    def test_another_user(self) -> None:
+    def test_workers_run_as_the_user_without_the_groups_of_root(self) -> None:
         """Workers run as the app's user, without root's groups, and can open /dev/stdout."""
         if os.geteuid() != 0:
             self.skipTest("only root can run an app as another user")
@@ -153,13 +152,13 @@ class Clients(OneService):
     def status(self, *pieces: bytes) -> int:
         return int(self.raw(*pieces).split(b" ", 2)[1])
 
-    def test_long_host(self) -> None:
+    def test_huge_host_header_is_refused(self) -> None:
         """A Host of 10,000 bytes is refused, and later requests still work."""
         head = b"GET / HTTP/1.1\r\nHost: " + b"a" * 10_000 + b"\r\n\r\n"
         self.assertIn(self.status(head), {400, 404, 431})
         self.assertEqual(get(self.service.http_port, "example.com").status, 200)
 
-    def test_two_hosts(self) -> None:
+    def test_two_host_headers_are_refused(self) -> None:
         """Two Host headers are refused: the app and ood might each use a different one."""
         head = b"GET / HTTP/1.1\r\nHost: example.com\r\nHost: other.example\r\n\r\n"
         self.assertEqual(self.status(head), 400)
@@ -169,13 +168,12 @@ class Clients(OneService):
         head = b"GET / HTTP/1.1\r\nHost: example.com\r\nX-Long: yes\r\n\r\n"
         self.assertEqual(self.status(*(head[at : at + 1] for at in range(len(head)))), 200)
 
-    def test_unknown_host(self) -> None:
-        """An unknown host gets a 404 page that names it."""
+    def test_unknown_host_gets_a_404_page_that_names_it(self) -> None:
         answer = get(self.service.http_port, "nobody.example")
         self.assertEqual(answer.status, 404)
         self.assertIn(b"nobody.example", answer.body)
 
-    def test_stopped_app(self) -> None:
+    def test_stopped_app_gets_a_503_page_that_says_why(self) -> None:
         """A stopped app's host gets a 503 page that says why."""
         answer = get(self.service.http_port, "other.example")
         self.assertEqual(answer.status, 503)
@@ -194,7 +192,7 @@ class Clients(OneService):
             answer = get(self.service.http_port, "generous.localhost")
             self.assertEqual(answer.body, b"ok", proxied)
 
-    def test_silent_clients(self) -> None:
+    def test_silent_connections_do_not_block_other_clients(self) -> None:
         """Silent connections don't keep other clients from being served."""
         silent = [
             socket.create_connection(("127.0.0.1", self.service.http_port)) for _ in range(200)
@@ -247,7 +245,7 @@ class Deaths(OneService):
         )
         self.assertEqual(get(self.port, "site").status, 200)
 
-    def test_stopped_worker(self) -> None:
+    def test_connections_of_a_stopped_worker_move_when_it_is_killed(self) -> None:
         """Connections handed to a stopped worker go to the other worker when it is killed."""
         victim = self.workers()[0]
         os.kill(victim, signal.SIGSTOP)

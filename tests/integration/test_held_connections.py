@@ -71,7 +71,7 @@ class HeldConnectionTests(SynchronousTestCase):
             self.service.add_script(name, APP)
         self.service.ood("config", "-a", "other.test", "-s", "default", "true")
 
-    def test_visitors(self) -> None:
+    def test_request_is_treated_the_same_on_a_held_and_a_new_connection(self) -> None:
         """A request is treated the same on a handed-off connection as on a new one."""
         self.whole_addresses()
         self.upgrades()
@@ -80,8 +80,7 @@ class HeldConnectionTests(SynchronousTestCase):
         self.webhooks()
         self.https_only()
 
-    def test_neighbours(self) -> None:
-        """A site's process can't forge the client address that another site sees."""
+    def test_site_cannot_forge_the_client_address_that_another_sees(self) -> None:
         self.set("b.test", "allow", "10.9.9.9")
         request = b"GET / HTTP/1.1\r\nHost: b.test\r\nX-Ood-Peer: 10.9.9.9 1 80\r\n\r\n"
         self.assertIn(b" 421 ", self.spoken(request, "nobody"))
@@ -122,7 +121,7 @@ class HeldConnectionTests(SynchronousTestCase):
         text = b64encode(request).decode("ascii")
         return self.held().ask(headers={"X-Speak": text, "X-As": visitor}).body
 
-    # -- steps of test_visitors
+    # -- steps of test_request_is_treated_the_same_on_a_held_and_a_new_connection
 
     def whole_addresses(self) -> None:
         """The host in an absolute target overrides Host, for routing and for the app."""

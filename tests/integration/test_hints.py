@@ -84,7 +84,7 @@ class HintTests(HintCase):
         answer = get(self.service.http_port, f"{name}.localhost")
         self.assertEqual((answer.status, answer.body), (200, b"ok"), name)
 
-    def test_options(self) -> None:
+    def test_suggested_node_options_take_effect_under_npm(self) -> None:
         """Suggested Node options take effect under npm and keep the existing options."""
         package = json.dumps({"scripts": {"prestart": "true", "start": "node server.js"}})
         md4 = f"require('crypto').createHash('md4').update('x').digest('hex');{SERVER}"
@@ -99,7 +99,7 @@ class HintTests(HintCase):
         self.service.ood("config", "-a", "heap", "-s", "nodeArgs", "--max-old-space-size=150")
         self.cure("heap", "heap")
 
-    def test_refused_option(self) -> None:
+    def test_option_that_npm_cannot_pass_on_is_refused(self) -> None:
         """A Node option that can't be passed through npm is refused, with a hint."""
         package = json.dumps({"scripts": {"start": "node server.js; true"}})
         self.add("stack", {"package.json": package, "server.js": SERVER})
@@ -107,7 +107,7 @@ class HintTests(HintCase):
         self.assertNotEqual(done.returncode, 0)
         self.assertIn("-s interpreter node -s script", done.stderr)
 
-    def test_start_scripts(self) -> None:
+    def test_hints_fix_typescript_and_crlf_start_scripts(self) -> None:
         """Hints fix a TypeScript entry point (with the site's tsx) and a script with CRLFs."""
         tsx = f'#!/bin/sh\nexec node -e "{SERVER}"\n'
         files = {"package.json": '{"type": "module"}', "main.ts": "let a: number = 1"}
@@ -123,8 +123,7 @@ class HintTests(HintCase):
         self.add("program", files, "--script", "bin/start.sh", "--interpreter", "none")
         self.cure("program", "line-ends")
 
-    def test_node_version(self) -> None:
-        """An app that needs a newer Node is fixed by the hint to use one."""
+    def test_hint_fixes_an_app_that_needs_a_newer_node(self) -> None:
         self.offer_newest()
         newer = f"const {{promise}} = Promise.withResolvers();{SERVER}"
         self.add("newer", {"server.js": newer})
@@ -134,7 +133,7 @@ class HintTests(HintCase):
         self.cure("esm", "module-kind")
         self.assertIn("esm", self.service.json("node")["versions"][1]["apps"])
 
-    def test_module_kinds(self) -> None:
+    def test_hints_fix_the_wrong_module_type(self) -> None:
         """Hints fix a package.json with the wrong module ``type``."""
         package = json.dumps({"type": "commonjs"})
         served = SERVER.replace("require('http')", "http")
@@ -143,7 +142,7 @@ class HintTests(HintCase):
         self.add("cjs", {"package.json": json.dumps({"type": "module"}), "server.js": SERVER})
         self.cure("cjs", "module-kind")
 
-    def test_dependencies(self) -> None:
+    def test_hints_install_and_rebuild_packages(self) -> None:
         """Hints install missing packages and rebuild native ones for the Node in use."""
         dep = json.dumps({"name": "dep", "version": "1.0.0"})
         package = json.dumps({"dependencies": {"dep": "file:./dep"}})
@@ -166,7 +165,7 @@ class HintTests(HintCase):
         self.add("native", {**files, "server.js": f"require('dep');{SERVER}"})
         self.cure("native", "native-module")
 
-    def test_surroundings(self) -> None:
+    def test_hints_fix_variables_ownership_and_directories(self) -> None:
         """Hints fix an unset variable, a file owned by another user, and a missing directory."""
         wants = "if (!process.env.API_KEY) throw new Error('API_KEY is not set');"
         self.add("variable", {"server.js": wants + SERVER})
@@ -182,7 +181,7 @@ class HintTests(HintCase):
             self.add("absent", {"server.js": write + SERVER})
             self.cure("absent", "no-file")
 
-    def test_begun_database(self) -> None:
+    def test_half_created_database_does_not_hide_the_first_cause(self) -> None:
         """Errors from a half-created database don't hide the first start's cause of death."""
         begins = """const fs = require('fs');
 if (fs.existsSync('site.db')) throw new Error('SQLITE_ERROR: table posts already exists');
@@ -200,7 +199,7 @@ process.exit(3);
         found: list[dict[str, Any]] = self.service.json("why", name)["deaths"]
         return found
 
-    def test_settings(self) -> None:
+    def test_hints_fix_settings_that_prevent_the_start(self) -> None:
         """Hints fix settings that keep an app from starting."""
         late = f"setTimeout(() => {{ {SERVER} }}, 2500);"
         self.add("late", {"server.js": late})
@@ -223,8 +222,7 @@ process.exit(3);
         left = [one for one in after if one["check"] == check and part in one["text"]]
         self.assertEqual([one for one in left if one["level"] != "ok"], [])
 
-    def test_doctor(self) -> None:
-        """The fixes that ``ood doctor`` suggests resolve its findings."""
+    def test_fixes_of_doctor_resolve_its_findings(self) -> None:
         self.add("mended", {"server.js": SERVER})
         self.service.ood("start", "mended")
         (self.service.home / "api-token").chmod(0o644)
@@ -235,7 +233,7 @@ process.exit(3);
             self.mend("user", "runs as root")
             self.service.ood("delete", "mended", "--purge")
 
-    def test_twice(self) -> None:
+    def test_hint_says_to_remove_a_second_listen_call(self) -> None:
         """If an app listens twice on its port, the hint says to remove one of the calls."""
         server = f"const s = {SERVER}"
         again = "require('http').createServer(() => {}).listen(process.env.PORT);"
@@ -262,7 +260,7 @@ class SourceHintTests(HintCase):
         self.assertEqual(done.returncode, 1, done.stdout + done.stderr)
         self.follow(done.stderr.strip().splitlines()[-1].removesuffix(")").replace(" (", ": "))
 
-    def test_commands(self) -> None:
+    def test_hints_for_refused_commands_work(self) -> None:
         """The hints work for refusals of init, start, deploy, rollback and scale."""
         for name in ("shop", "files"):
             self.addCleanup(self.service.run, "delete", name, "--purge")

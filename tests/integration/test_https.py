@@ -82,7 +82,7 @@ class HttpsTests(SynchronousTestCase):
         where = f"{host}:{port}:127.0.0.1"
         return run("curl", "-sk", "--resolve", where, *options, f"https://{host}:{port}/")
 
-    def test_clients(self) -> None:
+    def test_https_works_for_curl_openssl_and_node(self) -> None:
         """HTTPS works for curl (HTTP/1.1, HTTP/2, TLS 1.2), openssl and Node; the app sees it."""
         body = "x" * 100_000
         with RunningOod() as service:
@@ -116,7 +116,7 @@ class HttpsTests(SynchronousTestCase):
             self.assertIn(f"Location: https://{name}:{service.https_port}/", plain)
             self.assertNotIn("strict-transport-security", plain.lower())
 
-    def test_resumption(self) -> None:
+    def test_returning_client_resumes_its_session(self) -> None:
         """A returning client resumes its session with both TLS 1.2 and TLS 1.3."""
         with RunningOod() as service:
             service.add("site", directory(service, "site", TELLING))
@@ -170,7 +170,7 @@ class HttpsTests(SynchronousTestCase):
     def asked(load: Load, count: int) -> bool:
         return load.requests >= count
 
-    def test_passthrough(self) -> None:
+    def test_app_terminates_tls_itself_with_passthrough(self) -> None:
         """With TLS passthrough, a Node app terminates TLS with its own certificate."""
         with RunningOod() as service:
             own = directory(service, "own", OWN_TLS)

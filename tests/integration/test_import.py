@@ -104,7 +104,7 @@ class ImportTests(SynchronousTestCase):
         self.service.ood("start", "web")
         self.assertEqual(get(self.service.http_port, "web.localhost").body, b"production hello")
 
-    def test_ecosystem(self) -> None:
+    def test_ecosystem_file_with_mixed_apps_is_imported(self) -> None:
         """An ecosystem file with cluster, fork, Python and npm apps is imported with --env."""
         notes = self.imported(self.file("ecosystem.config.js"), "--env", "production")
         self.check_all()
@@ -112,7 +112,7 @@ class ImportTests(SynchronousTestCase):
         self.assertLessEqual({"env.PORT", "error_file", "ignore_watch", "watch_delay"}, web)
         self.assertEqual(len(notes["worker"]), 1, notes["worker"])
 
-    def test_dump(self) -> None:
+    def test_dump_is_imported_despite_its_runtime_entries(self) -> None:
         """A ``pm2 save`` dump imports despite its per-process entries and shell variables."""
         notes = self.imported(self.file("ecosystem.dump.pm2"))
         self.check_all()
@@ -122,7 +122,7 @@ class ImportTests(SynchronousTestCase):
             self.assertEqual(unknown, [], name)
         self.assertIn("imported: NODE_ENV, GREETING", " ".join(notes["web"]))
 
-    def test_single(self) -> None:
+    def test_app_with_an_instance_per_cpu_is_imported_from_either_file(self) -> None:
         """An app with one instance per CPU is imported from its ecosystem file and its dump."""
         expected = {
             "script": "web/server.js",

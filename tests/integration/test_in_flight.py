@@ -88,7 +88,7 @@ class InFlightTests(SynchronousTestCase):
         self.service.ood("restart", "site")
         self.all_are_answered()
 
-    def test_post(self) -> None:
+    def test_post_in_a_killed_worker_gets_502(self) -> None:
         """A POST in flight in the killed worker gets 502, since it may have had an effect."""
         other = f"from {self.workers()[1]}"
         _, answers = self.kill_meanwhile("POST", Connection="close")
@@ -96,7 +96,7 @@ class InFlightTests(SynchronousTestCase):
         self.assertTrue(lost)
         self.assertEqual(answers.count(other) + len(lost), CLIENTS, answers)
 
-    def test_handed_off(self) -> None:
+    def test_only_connections_of_the_killed_worker_are_lost(self) -> None:
         """The killed worker's handed-off connections are lost; the other worker's are not."""
         victim, answers = self.kill_meanwhile("GET")
         (other,) = {one for one in answers if one.startswith("from ")}

@@ -43,7 +43,7 @@ class InstalledTests(SynchronousTestCase):
         run("npm", "install", "--no-package-lock", "pg", cwd=site)
         run("tar", "-czf", self.given / "site.tar.gz", "-C", self.given, "site")
 
-    def test_notes(self) -> None:
+    def test_restore_on_a_new_server_has_the_data_of_the_last_backup(self) -> None:
         """A site stores data, and a restore on a new server has the data of the last backup."""
         self.write_site()
         shutil.copy(build(ROOT, self.given / "dist"), self.given / "ood.deb")

@@ -130,10 +130,10 @@ class KilledLoadTests(SynchronousTestCase):
             (noted,) = self.service.home.glob(f"databases/{self.notes[engine]}")
             os.kill(int(noted.read_text("ascii").split()[0]), signal.SIGKILL)
 
-    def test_mariadb(self) -> None:
+    def test_mariadb_has_either_the_old_data_or_the_dump(self) -> None:
         """MariaDB ends up with either the old data or the dump, never a mixture."""
         self.check("mariadb")
 
-    def test_redis(self) -> None:
+    def test_redis_has_either_the_old_data_or_the_dump(self) -> None:
         """Redis ends up with either the old data or the dump, never a mixture."""
         self.check("redis")

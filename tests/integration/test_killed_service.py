@@ -87,7 +87,7 @@ class KilledServiceTests(SynchronousTestCase):
         log = self.service.ood("log", "site", "-n", "10000")
         return [int(one) for one in re.findall(rf"tick (\d+) {pid}\b", log)]
 
-    def test_under_load(self) -> None:
+    def test_kills_lose_no_worker_connection_or_log_line(self) -> None:
         """Two kills in a row keep the same workers and lose no connection or log line."""
         self.service.add_script("site", SERVER + TICKS, "--instances", "2")
         before = self.pids()
@@ -112,7 +112,7 @@ class KilledServiceTests(SynchronousTestCase):
             self.assertEqual(ticks, [*range(1, len(ticks) + 1)])
         self.assertEqual((load.failures[:5], load.closes), ([], 0), load.requests)
 
-    def test_looked_after(self) -> None:
+    def test_adopted_workers_are_still_supervised(self) -> None:
         """Adopted Node and Python workers keep their children; one that dies is replaced."""
         self.service.add_script("script.example", SCRIPT)
         program = self.service.directory / "program"
@@ -134,8 +134,7 @@ class KilledServiceTests(SynchronousTestCase):
         self.assertEqual([*filter(lives, old)], [])
         self.assertIn("unknown exit status", self.service.ood("why", "program.example"))
 
-    def test_died_meanwhile(self) -> None:
-        """A worker that died while ood was down is replaced."""
+    def test_worker_that_died_while_ood_was_down_is_replaced(self) -> None:
         self.service.add_script("site", SERVER, "--instances", "2")
         dead, alive = self.pids()
         self.kill()
@@ -148,7 +147,7 @@ class KilledServiceTests(SynchronousTestCase):
         self.assertNotIn(dead, self.pids())
         self.assertIn(alive, self.pids())
 
-    def test_stopping(self) -> None:
+    def test_workers_get_one_sigterm_if_ood_is_killed_while_stopping(self) -> None:
         """If ood is killed while stopping, as by a systemd timeout, workers get one SIGTERM."""
         self.service.add_script("site", SAVES)
         (worker,) = self.pids()

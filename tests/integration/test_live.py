@@ -94,7 +94,7 @@ class LiveTests(SynchronousTestCase):
         self.assertEqual(answer.status, 401)
         self.assertIn("ood web", json.loads(answer.read())["error"]["hint"])
 
-    def test_metrics(self) -> None:
+    def test_scrape_has_every_metric_that_the_examples_use(self) -> None:
         """With loopback access, a scrape without a token has every metric the examples use."""
         self.assertEqual(self.ask("GET", "/metrics").status, 401)
         self.service.ood("config", "--set", "metricsAccess", "loopback")

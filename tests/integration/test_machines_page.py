@@ -40,7 +40,7 @@ class MachinesPageTests(SynchronousTestCase):
         self.page.evaluate("hash => { location.hash = hash; }", view)
         self.page.locator(f"main[data-view='{view}']").wait_for()
 
-    def test_page(self) -> None:
+    def test_page_shows_all_machines_and_flags_one_that_goes_down(self) -> None:
         """The page shows all machines' workers, logs and events, and flags one that goes down."""
         self.page.locator("nav").get_by_text("Machines").click()
         self.page.locator("tbody tr", has_text="server3").get_by_text("online").wait_for()

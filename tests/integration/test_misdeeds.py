@@ -39,7 +39,7 @@ class MisdeedTests(SynchronousTestCase):
         for name in ("rogue", "neighbour"):
             self.service.add_script(name, SERVER)
 
-    def test_all(self) -> None:
+    def test_no_misdeed_of_a_site_delays_clients_or_commands(self) -> None:
         """Clients and commands are served after each misdeed, and the service still stops."""
         for misdeed in (
             self.sockets_that_linger,

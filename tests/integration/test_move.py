@@ -100,7 +100,7 @@ class MoveCase(SynchronousTestCase):
 
 
 class MoveTests(MoveCase):
-    def test_moved(self) -> None:
+    def test_clients_get_no_errors_and_lose_no_writes_during_a_move(self) -> None:
         """During a move clients wait but get no errors, and none of their writes is lost."""
         self.new.ood("init", HOST, "--upstream", "127.0.0.1:1")
         refused = self.old.run("move", HOST, f"other:{self.new.home}")
@@ -200,7 +200,7 @@ class KilledTests(MoveCase):
     if KILLS == 0:
         skip = "OOD_MOVE_KILLS is not set"
 
-    def test_killed(self) -> None:
+    def test_site_is_intact_on_exactly_one_machine_after_any_kill(self) -> None:
         """After any kill, the site is intact on exactly one machine and can move again."""
         chance, here, there = random.Random(SEED), self.old, self.new
         whole = self.ask(here)

@@ -77,7 +77,7 @@ class MovedAppsOnNode20(SynchronousTestCase):
         self.assertEqual(saved if visits is None else visits, saved)
         file.unlink()
 
-    def test_stopping(self) -> None:
+    def test_worker_saves_its_data_whatever_the_reason_for_the_stop(self) -> None:
         """A worker runs until it is stopped, and saves its data whatever the reason for the stop.
 
         An open keep-alive connection doesn't prevent that.
@@ -123,7 +123,7 @@ class MovedAppsOnNode20(SynchronousTestCase):
         where = ("--resolve", f"{host}:{port}:127.0.0.1", f"{scheme}://{host}:{port}{path}")
         return curl(*options, *where)
 
-    def test_who_asks(self) -> None:
+    def test_app_sees_the_real_client_in_every_mode(self) -> None:
         """In every hand-off mode and protocol, the app sees the real client, not forged headers."""
         if shutil.which("curl") is None:
             raise SkipTest("curl is not installed")

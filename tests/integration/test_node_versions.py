@@ -92,7 +92,7 @@ class NodeVersionTests(SynchronousTestCase):
         self.service.ood("node", "--update")  # removes unused versions
         self.assertEqual(os.listdir(self.service.home / "nodes"), [])
 
-    def test_below(self) -> None:
+    def test_site_in_a_subdirectory_gets_its_requested_node_at_once(self) -> None:
         """A site in a subdirectory of its source gets its requested Node in the first release."""
         (self.service.directory / "sources").mkdir()
         build = "node -p process.version | tr -d '\\n' > built"

@@ -79,7 +79,7 @@ class NotifyTests(SynchronousTestCase):
     def files(self) -> list[Path]:
         return sorted(path for path in self.told.iterdir() if path.suffix != ".part")
 
-    def test_crash(self) -> None:
+    def test_death_notifies_both_targets_without_showing_secrets(self) -> None:
         """A death notifies both targets, a second is sent at shutdown, and no secret is shown."""
         if not nodes():
             self.skipTest("there is no node")
@@ -114,7 +114,7 @@ class NotifyTests(SynchronousTestCase):
         self.assertEqual((len(self.chat.bodies), len(self.files())), (2, 2))
         self.assertNotIn("verysecret", shown + self.service.log())
 
-    def test_tested(self) -> None:
+    def test_trial_reports_each_target_and_kills_a_hanging_command(self) -> None:
         """``ood notify --test`` reports each target's result and kills a command that hangs."""
         stuck = self.program("sleep 600 & sleep 600\n")
         other = {"webhook": self.chat.url.replace("http://127.0.0.1", "http://127.0.0.2")}
@@ -137,8 +137,7 @@ class NotifyTests(SynchronousTestCase):
         self.assertIn("no notifications", done.stderr)
         self.assertNotIn("verysecret", self.service.log() + done.stderr)
 
-    def test_missing_program(self) -> None:
-        """A missing program is reported by name."""
+    def test_missing_program_is_reported_by_name(self) -> None:
         self.set_targets({"command": ["/no/such/program"]})
         done = self.service.run("notify", "--test")
         self.assertEqual(done.returncode, 1)

@@ -34,14 +34,14 @@ class PackageTests(SynchronousTestCase):
         self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
         return done.stdout
 
-    def test_compiled(self) -> None:
+    def test_packaged_python_imports_the_compiled_modules(self) -> None:
         """The packaged Python imports the compiled modules, not the source next to them."""
         python = os.environ.get("OOD_TEST_PYTHON")
         if python is None:
             raise SkipTest("OOD_TEST_PYTHON is not set")
         self.assertEqual(self.run_it(python, "-Ic", CLASSES).count("method 'write' of"), 2)
 
-    def test_contents(self) -> None:
+    def test_package_has_a_self_contained_ood_and_its_unit(self) -> None:
         """The package has a self-contained compiled ood and the unit ``ood install`` expects."""
         if not os.environ.get("OOD_TEST_COMPILED"):
             raise SkipTest("OOD_TEST_COMPILED is not set: building takes minutes")

@@ -90,7 +90,7 @@ class NodeTests(ProxyTestCase):
         await client.take(2)
         return body
 
-    async def test_keep_alive(self) -> None:
+    async def test_requests_reuse_an_upstream_connection(self) -> None:
         """A client's requests reuse an upstream connection while no other client needs it."""
         client = await self.client()
         for number in range(20):
@@ -147,7 +147,7 @@ class NodeTests(ProxyTestCase):
         client.send(b"0\r\n\r\n")
         self.assertEqual(b"0\r\n\r\n", await client.take(5))
 
-    async def test_trailers(self) -> None:
+    async def test_trailers_reach_the_client(self) -> None:
         client = await self.client()
         client.send(b"GET /trailers HTTP/1.1\r\n%b\r\n" % HOST)
         self.assertTrue(
@@ -162,7 +162,7 @@ class NodeTests(ProxyTestCase):
         client.abort()
         await self.node.wire.until(b"closed\n")
 
-    async def test_a_websocket(self) -> None:
+    async def test_websocket_data_is_echoed(self) -> None:
         """WebSocket data sent with the handshake and after it is echoed."""
         client = await self.client()
         key = b"Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n"

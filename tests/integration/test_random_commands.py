@@ -20,7 +20,7 @@ class RandomCommandTests(SynchronousTestCase):
     if not nodes():
         skip = "there is no node"
 
-    def test_nobody_notices(self) -> None:
+    def test_every_command_takes_effect_and_clients_notice_none(self) -> None:
         """Clients get correct responses throughout, and every command takes effect."""
         *_, newest = nodes().values()
         with RunningOod(newest) as service:

@@ -54,12 +54,12 @@ class LoadTests(SynchronousTestCase):
         known = [found[one] for one in RELEASES if one in found] or list(found.values())
         return known if FULL else known[-1:]
 
-    def test_node(self) -> None:
+    def test_clients_do_not_notice_releases_under_node(self) -> None:
         """Clients don't notice releases of an app that Node runs directly."""
         for node in self.chosen():
             self.run_releases(node)
 
-    def test_npm(self) -> None:
+    def test_clients_do_not_notice_releases_under_npm(self) -> None:
         """Clients don't notice releases of an app that runs by ``npm start``."""
         if not FULL:
             self.skipTest("only with OOD_TEST_ROLL_FULL: the ways differ in what rolls test, too")

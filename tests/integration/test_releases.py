@@ -108,7 +108,7 @@ class ReleasesTests(SynchronousTestCase):
     def directories(self) -> set[str]:
         return set(os.listdir(self.service.home / "apps" / HOST / "releases"))
 
-    def test_sources(self) -> None:
+    def test_directory_git_ref_and_archive_can_each_be_deployed(self) -> None:
         """A directory, a git ref and an archive can each be deployed and run."""
         self.run_app()
         self.assertEqual(self.said()["dep"], "installed")
@@ -148,7 +148,7 @@ class ReleasesTests(SynchronousTestCase):
             file.add(directory, "package")
         return path
 
-    def test_bad_release(self) -> None:
+    def test_bad_release_changes_nothing(self) -> None:
         """A release that throws, never listens or can't be installed changes nothing."""
         self.run_app("--instances", "2")
         self.service.ood("config", "--app", HOST, "--set", "listenTimeout", "3s")
@@ -177,7 +177,7 @@ class ReleasesTests(SynchronousTestCase):
         self.assertEqual(self.service.json("config", "--app", HOST), before)
         self.assertEqual(self.directories(), files)
 
-    def test_rollback(self) -> None:
+    def test_deploys_and_rollbacks_fail_no_request(self) -> None:
         """Deploys and rollbacks, also to a named release, fail no request under load."""
         self.run_app("--instances", "2")
         first = self.releases()[0]["name"]
@@ -202,8 +202,7 @@ class ReleasesTests(SynchronousTestCase):
         wait_until(lambda: self.service.json("status", HOST)["state"] == "online", "it runs again")
         self.assertEqual(self.said()["text"], "second")
 
-    def test_own_directory(self) -> None:
-        """An app can roll back to its own directory, but only if it can run there."""
+    def test_app_rolls_back_to_its_directory_only_if_it_can_run_there(self) -> None:
         self.run_app()
         done = self.service.run("rollback", HOST, "cwd")
         self.assertEqual(done.returncode, 1)
@@ -217,8 +216,7 @@ class ReleasesTests(SynchronousTestCase):
         self.assertEqual(self.said()["cwd"], self.service.json("status", HOST)["cwd"])
         self.assertIn("/apps/", self.said()["cwd"])
 
-    def test_purge(self) -> None:
-        """A deleted app's releases are kept unless they are purged."""
+    def test_releases_of_a_deleted_app_are_kept_unless_purged(self) -> None:
         self.run_app()
         self.service.ood("delete", HOST)
         self.assertEqual(len(self.directories()), 2)

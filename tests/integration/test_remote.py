@@ -77,7 +77,7 @@ class RemoteTests(SynchronousTestCase):
         wait_until(lambda: self.upstreams()[address]["state"] == "online", "it is back")
         self.assertIn("gets requests again", self.service.ood("log", "api"))
 
-    def test_nobody_there(self) -> None:
+    def test_start_fails_without_an_upstream_and_recovers_later(self) -> None:
         """With no upstream listening, start fails with the reason; the app recovers later."""
         (port,) = free_ports(1)
         upstream = f"127.0.0.1:{port}"

@@ -121,7 +121,7 @@ class RemoteTlsTests(SynchronousTestCase):
             self.assertNotIn(b"certificate", answer.body)
             self.service.ood("delete", "api", "--purge")
 
-    def test_unverified(self) -> None:
+    def test_unverified_upstream_is_accepted_with_warnings(self) -> None:
         """verify=false accepts any certificate, and init, config and doctor warn about it."""
         _, address = self.serve(OTHER_CA.pair("x"))
         said = self.service.ood(

@@ -65,7 +65,7 @@ class RenewalTests(SynchronousTestCase):
         self.assertEqual(answer.status, 204, answer.body)
         wait_until(lambda: self.service.log().count("is ready: HTTP") > begun, "it took over")
 
-    def test_everything(self) -> None:
+    def test_apps_of_every_kind_keep_their_processes(self) -> None:
         """Apps of every kind keep their processes and are still supervised."""
         self.service.add_script("other", SERVER, "--instances", "1")
         self.service.ood("config", "-a", "other", "-s", "handoff", "never")
@@ -93,7 +93,7 @@ class RenewalTests(SynchronousTestCase):
             )
             self.assertIn("was killed by SIGKILL", self.service.ood("why", app))
 
-    def test_restarted(self) -> None:
+    def test_only_workers_that_cannot_be_adopted_are_replaced(self) -> None:
         """Only workers that can't be adopted (cluster channel, spares) are replaced."""
         self.service.add_script("other", SERVER, "--instances", "1")
         self.service.ood("config", "-a", "other", "-s", "handoff", "cluster")
@@ -108,7 +108,7 @@ class RenewalTests(SynchronousTestCase):
         self.assertEqual(self.pids()[:2], site[:2])
         self.assertNotIn(site[2], self.pids())
 
-    def test_unsettled(self) -> None:
+    def test_draining_worker_responds_and_starting_one_is_ended(self) -> None:
         """A worker that drains still responds, and one that starts is ended; other apps run on."""
         service = self.service
         service.add_script("busy", STUBBORN, "--instances", "1")
@@ -141,7 +141,7 @@ class RenewalTests(SynchronousTestCase):
         workers = self.service.json("status", app)["workers"]
         return len(workers) if {one["state"] for one in workers} == {"online"} else 0
 
-    def test_stopped_soon(self) -> None:
+    def test_old_edge_with_a_client_exits_when_the_service_stops(self) -> None:
         """An old edge that still has a client exits when the service stops, two updates later."""
         self.service.add_script("talk", UPGRADES)
         context = unverified()
@@ -160,7 +160,7 @@ class RenewalTests(SynchronousTestCase):
             self.assertTrue(any(one.is_running() for one in edges))
             self.service.stop()  # asserts that nothing is left
 
-    def test_installed(self) -> None:
+    def test_install_renews_the_service_and_waits_until_it_answers(self) -> None:
         """After an update, ``ood install`` renews the service and waits until it answers."""
         before, begun = self.pids(), self.service.log().count("is ready: HTTP")
         script = (
@@ -180,7 +180,7 @@ class RenewalTests(SynchronousTestCase):
         """Return the last mail number in the mailer's log."""
         return int(self.service.ood("log", "mailer").rpartition("mail ")[2].split()[0])
 
-    def test_no_helper(self) -> None:
+    def test_service_renews_itself_if_the_helper_dies(self) -> None:
         """If the helper dies, the service renews itself, so that workers still survive a kill."""
         before, ready = self.pids(), "is ready: HTTP"
         (helper,) = (one for one in self.service.processes() if one.name() == HELPER)
@@ -192,7 +192,7 @@ class RenewalTests(SynchronousTestCase):
         self.service.start()
         self.assertEqual(self.pids(), before)
 
-    def test_bad_version(self) -> None:
+    def test_version_that_cannot_start_is_refused(self) -> None:
         """A version that can't start is refused with the reason, and the workers are untouched."""
         before = self.pids()
         (self.service.home / "config.json").write_text("{ broken")
@@ -201,7 +201,7 @@ class RenewalTests(SynchronousTestCase):
         self.assertIn("config.json", answer.json()["error"]["message"])
         self.assertEqual(self.pids(), before)
 
-    def test_under_load(self) -> None:
+    def test_no_request_fails_during_renewal(self) -> None:
         """No request fails during renewal, on keep-alive or new connections, plain or TLS."""
         context = unverified()
         plain = Load(self.service.http_port, KEEP_ALIVE, SHORT)

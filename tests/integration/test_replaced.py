@@ -22,7 +22,7 @@ class MemoryTests(MonitorTestCase):
         skip = "there is no node"
 
     @run
-    async def test_replaced_gently(self) -> None:
+    async def test_oversized_worker_is_replaced_and_its_connection_moves(self) -> None:
         """A worker above maxMemoryRestart is replaced, and its connection moves to the new one."""
         self.write(
             "server.js",
@@ -46,7 +46,7 @@ class SpareTests(MonitorTestCase):
         skip = "there is no node"
 
     @run
-    async def test_takes_over(self) -> None:
+    async def test_spare_answers_when_the_only_worker_is_killed(self) -> None:
         """The spare answers when the only worker is killed, and another spare comes up."""
         await self.run_app(spare=1, min_uptime=0)
         await until(lambda: len(self.pids()) == 2)

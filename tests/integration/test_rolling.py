@@ -68,12 +68,12 @@ class LoadTests(SynchronousTestCase):
             self.skipTest("there is no node")
         return [found[one] for one in RELEASES if one in found] or list(found.values())[-1:]
 
-    def test_node(self) -> None:
+    def test_clients_do_not_notice_a_restart_under_node(self) -> None:
         """Clients don't notice the restart of an app that Node runs directly."""
         for node in self.chosen():
             self.roll(node)
 
-    def test_npm(self) -> None:
+    def test_clients_do_not_notice_a_restart_under_npm(self) -> None:
         """Clients don't notice the restart of an app that runs by ``npm start``."""
         every = self.chosen()
         for node in every if FULL else every[-1:]:
@@ -119,7 +119,7 @@ class TogetherTests(SynchronousTestCase):
         self.assertEqual((load.failures[:5], load.closes), ([], 0), load.requests)
         return done
 
-    def test_restart(self) -> None:
+    def test_restart_replaces_every_worker_unnoticed(self) -> None:
         """A restart replaces every worker without clients noticing."""
         self.service.ood("start", "site")
         before = self.serving()
@@ -127,7 +127,7 @@ class TogetherTests(SynchronousTestCase):
         self.assertEqual((done.returncode, done.stderr), (0, ""))
         self.assertEqual(before.keys() & self.serving().keys(), set())
 
-    def test_half_way(self) -> None:
+    def test_release_that_fails_half_way_is_rolled_back_everywhere(self) -> None:
         """If a release fails after some of its workers are serving, all return to the old one."""
         self.service.ood("deploy", "site")
         self.service.ood("start", "site")
@@ -185,7 +185,7 @@ SHORT_LIMITS = {
 class BadReleaseTests(SynchronousTestCase):
     """A release that does not work changes nothing."""
 
-    def test_bad_releases(self) -> None:
+    def test_restart_fails_and_the_old_worker_keeps_serving(self) -> None:
         """The restart fails with the reason, and the old worker keeps serving its connection."""
         if not nodes():
             self.skipTest("there is no node")

@@ -76,7 +76,7 @@ class RulesTestCase(SynchronousTestCase):
 
 
 class PlaceTests(RulesTestCase):
-    def test_routes(self) -> None:
+    def test_path_can_be_routed_to_another_app(self) -> None:
         """A path can be routed to another app, with or without stripping the prefix."""
         self.add("api")
         self.set("routes./api", "api", "routes./raw", "api strip")
@@ -102,7 +102,7 @@ class PlaceTests(RulesTestCase):
         self.assertEqual(f"http://site.example:{port}/z?q", answer.headers["Location"])
         self.assertEqual("/long?x=1&y=2", self.echo("/short?y=2")["url"])
 
-    def test_headers(self) -> None:
+    def test_headers_are_changed_in_both_directions(self) -> None:
         self.set("headers.X-Frame-Options", "DENY", "headers.X-Powered-By", "",
                  "requestHeaders.X-Stage", "test", "requestId", "true")  # fmt: skip
         answer = self.get("/", X_Request_Id="mine", X_Stage="other")
@@ -133,7 +133,7 @@ class PlaceTests(RulesTestCase):
 
 
 class GateTests(RulesTestCase):
-    def test_passwords(self) -> None:
+    def test_password_protects_the_configured_paths(self) -> None:
         """Basic auth protects the configured paths, and the password isn't stored in clear."""
         self.set_password("s3cret")
         self.assertEqual(401, self.get("/").status)
@@ -170,7 +170,7 @@ class GateTests(RulesTestCase):
         )
         self.assertEqual(["ann"], json.loads(done.stdout)["users"])
 
-    def test_access(self) -> None:
+    def test_address_lists_deny_and_allow_clients(self) -> None:
         self.set("deny", "127.0.0.0/8")
         self.assertEqual(403, self.get().status)
         self.set("allow", "127.0.0.1")
@@ -183,7 +183,7 @@ class GateTests(RulesTestCase):
             self.set("deny", "127.0.0.0/8")
             wait_until(lambda: client.ask("/").status == 403, "the worker sends requests back")
 
-    def test_rate(self) -> None:
+    def test_requests_over_the_rate_limit_get_429(self) -> None:
         self.set("rateLimit", "3/h")
         self.assertEqual([200, 200, 200, 429], [self.get().status for _ in range(4)])
         self.assertGreater(int(self.get().headers["Retry-After"]), 1000)
@@ -202,7 +202,7 @@ class GateTests(RulesTestCase):
             answer = client.ask("/", method="POST", body=bytes(MEGABYTE))
             self.assertEqual(MEGABYTE, answer.json()["size"])
 
-    def test_status(self) -> None:
+    def test_status_lists_the_keys_that_prevent_handoff(self) -> None:
         """Status lists the keys that prevent hand-off."""
         self.assertEqual([], self.status()["proxiedBecause"])
         self.set("headers.A", "b", "rateLimit", "1000")
@@ -236,7 +236,7 @@ class MaintenanceTests(RulesTestCase):
         self.assertIn("no longer in maintenance", self.maintain("off"))
         self.assertEqual(200, self.get().status)
 
-    def test_hold(self) -> None:
+    def test_held_requests_proceed_when_maintenance_ends(self) -> None:
         """Held requests wait with their bodies and proceed when maintenance ends."""
         self.maintain("on", "--hold", "60s")
         answers: list[Answer] = []
@@ -257,7 +257,7 @@ class MaintenanceTests(RulesTestCase):
         self.maintain("on", "--hold", "1")
         self.assertEqual(503, self.get().status)
 
-    def test_error_pages(self) -> None:
+    def test_stopped_app_serves_its_custom_error_page(self) -> None:
         """A stopped app serves its custom error page, and status reports a missing page."""
         page = self.service.directory / "site.example" / "503.html"
         page.write_text("<h1>sorry</h1>")
@@ -272,7 +272,7 @@ class MaintenanceTests(RulesTestCase):
 
 
 class ProxyTests(RulesTestCase):
-    def test_trusted_proxies(self) -> None:
+    def test_app_sees_the_client_that_a_trusted_proxy_reports(self) -> None:
         """The app sees the client's address, scheme and host as a trusted proxy reports them."""
         told = {
             "X_Forwarded_For": "6.6.6.6, 203.0.113.7",
@@ -290,14 +290,14 @@ class ProxyTests(RulesTestCase):
         self.set("deny", "203.0.113.0/24")
         self.assertEqual(403, self.get("/", **told).status)
 
-    def test_express(self) -> None:
+    def test_express_sees_the_client_without_any_setting(self) -> None:
         """Express's req.ip is the client, without any setting in the app."""
         self.service.add("express.example", installed("express"))
         self.set("trustedProxies", "127.0.0.0/8", app=None)
         seen = self.echo("/", "express.example", X_Forwarded_For="203.0.113.7")
         self.assertEqual("203.0.113.7", seen["ip"])
 
-    def test_proxy_protocol(self) -> None:
+    def test_proxy_header_is_required_and_read_in_both_versions(self) -> None:
         """PROXY v1 and v2 work, even byte by byte; a connection without a header is closed."""
         self.set("proxyProtocol", "127.0.0.0/8", app=None)
         ask = b"GET / HTTP/1.1\r\nHost: site.example\r\n"
@@ -318,7 +318,7 @@ class ProxyTests(RulesTestCase):
         self.assertIn(b'"ip":"203.0.113.8"', answer)
         self.assertIn("does not begin with the PROXY protocol", self.service.log())
 
-    def test_before_tls(self) -> None:
+    def test_proxy_header_precedes_the_tls_handshake(self) -> None:
         """The PROXY header precedes the TLS handshake, and rules use the address in it."""
         self.set("proxyProtocol", "127.0.0.0/8", app=None)
         self.set("allow", "203.0.113.0/24")

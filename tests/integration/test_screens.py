@@ -39,7 +39,7 @@ class ScreenTests(SynchronousTestCase):
         with Client(self.ood.http_port, "shop.localhost") as client:
             client.ask(path)
 
-    def test_monit(self) -> None:
+    def test_monit_follows_keys_and_resizes_and_quits_cleanly(self) -> None:
         """monit shows workers and logs, follows arrow keys and resizes, and quits cleanly."""
         pids = [self.ood.json("status", name)["workers"][0]["pid"] for name in ("api", "shop")]
         with self.terminal("monit") as screen:
@@ -88,7 +88,7 @@ class ScreenTests(SynchronousTestCase):
         self.ood.ood("init", "bad", "--cwd", str(directory), "--script", "server.js")
         return "bad"
 
-    def test_watch(self) -> None:
+    def test_watch_shows_a_stop_as_it_happens(self) -> None:
         """``ood status --watch`` shows a stop as it happens, for all apps and for one."""
         with (
             self.terminal("status", "--watch") as screen,
@@ -104,7 +104,7 @@ class ScreenTests(SynchronousTestCase):
                 self.assertEqual(each.ended(), 0)
                 self.assertTrue(each.restored())
 
-    def test_status(self) -> None:
+    def test_status_has_colour_on_a_terminal_and_exits_3_on_trouble(self) -> None:
         """Colour is used only on a terminal; the exit status is 3 if any app is in trouble."""
         with self.terminal("status") as screen:
             self.assertEqual(screen.ended(), 0)

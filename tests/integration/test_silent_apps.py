@@ -22,13 +22,13 @@ class SilentAppsTests(SynchronousTestCase):
         self.addCleanup(self.service.close)
         self.service.start()
 
-    def test_all(self) -> None:
+    def test_queue_worker_job_and_udp_app_lose_no_work(self) -> None:
         """A queue worker, a scheduled job and a UDP app all run without losing work."""
         self.check_worker()
         self.check_job()
         self.check_alone()
 
-    def test_blank_page(self) -> None:
+    def test_page_without_its_built_front_end_gets_a_warning(self) -> None:
         """A page whose front end wasn't built is online, with a warning that names the script."""
         page = '<div id=app></div><script src="here.js"></script><script src="app.js"></script>'
         (self.service.directory / "server.js").write_text(

@@ -105,7 +105,7 @@ class SiteTreeTests(SynchronousTestCase):
             self.assertNotIn("Traceback", done.stderr + self.service.log(), command)
             self.assertNotIn(SECRET, done.stdout + done.stderr, command)
 
-    def test_generated(self) -> None:
+    def test_hostile_trees_neither_leak_nor_change_files_of_root(self) -> None:
         """With random hostile trees, commands finish and neither leak nor change root's files."""
         site, clean = self.service.directory / "site", self.service.directory / "clean"
         for directory in (site, clean):

@@ -49,20 +49,20 @@ class Refused(SynchronousTestCase):
         path.write_text(text)
         return path
 
-    def test_second_service(self) -> None:
+    def test_second_service_on_the_same_home_names_the_first(self) -> None:
         """A second service on the same home names the first one, which keeps running."""
         self.service.start()
         line = self.refused()
         self.assertIn(f"process {self.service.pid}", line)
         self.assertEqual(self.service.json("status")["apps"], [])
 
-    def test_log(self) -> None:
+    def test_log_says_that_the_service_is_ready(self) -> None:
         """The log says that the service is ready, and contains no object reprs."""
         self.service.start()
         wait_until(lambda: "is ready: HTTP on port" in self.service.log(), "it says so")
         self.assertNotIn(" object at 0x", self.service.log())
 
-    def test_occupied_port(self) -> None:
+    def test_error_names_the_occupied_port_and_its_occupant(self) -> None:
         """The error names the occupied port, its occupant and a remedy; nothing stays bound."""
         for port in (self.service.http_port, self.service.api_port):
             with socket.create_server(("127.0.0.1", port)):
@@ -76,7 +76,7 @@ class Refused(SynchronousTestCase):
         with socket.create_server(("127.0.0.1", self.service.http_port)):
             self.assertIn(str(self.service.http_port), self.refused(daemon=True))
 
-    def test_unwritable_home(self) -> None:
+    def test_error_names_a_home_that_cannot_be_created(self) -> None:
         """The error names a home that can't be created, and suggests ``--home``."""
         (self.service.directory / "file").write_text("")
         self.service.home = self.service.directory / "file" / "home"
@@ -84,8 +84,7 @@ class Refused(SynchronousTestCase):
         self.assertIn(str(self.service.home), line)
         self.assertIn("--home", line)
 
-    def test_damaged_document(self) -> None:
-        """A damaged document is named and left as it is."""
+    def test_damaged_document_is_named_and_left_as_it_is(self) -> None:
         for text in ("{", '{"schema": 99}', '{"apps": {"x": {"cwd": 1}}, "settings": {"z": 1}}'):
             path = self.write_document(text)
             before = os.stat(path)
@@ -166,7 +165,7 @@ class Started(SynchronousTestCase):
         self.service = RunningOod()
         self.addCleanup(self.service.close)
 
-    def test_open_files(self) -> None:
+    def test_low_limit_on_open_files_is_raised(self) -> None:
         """A low limit on open files is raised as far as allowed: each client needs a file."""
         soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
         self.addCleanup(resource.setrlimit, resource.RLIMIT_NOFILE, (soft, hard))

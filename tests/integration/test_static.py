@@ -31,7 +31,7 @@ class StaticSiteTests(SynchronousTestCase):
     def page(self) -> str:
         return get(self.service.http_port, HOST).body.decode()
 
-    def test_releases(self) -> None:
+    def test_deployments_and_rollbacks_change_the_files_served(self) -> None:
         """Deployments and rollbacks change the files served; the site needs no workers."""
         self.assertEqual(self.page(), "one")
         self.service.ood("deploy", HOST)
@@ -48,7 +48,7 @@ class StaticSiteTests(SynchronousTestCase):
         self.assertEqual(get(self.service.http_port, HOST).status, 503)
         self.service.ood("delete", HOST, "--purge")  # also removes the build user
 
-    def test_no_directory(self) -> None:
+    def test_site_without_its_directory_is_errored(self) -> None:
         """A site whose directory is missing is errored, and its status says why."""
         self.site.rename(self.site.with_name("away"))
         status = json.loads(self.service.run("--json", "status", HOST).stdout)
@@ -58,7 +58,7 @@ class StaticSiteTests(SynchronousTestCase):
         self.site.with_name("away").rename(self.site)
         self.assertEqual(self.page(), "one")
 
-    def test_keys(self) -> None:
+    def test_worker_settings_are_refused_with_a_reason(self) -> None:
         """Worker settings are refused with a reason; the access log shows how pages are served."""
         refused = self.service.run("config", "-a", HOST, "-s", "instances", "2")
         self.assertIn("can't be used for an app of type static", refused.stderr)

@@ -94,12 +94,12 @@ class StickyTests(SynchronousTestCase):
             self.assertEqual(([], []), (one["disconnects"], one["errors"]), seen)
             self.assertEqual(1, len(one["pids"]), seen)
 
-    def test_off(self) -> None:
+    def test_polling_clients_fail_without_sticky_sessions(self) -> None:
         """Without sticky sessions, polling clients get errors or are disconnected."""
         seen = self.polling(self.chat("off"), "trouble").seen()
         self.assertTrue(any(one["errors"] or one["disconnects"] for one in seen), seen)
 
-    def test_lost_sessions(self) -> None:
+    def test_lost_sessions_are_noticed_and_the_advice_fixes_them(self) -> None:
         """ood notices cookies that only one worker knows, and its advice fixes the problem."""
         self.service.add_script(HOST, SESSIONS, "--instances", "2")
         port, visitors = self.service.http_port, [""] * 12
@@ -131,7 +131,7 @@ class StickyTests(SynchronousTestCase):
         self.assertEqual(visit(), 0)
         self.assertEqual(self.service.json("status", HOST)["advice"], [])
 
-    def test_cookie(self) -> None:
+    def test_cookie_keeps_each_client_with_one_worker(self) -> None:
         """Each client stays with one worker, and both workers have clients."""
         seen = self.polling(self.chat("cookie")).seen()
         self.assert_undisturbed(seen)
@@ -149,7 +149,7 @@ class StickyTests(SynchronousTestCase):
         pids = {one["pids"][0] for one in old}
         self.assertFalse(pids & {one["pids"][0] for one in new})
 
-    def test_ip(self) -> None:
+    def test_clients_of_one_address_share_a_worker(self) -> None:
         """All clients of one address share a worker, and they reconnect after a restart."""
         directory = self.chat("ip")
         seen = self.polling(directory).seen()
@@ -161,7 +161,7 @@ class StickyTests(SynchronousTestCase):
             self.assertLessEqual(len(one["pids"]), 2)
             self.assertGreaterEqual(one["answers"], ANSWERS)
 
-    def test_addresses(self) -> None:
+    def test_each_address_sticks_whether_handed_off_or_proxied(self) -> None:
         """Each address sticks to one worker, handed off or proxied, and both workers are used."""
         directory = self.service.directory / "site"
         directory.mkdir()

@@ -66,7 +66,7 @@ class TrafficTests(SynchronousTestCase):
     def count(self, name: str, **labels: str) -> float:
         return self.metrics().get((name, tuple(sorted({"app": HOST, **labels}.items()))), 0.0)
 
-    def test_both_ways(self) -> None:
+    def test_each_request_logs_exactly_one_line(self) -> None:
         """Each request logs exactly one line, handed off or proxied, even with odd characters."""
         self.service.ood("config", "-s", "accessLog", "json")
         self.started()
@@ -133,7 +133,7 @@ class TrafficTests(SynchronousTestCase):
             self.count("ood_http_requests_in_flight", via=via) for via in ("handoff", "proxied")
         )
 
-    def test_metrics(self) -> None:
+    def test_metrics_cover_both_paths_and_survive_a_restart(self) -> None:
         """Counts, durations and percentiles cover both paths, and counts survive a restart."""
         self.started()
         with Client(self.service.http_port, HOST) as client:
@@ -171,7 +171,7 @@ class TrafficTests(SynchronousTestCase):
             for entry in (status, worker)
         )
 
-    def test_over_tcp(self) -> None:
+    def test_proxy_measures_requests_without_the_guard(self) -> None:
         """Without the guard, the proxy measures each worker's requests."""
         self.service.ood("config", "-s", "accessLog", "json")
         port = self.started()
@@ -188,7 +188,7 @@ class TrafficTests(SynchronousTestCase):
 
         wait_until(told, "the status tells of the last seconds")
 
-    def test_followed(self) -> None:
+    def test_followed_access_log_shows_past_and_new_requests(self) -> None:
         """``ood log --access -f`` shows past and new requests; plain ``ood log`` shows none."""
         self.service.ood("config", "-s", "accessLog", "common")
         self.started()

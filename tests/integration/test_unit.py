@@ -15,7 +15,7 @@ from tests.support.ood import PROGRAMS
 
 
 class UnitTests(SynchronousTestCase):
-    def test_killed(self) -> None:
+    def test_workers_survive_a_kill_but_exit_when_the_unit_stops(self) -> None:
         """Workers survive a kill of the service, but exit when the unit is stopped."""
         if missing := container.lacks():
             self.skipTest(missing)

@@ -62,7 +62,7 @@ class UpgradeTests(SynchronousTestCase):
         self.given.chmod(0o755)  # Node is downloaded as a non-root user
         self.addCleanup(shutil.rmtree, self.given)
 
-    def test_releases(self) -> None:
+    def test_every_app_answers_after_the_upgrade(self) -> None:
         """Every app answers after the upgrade, and clients at most had to wait."""
         check_out(FIRST, self.given / "release")
         run("/usr/bin/python3", "-m", "venv", self.given / "pip")

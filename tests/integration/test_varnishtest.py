@@ -74,10 +74,10 @@ class VarnishTests(SynchronousTestCase):
             )
             self.assertEqual(0, done.returncode, done.stdout[-4000:] + done.stderr)
 
-    def test_handed_off(self) -> None:
+    def test_scripts_pass_when_handed_off(self) -> None:
         self.run_scripts()
 
-    def test_proxied(self) -> None:
+    def test_scripts_pass_when_proxied(self) -> None:
         self.service.ood("config", "-a", "site", "-s", "handoff", "never")
         self.service.ood("restart", "site")
         self.run_scripts()

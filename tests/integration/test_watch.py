@@ -61,7 +61,7 @@ class WatchTests(SynchronousTestCase):
         value: dict[str, Any] = json.loads(done.stdout)
         return value
 
-    def test_watch(self) -> None:
+    def test_watching_can_be_toggled_and_survives_a_broken_file(self) -> None:
         """Watching can be toggled at run time; a broken file changes nothing and is logged."""
         self.service.add("site", self.site, "--instances", "2")
         self.service.ood("config", "-a", "site", "-s", "watch", "true", "-s", "ignoreWatch", "tmp2")
@@ -94,7 +94,7 @@ class WatchTests(SynchronousTestCase):
         self.assertEqual(self.said(), "fourth")
         self.assertEqual(self.status()["trouble"], [])
 
-    def test_release(self) -> None:
+    def test_release_is_watched_instead_of_the_source(self) -> None:
         """With a release, the release's directory is watched instead of the source."""
         (self.site / "package.json").write_text('{"name": "site", "version": "1.0.0"}')
         self.service.add("site", self.site)

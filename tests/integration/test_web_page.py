@@ -72,7 +72,7 @@ class WebPageTests(
         self.said("shop restarted")
         self.assertNotEqual(self.status()["workers"][0]["pid"], before)
 
-    def test_scale(self) -> None:
+    def test_workers_can_be_added_and_removed_except_the_last(self) -> None:
         """Workers can be added and removed one at a time, except for the last one."""
         self.show("#/apps/shop/workers")
         self.button("Add a worker").click()
@@ -84,7 +84,7 @@ class WebPageTests(
         self.page.locator("tbody tr:nth-child(2)").wait_for(state="detached")
         self.assertTrue(self.button("Remove a worker").is_disabled())
 
-    def test_maintenance(self) -> None:
+    def test_clients_get_the_maintenance_message(self) -> None:
         """Clients get the maintenance message; an invalid hold time is flagged at its field."""
         self.show("#/apps/shop")
         self.button("Maintenance").click()
@@ -101,7 +101,7 @@ class WebPageTests(
         self.said("shop is back from maintenance")
         self.assertEqual(self.ask("/"), "first")
 
-    def test_settings(self) -> None:
+    def test_settings_are_validated_saved_and_reset(self) -> None:
         """Invalid settings are flagged at their fields; valid ones can be saved and reset."""
         self.show("#/apps/shop/all")
         self.page.get_by_label("killTimeout", exact=True).fill("forever")
@@ -131,7 +131,7 @@ class WebPageTests(
         self.page.get_by_label("Find a setting").fill("expBackoffRestartDelay")
         self.assertEqual(self.page.locator(".setting:visible").count(), 1)
 
-    def test_usual_settings(self) -> None:
+    def test_usual_settings_can_be_set_without_knowing_key_names(self) -> None:
         """Variables, redirects, logins and memory can be set without knowing key names."""
         self.show("#/apps/shop/settings")
         self.button("Add a variable").click()
@@ -163,8 +163,7 @@ class WebPageTests(
         self.page.get_by_role("link", name="All settings").click()
         self.page.get_by_label("Find a setting").wait_for()
 
-    def test_database(self) -> None:
-        """A database can be added to an app from its settings."""
+    def test_database_can_be_added_from_the_settings(self) -> None:
         if NO_REDIS:
             raise SkipTest(NO_REDIS)
         self.addCleanup(self.service.run, "database", "remove", "shop", "--yes")
@@ -178,7 +177,7 @@ class WebPageTests(
     def config(self) -> Any:
         return self.api("/apps/shop/config")
 
-    def test_log(self) -> None:
+    def test_log_lines_appear_live_and_can_be_filtered(self) -> None:
         """Log lines appear live and can be filtered by text, stream and worker."""
         self.show("#/apps/shop/log")
         lines = self.page.locator(".log .l")
@@ -224,7 +223,7 @@ class WebPageTests(
         self.assertIn("0 out asked for /needle", saved.value.path().read_text())
         self.page.get_by_label("Search the log").fill("")
 
-    def test_access_log(self) -> None:
+    def test_older_requests_can_be_loaded_searched_and_downloaded(self) -> None:
         """Older requests can be loaded with "Older lines", searched and downloaded."""
         request = '127.0.0.1 - - [02/Jan/2026:03:04:05 +0000] "GET /{} HTTP/1.1" 200 5'
         requests = [request.format(path) for path in ("needle", *["hay"] * 510, "end")]
@@ -246,7 +245,7 @@ class WebPageTests(
         self.assertEqual(saved.value.path().read_text(), f"{requests[0]}\n")
         self.show("#/apps/shop")
 
-    def test_deploy(self) -> None:
+    def test_deployment_shows_progress_and_can_be_undone(self) -> None:
         """A deployment shows progress, can be cancelled, and can be rolled back."""
         second = write_app(self.service.directory / "second", "second")
         for command in (["init", "-q"], ["add", "."], ["commit", "-qm", "Say second"]):
@@ -299,7 +298,7 @@ class WebPageTests(
         self.said("shop now runs cwd")
         self.assertEqual(self.ask("/"), "first")
 
-    def test_deaths(self) -> None:
+    def test_death_appears_live_and_links_to_the_log(self) -> None:
         """A death appears live with its error, and links to the log at that time."""
         self.show("#/apps/shop/deaths")
         with contextlib.suppress(OSError):
@@ -341,7 +340,7 @@ class WebPageTests(
         self.said("other deleted")
         self.assertNotIn("other", self.service.ood("status"))
 
-    def test_add_archive(self) -> None:
+    def test_uploaded_archive_becomes_a_running_app(self) -> None:
         """An uploaded archive becomes a running app; a missing source is flagged."""
         source = write_app(self.service.directory / "sent", "sent")
         archive = shutil.make_archive(str(self.service.directory / "site"), "zip", source)
@@ -382,7 +381,7 @@ class WebPageTests(
         self.page.get_by_text("exited with status 3").first.wait_for()
         self.service.ood("delete", "several", "--purge")
 
-    def test_history(self) -> None:
+    def test_charts_show_the_selected_time_range(self) -> None:
         """The charts show the stored history for the selected time range."""
         now = datetime.now(timezone.utc).timestamp() // 60 * 60
         with closing(sqlite3.connect(self.service.home / "history.sqlite")) as database, database:
@@ -395,7 +394,7 @@ class WebPageTests(
         memory.locator("svg[aria-label*='at most 77 MB']").wait_for()
         self.assertEqual(self.page.locator(".chart:visible", has_text="lag").count(), 0)
 
-    def test_certificates(self) -> None:
+    def test_custom_certificates_can_be_added_and_removed(self) -> None:
         """Custom certificates can be added and removed; a bad path is flagged at its field."""
         cert, key = write_pair(
             self.service.directory / "pair", ["shop.localhost"], datetime.now(timezone.utc)
@@ -425,7 +424,7 @@ class WebPageTests(
         self.button("Remove", self.dialog()).click()
         self.said("shop.localhost removed")
 
-    def test_service(self) -> None:
+    def test_views_of_the_service_all_work(self) -> None:
         """Service settings, notifications, events and the services and about views all work."""
         self.show("#/settings")
         self.page.get_by_label("accessLog", exact=True).select_option("json")
@@ -457,7 +456,7 @@ class WebPageTests(
         self.show("#/about")
         self.page.get_by_text("Twisted").wait_for()
 
-    def test_overview(self) -> None:
+    def test_overview_shows_alerts_until_they_are_resolved(self) -> None:
         """The overview shows alerts for apps in trouble, and drops them once resolved."""
         bad = self.service.directory / "bad"
         bad.mkdir()
@@ -518,7 +517,7 @@ class RenewTests(WebPageCase):
         ]
         return (fingerprints or [""])[0]
 
-    def test_renew(self) -> None:
+    def test_accepting_the_terms_gets_a_certificate_and_a_click_renews_it(self) -> None:
         """Accepting the CA's terms gets a waiting name its certificate, and a click renews it."""
         row = self.page.locator("tbody tr", has_text=SHOP)
         self.service.ood("config", "-a", "shop", "--set", "domains", SHOP)

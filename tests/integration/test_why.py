@@ -82,7 +82,7 @@ class CrashTests(WhyTestCase):
         skip = "there is no node"
 
     @run
-    async def test_exception(self) -> None:
+    async def test_report_has_the_exception_and_the_open_requests(self) -> None:
         """The report has the exception, its location, and open requests without their queries."""
         await self.run_app(instances=1, release="r1")
         self.send("/waits/for?token=secret")
@@ -100,7 +100,7 @@ class CrashTests(WhyTestCase):
         self.assertEqual(list((self.home / "run").glob("app.*/last-*")), [])
 
     @run
-    async def test_other_ends(self) -> None:
+    async def test_rejections_exits_and_signals_are_distinguished(self) -> None:
         """Rejections, errors that the app handles, plain exits and signals are distinguished."""
         await self.run_app()
         seen = []
@@ -120,7 +120,7 @@ class CrashTests(WhyTestCase):
         )
 
     @run
-    async def test_pattern(self) -> None:
+    async def test_request_common_to_several_crashes_is_pointed_out(self) -> None:
         """A request that was in flight in several consecutive crashes is pointed out."""
         await self.run_app()
         for number in (1, 2, 3):
@@ -130,7 +130,7 @@ class CrashTests(WhyTestCase):
         self.assertEqual(pattern, "GET /throw was in progress in the last 3 crashes")
 
     @run
-    async def test_heap(self) -> None:
+    async def test_heap_exhaustion_is_recognised(self) -> None:
         """V8 heap exhaustion is recognised, and the advice mentions ``nodeArgs``."""
         await self.run_app(node_args=("--max-old-space-size=30",))
         self.send("/heap")
@@ -139,7 +139,7 @@ class CrashTests(WhyTestCase):
         self.assertIn("nodeArgs", death.advice)
 
     @run
-    async def test_oom(self) -> None:
+    async def test_oom_kill_is_reported_as_such(self) -> None:
         """A kill by the kernel's OOM killer is reported as such."""
         self.context.oom = OomKills()
         group = MemoryLimit(MEMORY_BYTES)
@@ -155,7 +155,7 @@ class CrashTests(WhyTestCase):
         self.assertIn("maxMemoryRestart", death.advice)
 
     @run
-    async def test_watch(self) -> None:
+    async def test_requests_are_recorded_after_a_death_without_details(self) -> None:
         """After a death without details, requests are recorded, so the next report has them."""
         await self.run_app()
         self.send("/abort")
@@ -175,8 +175,7 @@ class CrashTests(WhyTestCase):
             client.close()
 
     @run
-    async def test_killed(self) -> None:
-        """The report of a killed worker includes at least its slow requests."""
+    async def test_report_of_a_killed_worker_includes_its_slow_requests(self) -> None:
         await self.run_app()
         self.send("/takes/long?secret")
         (worker,) = self.node_app.launcher.workers
@@ -191,7 +190,7 @@ class CrashTests(WhyTestCase):
         self.assertGreater(death.memory_bytes, 10 << 20)
 
     @run
-    async def test_below_npm(self) -> None:
+    async def test_report_covers_the_node_process_under_npm(self) -> None:
         """The report has the error and requests of the Node process under npm."""
         self.write("package.json", json.dumps({"scripts": {"start": "node server.js"}}))
         await self.run_app(interpreter="npm", script=None)
@@ -217,7 +216,7 @@ class StopTests(WhyTestCase):
         await self.node_app.settled()
 
     @run
-    async def test_exception(self) -> None:
+    async def test_shutdown_handler_that_throws_counts_as_a_death(self) -> None:
         """A shutdown handler that throws counts as a death, since unsaved data is lost."""
         await self.stopped("throw new Error('disk full');")
         (death,) = self.deaths()
@@ -225,7 +224,7 @@ class StopTests(WhyTestCase):
         self.assertIn("Error: disk full at ", death.error)
 
     @run
-    async def test_status(self) -> None:
+    async def test_nonzero_exit_after_a_stop_request_is_not_a_death(self) -> None:
         """A non-zero exit after a stop request is not a death."""
         await self.stopped("process.exit(1);")
         self.assertEqual(self.deaths(), ())
@@ -247,24 +246,21 @@ class StartTests(WhyTestCase):
         raise AssertionError("it started")
 
     @run
-    async def test_module(self) -> None:
-        """A missing package is named."""
+    async def test_missing_package_is_named(self) -> None:
         death = await self.fails("require('not-installed');")
         self.assertEqual(death.cause, "module-not-found")
         self.assertIn("missing: not-installed", death.explanation)
         self.assertIn(f"cd {self.cwd} && npm install not-installed", death.advice)
 
     @run
-    async def test_es_module(self) -> None:
-        """A package missing from an ES module's imports is named."""
+    async def test_package_missing_from_an_es_module_is_named(self) -> None:
         self.write("server.mjs", "import 'not-installed';")
         death = await self.fails("", script="server.mjs")
         self.assertEqual(death.cause, "module-not-found")
         self.assertIn("missing: not-installed", death.explanation)
 
     @run
-    async def test_address(self) -> None:
-        """A port that is taken is named."""
+    async def test_taken_port_is_named(self) -> None:
         port = free_port()
         server = f"require('net').createServer().listen({port});"
         death = await self.fails(server + server)
@@ -272,28 +268,24 @@ class StartTests(WhyTestCase):
         self.assertRegex(death.explanation, f"(::|0.0.0.0):{port}")
 
     @run
-    async def test_syntax(self) -> None:
-        """A syntax error is recognised."""
+    async def test_syntax_error_is_recognised(self) -> None:
         death = await self.fails("const = 1;")
         self.assertEqual(death.cause, "syntax")
         self.assertIn("SyntaxError: Unexpected token", death.error)
 
     @run
-    async def test_option(self) -> None:
-        """An option that Node does not know is named."""
+    async def test_unknown_node_option_is_named(self) -> None:
         death = await self.fails("", node_args=("--no-such-thing",))
         self.assertEqual(death.cause, "bad-option")
         self.assertIn("--no-such-thing", death.explanation)
 
     @run
-    async def test_silent(self) -> None:
-        """An app that never listens is reported as silent."""
+    async def test_app_that_never_listens_is_reported_as_silent(self) -> None:
         death = await self.fails("setInterval(() => {}, 1000);", listen_timeout=1500)
         self.assertEqual((death.cause, death.exit_code), ("silent", None))
 
     @run
-    async def test_refused(self) -> None:
-        """The address of a dependency that refuses connections is named."""
+    async def test_dependency_that_refuses_connections_is_named(self) -> None:
         with socket.socket() as sock:
             sock.bind(("127.0.0.1", 0))
             port = sock.getsockname()[1]
@@ -302,8 +294,7 @@ class StartTests(WhyTestCase):
         self.assertIn(f"127.0.0.1:{port}", death.explanation)
 
     @run
-    async def test_program(self) -> None:
-        """The exception of a Python program is reported too."""
+    async def test_exception_of_a_python_program_is_reported(self) -> None:
         self.write("server.py", "raise ValueError('no such table')")
         death = await self.fails("", script="server.py", interpreter=sys.executable)
         self.assertEqual(death.error, "ValueError: no such table")
@@ -321,7 +312,7 @@ class KeptTests(WhyTestCase):
         return path
 
     @run
-    async def test_kept(self) -> None:
+    async def test_reports_are_reloaded_from_a_private_file(self) -> None:
         """Reports are reloaded from a private file, and a damaged file is ignored."""
         await self.run_app()
         self.send("/exit")
@@ -338,8 +329,7 @@ class KeptTests(WhyTestCase):
         self.assertEqual(len(json.loads(self.file.read_text())), 1)
 
     @run
-    async def test_deleted(self) -> None:
-        """Deleting the app removes its file of reports."""
+    async def test_deleting_the_app_removes_its_reports(self) -> None:
         from ood.model.document import Document
 
         await self.run_app()

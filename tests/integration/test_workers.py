@@ -31,19 +31,19 @@ class HandOffTests(WorkersTestCase):
         self.assertEqual(self.edge.backends.takes_sockets(), via == "guard")
 
     @run
-    async def test_guard(self) -> None:
+    async def test_workers_join_and_get_requests_without_binding_port(self) -> None:
         """Both workers join and get requests, and neither binds PORT."""
         await self.check("guard")
         with socket.socket() as sock:
             self.assertNotEqual(sock.connect_ex(("127.0.0.1", self.app.port)), 0)
 
     @run
-    async def test_cluster_channel(self) -> None:
+    async def test_workers_without_the_guard_use_the_cluster_channel(self) -> None:
         """Workers without the guard get connections over Node's cluster channel."""
         await self.check("cluster", handoff="cluster")
 
     @run
-    async def test_npm(self) -> None:
+    async def test_worker_under_npm_joins_and_stops_with_its_tree(self) -> None:
         """A worker under ``npm start`` joins too, and its whole process tree stops with it."""
         self.write("package.json", json.dumps({"scripts": {"start": "node server.js"}}))
         await self.check("guard", interpreter="npm", script=None)
@@ -52,7 +52,7 @@ class HandOffTests(WorkersTestCase):
         self.assertFalse([pid for pid in pids if alive(pid)])
 
     @run
-    async def test_unfit(self) -> None:
+    async def test_permission_model_falls_back_to_the_cluster_channel(self) -> None:
         """Under the permission model the guard can't work, so the cluster channel is used."""
         known = subprocess.run(["node", "--help"], capture_output=True, text=True, check=True)
         flag = "--permission" if " --permission" in known.stdout else "--experimental-permission"
@@ -67,8 +67,7 @@ class HandOffTests(WorkersTestCase):
         self.assertIn("guard module doesn't work", self.texts())
 
     @run
-    async def test_pipes(self) -> None:
-        """A pipe to a joined worker carries requests."""
+    async def test_pipe_to_a_joined_worker_carries_requests(self) -> None:
         await self.run_app()
         upstream = self.node_app.connect()
         assert upstream is not None
@@ -84,7 +83,7 @@ class HandOffTests(WorkersTestCase):
         self.assertFalse(upstream.worker.accepting)
 
     @run
-    async def test_own_cluster(self) -> None:
+    async def test_own_cluster_is_one_worker_with_several_members(self) -> None:
         """An app that forks its own cluster is one worker with several members."""
         self.write(
             "forks.js",
@@ -100,7 +99,7 @@ class HandOffTests(WorkersTestCase):
         self.assertFalse([pid for pid in pids if alive(pid)])
 
     @run
-    async def test_extra_port(self) -> None:
+    async def test_second_server_is_reached_on_its_own_port(self) -> None:
         """A second server is reached on its own port of the loopback address."""
         extra = free_port()
         self.write(
@@ -115,7 +114,7 @@ class HandOffTests(WorkersTestCase):
         self.assertIn("instance", await in_thread(get, self.edge.port))
 
     @run
-    async def test_other_protocol(self) -> None:
+    async def test_http_clients_wait_for_the_http_server_among_others(self) -> None:
         """HTTP clients wait for the HTTP server; ``openPorts`` exposes the app's other server."""
         port = free_port()
         self.write(
@@ -141,8 +140,7 @@ class HandOffTests(WorkersTestCase):
         self.assertEqual(self.node_app.status().advice, ())
 
     @run
-    async def test_program(self) -> None:
-        """A program that is not Node is reached on a port of its own."""
+    async def test_other_program_is_reached_on_a_port_of_its_own(self) -> None:
         self.write(
             "serve",
             "#!/usr/bin/env python3\n"
@@ -162,7 +160,7 @@ class HandOffTests(WorkersTestCase):
         self.assertIn(b"200", await in_thread(upstream.sock.recv, 100))
 
     @run
-    async def test_environment(self) -> None:
+    async def test_only_the_intended_variables_arrive(self) -> None:
         """PORT, NODE_ENV, NODE_APP_INSTANCE and the app's own variables arrive; others don't."""
         os.environ["OOD_TEST_SECRET"] = "1"
         self.addCleanup(os.environ.pop, "OOD_TEST_SECRET")
@@ -175,8 +173,7 @@ class HandOffTests(WorkersTestCase):
         self.assertNotIn("OOD_TEST_SECRET", env)
 
     @run
-    async def test_symbolic_link(self) -> None:
-        """A symlinked directory is resolved again at each start."""
+    async def test_symlinked_directory_is_resolved_again_at_each_start(self) -> None:
         for name in ("one", "two"):
             (self.cwd / name).mkdir()
             self.write(f"{name}/server.js", f"console.log('release {name}');" + SERVER)
@@ -196,7 +193,7 @@ class EveryNodeTests(WorkersTestCase):
         skip = "there is no node"
 
     @run
-    async def test_every_node(self) -> None:
+    async def test_handoff_and_rolling_restart_work_on_each_node(self) -> None:
         """The guard, the cluster channel and a rolling restart work on each Node."""
         for runtime in node_runtimes():
             self.context.runtime = runtime
@@ -223,7 +220,7 @@ class StartTests(WorkersTestCase):
         raise AssertionError("it started")
 
     @run
-    async def test_syntax_error(self) -> None:
+    async def test_syntax_error_fails_the_start_at_once(self) -> None:
         """A syntax error fails the start at once, with the exit status and the log lines."""
         self.write("server.js", "const a = ;\n")
         error = await self.failure()
@@ -234,20 +231,19 @@ class StartTests(WorkersTestCase):
         await self.assertFailure(unavailable, UnavailableError)
 
     @run
-    async def test_never_listens(self) -> None:
-        """An app that never listens fails after listenTimeout."""
+    async def test_app_that_never_listens_fails_after_the_timeout(self) -> None:
         self.write("server.js", "setInterval(() => {}, 1000);")
         error = await self.failure(listen_timeout=400)
         self.assertIn("did not listen", str(error))
 
     @run
-    async def test_never_ready(self) -> None:
+    async def test_listening_is_not_enough_with_wait_ready(self) -> None:
         """With waitReady, listening alone is not enough."""
         error = await self.failure(listen_timeout=5000, wait_ready=True)
         self.assertIn("did not report that it is ready", str(error))
 
     @run
-    async def test_ready(self) -> None:
+    async def test_ready_message_works_directly_and_under_npm(self) -> None:
         """process.send('ready') works from a direct child and from one under npm."""
         self.write("server.js", SERVER + "setTimeout(() => process.send('ready'), 100);")
         self.write("package.json", json.dumps({"scripts": {"start": "node server.js"}}))
@@ -256,14 +252,13 @@ class StartTests(WorkersTestCase):
         await self.run_app(running=True, interpreter="npm", script=None)
 
     @run
-    async def test_missing_script(self) -> None:
-        """A missing script is named in the error."""
+    async def test_missing_script_is_named_in_the_error(self) -> None:
         error = await self.failure(script="nothing.js")
         self.assertIn("nothing.js", str(error))
         self.assertIn("No such file", str(error))
 
     @run
-    async def test_bad_release(self) -> None:
+    async def test_restart_of_a_broken_app_fails_and_old_workers_keep_serving(self) -> None:
         """A restart with a broken app fails with the reason; the old workers keep serving."""
         await self.run_app(instances=2)
         before = self.pids()
@@ -304,7 +299,7 @@ class StartTests(WorkersTestCase):
         client.close()
 
     @run
-    async def test_scale(self) -> None:
+    async def test_scaling_down_stops_the_newest_workers(self) -> None:
         """Scaling down stops the newest workers and leaves the others running."""
         await self.run_app(instances=3)
         before = self.pids()
@@ -330,7 +325,7 @@ class UserTests(WorkersTestCase):
         return next(several, pwd.getpwnam("nobody"))
 
     @run
-    async def test_user(self) -> None:
+    async def test_worker_has_only_the_ids_and_groups_of_its_user(self) -> None:
         """The worker has the user's ids and only that user's groups, and can still join."""
         user = self.somebody()
         await self.run_app(user=user.pw_name)
@@ -393,7 +388,7 @@ class WebSocketTests(WorkersTestCase):
         return sock
 
     @run
-    async def test_stays(self) -> None:
+    async def test_websocket_stays_with_its_old_worker_in_a_restart(self) -> None:
         """In a restart, a WebSocket stays with its old worker until killTimeout."""
         sock = await self.connect()
         done = self.node_app.restart()
@@ -404,7 +399,7 @@ class WebSocketTests(WorkersTestCase):
         self.assertEqual(await in_thread(self.until_end, sock), b"\x88\x02\x03\xf4")
 
     @run
-    async def test_stop(self) -> None:
+    async def test_stop_closes_a_websocket_without_waiting(self) -> None:
         """A stop closes a WebSocket without waiting, since no worker will take over."""
         sock = await self.connect()
         self.converge(kill_timeout=60_000)

@@ -34,7 +34,7 @@ class LogIn(WebPageCase):
         page.get_by_role("button", name="Log in").click()
         page.get_by_role("navigation", name="Pages", exact=True).wait_for()
 
-    def test_link(self) -> None:
+    def test_login_link_works_once(self) -> None:
         """A login link works once, and leaves no key in the address bar."""
         url = self.service.json("web")["url"]
         page = self.guest()
@@ -45,7 +45,7 @@ class LogIn(WebPageCase):
         again.goto(url)
         again.get_by_text("This link has expired or was already used").wait_for()
 
-    def test_token(self) -> None:
+    def test_only_the_right_token_logs_in(self) -> None:
         """Only the right token logs in, and logging out ends the session."""
         page = self.guest()
         page.goto(self.base + "#/apps/shop/workers")
@@ -60,7 +60,7 @@ class LogIn(WebPageCase):
         page.get_by_label("Token").wait_for()
         self.assertEqual(self.browser.refused(page), [])
 
-    def test_by_name(self) -> None:
+    def test_named_user_logs_in_with_a_password(self) -> None:
         """A named user can log in with a password, and a read-only user sees no buttons."""
         self.show("#/users")
         self.button("Add user").click()
@@ -88,7 +88,7 @@ class LogIn(WebPageCase):
         self.button("Remove", self.dialog()).click()
         page.get_by_text("Your session has ended").wait_for()
 
-    def test_session_ends(self) -> None:
+    def test_new_login_returns_to_the_same_view(self) -> None:
         """After the session ends, logging in again returns to the same view."""
         page = self.guest()
         page.goto(self.base + "#/apps/shop/workers")
@@ -110,8 +110,7 @@ class LogIn(WebPageCase):
         page.get_by_role("heading", name="Add an app").wait_for()
         self.assertEqual(page.get_by_label("Name").input_value(), "typed")
 
-    def test_two_pages(self) -> None:
-        """Logging in or out applies to all of the browser's tabs."""
+    def test_logging_in_or_out_applies_to_all_tabs(self) -> None:
         first = self.guest()
         first.goto(self.base)
         self.log_in(first)
@@ -123,7 +122,7 @@ class LogIn(WebPageCase):
         self.log_in(first)
         second.get_by_role("heading", name="Events", exact=True).wait_for()
 
-    def test_away(self) -> None:
+    def test_lost_connection_is_reported_and_updates_resume(self) -> None:
         """The page reports a lost connection; after a new login, live updates resume."""
         self.show("#/apps/shop")
         self.page.get_by_role("heading", name="shop", exact=True).wait_for()
@@ -144,7 +143,7 @@ class LogIn(WebPageCase):
 class Access(WebPageCase):
     """Accessibility of every view."""
 
-    def test_axe(self) -> None:
+    def test_axe_finds_no_violations_in_any_view(self) -> None:
         """axe-core finds no violations in any view, light or dark, or in a dialog."""
         found = {}
         self.addCleanup(self.page.emulate_media, color_scheme="light")
@@ -158,7 +157,7 @@ class Access(WebPageCase):
         self.page.keyboard.press("Escape")
         self.assertEqual({view: faults for view, faults in found.items() if faults}, {})
 
-    def test_small(self) -> None:
+    def test_nothing_is_wider_than_a_phone_screen(self) -> None:
         """At 360 pixels nothing is wider than the screen."""
         self.page.set_viewport_size({"width": 360, "height": 740})
         self.addCleanup(self.page.set_viewport_size, {"width": 1280, "height": 800})
@@ -170,7 +169,7 @@ class Access(WebPageCase):
         self.assertEqual(wide, [])
         self.assertTrue(self.page.evaluate(NAV_FITS), "entries of the menu are out of sight")
 
-    def test_tablet(self) -> None:
+    def test_no_table_overflows_on_a_tablet(self) -> None:
         """At 768 pixels no table overflows its container, even with a long app name."""
         self.service.ood("init", LONG_NAME, "--cwd", str(self.shop), "--script", "server.js")
         self.addCleanup(self.service.ood, "delete", LONG_NAME)
@@ -183,7 +182,7 @@ class Access(WebPageCase):
                 wide.append(view)
         self.assertEqual(wide, [])
 
-    def test_keyboard(self) -> None:
+    def test_app_can_be_stopped_and_started_by_keyboard(self) -> None:
         """An app can be stopped and started with the keyboard alone."""
         keyboard = self.page.keyboard
         self.page.goto(self.base + "#/about")
@@ -238,7 +237,7 @@ class Access(WebPageCase):
                 return
         self.fail(f"no tab stop {text}")
 
-    def test_colours(self) -> None:
+    def test_theme_follows_the_system_until_another_is_chosen(self) -> None:
         """The theme follows the system until another is chosen, and the choice persists."""
         button = self.page.get_by_role("button", name="Theme")
         for word in ("light", "dark"):

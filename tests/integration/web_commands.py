@@ -147,8 +147,7 @@ def _answer(value: Any) -> Callable[[Route], None]:
 
 
 class Commands(WebPageCase):
-    def test_commands(self) -> None:
-        """Every command has a control on the page or is listed as an exception."""
+    def test_every_command_has_a_control_or_is_a_listed_exception(self) -> None:
         self.assertEqual(sorted(_commands()), sorted([*PLACES, *ELSEWHERE]))
         self.service.ood("init", "asleep", "--cwd", str(self.shop), "--script", "server.js")
         self.addCleanup(self.service.ood, "delete", "asleep")

@@ -21,7 +21,7 @@ ENDLESS = "node -e \"console.log('building it'); setTimeout(() => {}, 60000)\""
 class Lasting(WebPageCase):
     """The page becomes correct again, and never silently loses the user's work."""
 
-    def test_unreachable_views(self) -> None:
+    def test_view_that_cannot_load_says_why_and_offers_a_retry(self) -> None:
         """A view that can't load says why and offers a retry, which then works."""
         page = self.browser.page()
         self.addCleanup(page.context.close)
@@ -62,7 +62,7 @@ class Lasting(WebPageCase):
             for one in held:
                 one.continue_()
 
-    def test_no_address(self) -> None:
+    def test_invalid_url_leads_to_the_app_list(self) -> None:
         """An invalid URL leads to the app list, and a dialog closes with its view."""
         self.show("#/apps/shop")
         self.button("Stop").click()
@@ -71,7 +71,7 @@ class Lasting(WebPageCase):
         self.page.get_by_role("heading", name="Apps", exact=True).wait_for()
         self.assertEqual(self.dialog().count(), 0)
 
-    def test_changed_elsewhere(self) -> None:
+    def test_conflicting_change_is_flagged_and_the_edit_is_kept(self) -> None:
         """Others' changes appear; a conflict with an edit is flagged and the edit is kept."""
         self.show("#/apps/shop")
         self.show("#/apps/shop/all")
@@ -108,7 +108,7 @@ class Lasting(WebPageCase):
         left = self.page.evaluate(script, [{"key": "cwd", "problem": "is missing"}])
         self.assertEqual(left, ["cwd: is missing"])
 
-    def test_unsaved(self) -> None:
+    def test_unsaved_edits_survive_a_new_view_and_login(self) -> None:
         """Unsaved edits survive a change of view and a new login."""
         page = self.browser.page()
         self.addCleanup(page.context.close)
@@ -133,7 +133,7 @@ class Lasting(WebPageCase):
         edited.wait_for()
         self.assertNotEqual(edited.input_value(), "12s")
 
-    def test_silent(self) -> None:
+    def test_silent_connection_is_noticed_and_recovered(self) -> None:
         """The page notices a connection that is open but silent, and recovers afterwards."""
         self.show("#/apps/shop/log")
         lines = self.page.locator(".log .l")
@@ -150,8 +150,7 @@ class Lasting(WebPageCase):
         self.ask("/after-the-silence")
         lines.filter(has_text="/after-the-silence").first.wait_for()
 
-    def test_paused_log(self) -> None:
-        """A paused log keeps its lines across a reconnection."""
+    def test_paused_log_keeps_its_lines_across_a_reconnection(self) -> None:
         self.show("#/apps/shop/log")
         lines = self.page.locator(".log .l")
         self.ask("/the-clue")
@@ -190,7 +189,7 @@ class Lasting(WebPageCase):
         (build,) = self.api("/apps/long/builds")["builds"]
         self.assertEqual(build["state"], "cancelled")
 
-    def test_lost_deployment(self) -> None:
+    def test_stop_during_a_deployment_is_reported(self) -> None:
         """If ood stops during a deployment, the job and the login form both say so."""
         source = write_app(
             self.service.directory / "endless",

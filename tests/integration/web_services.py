@@ -27,7 +27,7 @@ class Services(WebPageCase):
     def row(self, section: Locator, text: str) -> Locator:
         return section.locator("tbody tr", has_text=text)
 
-    def test_l4_services(self) -> None:
+    def test_service_can_be_added_edited_and_removed(self) -> None:
         """A service can be added, edited and removed, and shows server health and connections."""
         up, (down, self.l4_port) = self.listener(), free_ports(2)
         self.show("#/services")

@@ -31,13 +31,12 @@ class ChoiceTests(TestCase):
     def setUp(self):
         self.clock = MonotonicClock(reactor)
 
-    def test_unknown(self):
-        """The error for an unknown engine lists the valid ones."""
+    def test_error_for_an_unknown_engine_lists_the_valid_ones(self):
         with self.assertRaises(InvalidError) as caught:
             choose_engine("lvs", reactor, self.clock)
         self.assertIn("auto, ipvs, userspace", str(caught.exception))
 
-    def test_auto(self):
+    def test_auto_falls_back_to_the_relay_without_ipvs(self):
         """Without IPVS, ``auto`` falls back to the relay and ``ipvs`` fails."""
         engine, _ = choose_engine("auto", reactor, self.clock)
         self.addCleanup(engine.close)
@@ -47,7 +46,7 @@ class ChoiceTests(TestCase):
                 choose_engine("ipvs", reactor, self.clock)
             self.assertIn("balancerEngine", str(caught.exception))
 
-    def test_makers(self):
+    def test_both_engine_makers_are_found_as_plugins(self):
         """Both engine makers are found as plugins and provide IEngineMaker."""
         makers = plugins(IEngineMaker)
         self.assertEqual(set(makers), {"ipvs", "userspace"})

@@ -74,44 +74,42 @@ class ProbeCase(TestCase):
 
 
 class TcpProbeTests(ProbeCase):
-    async def test_listening(self):
+    async def test_server_that_accepts_connections_is_healthy(self):
         """A server that accepts connections is healthy, over IPv4 and IPv6."""
         self.assertIsNone(await self.probe(self.serve(None), type="tcp"))
         if has_ipv6():
             self.assertIsNone(await self.probe(self.serve(None, "::1"), "::1", type="tcp"))
 
-    async def test_refusing(self):
-        """A refused connection fails the probe with that reason."""
+    async def test_refused_connection_fails_the_probe(self):
         self.assertIn("refused", await self.probe(self.closed_port(), type="tcp"))
 
-    async def test_another_port(self):
-        """A check can use a different port from the server's."""
+    async def test_check_can_use_another_port_than_the_server(self):
         port = self.serve(None)
         self.assertIsNone(await self.probe(self.closed_port(), type="tcp", port=port))
 
 
 class HttpProbeTests(ProbeCase):
-    async def test_good_status(self):
+    async def test_probe_sends_a_get_with_the_configured_path_and_host(self):
         """The probe sends a plain HTTP/1.1 GET with the configured path and host."""
         port = self.serve(b"HTTP/1.1 204 No Content\r\n\r\n")
         self.assertIsNone(await self.probe(port, type="http", path="/up", host="example.com"))
         (request,) = self.requests
         self.assertTrue(request.startswith(b"GET /up HTTP/1.1\r\nHost: example.com\r\n"))
 
-    async def test_bad_status(self):
+    async def test_unexpected_status_fails_the_probe(self):
         port = self.serve(b"HTTP/1.0 503 Busy\r\n\r\n")
         found = await self.probe(port, type="http")
         self.assertEqual(found, "status 503, expected 200 to 399")
         self.assertIsNone(await self.probe(port, type="http", status=[503, 503]))
 
-    async def test_not_http(self):
+    async def test_answer_that_is_not_http_fails_the_probe(self):
         for answer in (b"SSH-2.0\r\n", b"x" * 9999):
             found = await self.probe(self.serve(answer), type="http")
             self.assertEqual(found, "the answer is not HTTP")
         found = await self.probe(self.serve(b""), type="http")
         self.assertEqual(found, "it closed the connection without an answer")
 
-    async def test_silence(self):
+    async def test_silent_server_fails_the_probe_at_the_timeout(self):
         """A server that accepts but never responds fails the probe at the timeout."""
         listener = socket.create_server(("127.0.0.1", 0))
         self.addCleanup(listener.close)
@@ -120,7 +118,7 @@ class HttpProbeTests(ProbeCase):
 
 
 class HttpsProbeTests(ProbeCase):
-    async def test_https(self):
+    async def test_any_certificate_is_accepted_but_tls_is_required(self):
         """The probe accepts any certificate, but fails on a server that does not speak TLS."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         now = datetime.now(timezone.utc)
@@ -133,7 +131,7 @@ class HttpsProbeTests(ProbeCase):
 
 
 class ExpectingProbeTests(ProbeCase):
-    async def test_tcp(self):
+    async def test_tcp_probe_requires_the_expected_answer(self):
         """A TCP probe sends ``send`` and requires ``expect`` in the answer."""
         port = self.serve(b"+PONG\r\n")
         self.assertIsNone(await self.probe(port, type="tcp", send=r"PING\r\n", expect="PONG"))
@@ -167,7 +165,7 @@ class ExpectingProbeTests(ProbeCase):
         self.addCleanup(end)
         return address[1]
 
-    async def test_udp(self):
+    async def test_udp_probe_needs_a_matching_answer(self):
         """A UDP probe needs a matching answer; with nothing to send, only a refusal fails it."""
         port = self.datagrams(b"\x01\x02")
         self.assertIsNone(await self.probe(port, type="udp", send="x", expect=r"\x02"))
@@ -183,7 +181,7 @@ class ExpectingProbeTests(ProbeCase):
 
 
 class SilenceTests(ProbeCase):
-    async def test_no_log(self):
+    async def test_probes_log_nothing(self):
         """Probes log nothing, since they run every few seconds."""
         logged = []
         globalLogPublisher.addObserver(logged.append)
@@ -199,21 +197,19 @@ class ScriptProbeTests(ProbeCase):
         script = [sys.executable, "-c", code]
         return await self.probe(8080, type="script", script=script, **check)
 
-    async def test_exit_status(self):
+    async def test_nonzero_exit_status_fails_the_probe(self):
         self.assertIsNone(await self.run_script("raise SystemExit(0)"))
         self.assertIn("exited with status 3", await self.run_script("raise SystemExit(3)"))
 
-    async def test_environment(self):
-        """The script gets the server's port in its environment."""
+    async def test_script_gets_the_port_in_its_environment(self):
         code = "import os; raise SystemExit(os.environ['OOD_SERVER_PORT'] != '8080')"
         self.assertIsNone(await self.run_script(code))
 
-    async def test_hanging(self):
-        """A script that hangs is killed and fails the probe."""
+    async def test_hanging_script_is_killed_and_fails_the_probe(self):
         code = "import select; select.select([], [], [], 60)"
         found = await self.run_script(code, timeout=0.5)
         self.assertIn("took longer than 0.5 seconds", found)
 
-    async def test_missing(self):
+    async def test_missing_script_is_named(self):
         found = await self.probe(8080, type="script", script=["/nonexistent/command"])
         self.assertIn("/nonexistent/command", found)

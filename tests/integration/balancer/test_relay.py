@@ -184,7 +184,7 @@ class TcpTests(RelayCase):
             got = await deferToThread(receive, server, size)
             self.assertTrue(got == data, size)
 
-    async def test_half_closing(self):
+    async def test_half_closed_client_still_gets_the_answer(self):
         """A client that has shut down its sending side still gets the answer."""
         client, server = await self.pair()
         await deferToThread(send_all, client, b"question")
@@ -193,7 +193,7 @@ class TcpTests(RelayCase):
         self.assertEqual(await deferToThread(receive_all, client), b"answer")
         await self.until(self.idle)
 
-    async def test_resets(self):
+    async def test_reset_is_propagated_to_the_other_side(self):
         """A reset is propagated to the other side, even after a half-close."""
         for half in (False, True):
             client, server = await self.pair()
@@ -246,7 +246,7 @@ class TcpTests(RelayCase):
             client.sendall(b"first")
             self.assertEqual(await deferToThread(receive, server, 5), b"first")
 
-    async def test_proxy_protocol(self):
+    async def test_server_gets_the_client_address_ahead_of_the_data(self):
         """The server receives the client's address ahead of the client's first byte."""
         for version in (1, 2):
             await self.run_service(proxy_protocol=version)
@@ -300,13 +300,12 @@ class TcpTests(RelayCase):
             self.assertEqual(await deferToThread(receive, client, 6), b"served")
             server.close()
 
-    async def test_no_server(self):
-        """A client is reset if no server is available."""
+    async def test_client_is_reset_if_no_server_is_available(self):
         await self.run_service(servers=[])
         with self.assertRaises(ConnectionResetError):
             await deferToThread(self.ask)
 
-    async def test_a_loop(self):
+    async def test_looping_connection_is_forwarded_only_once(self):
         """A service that is its own server forwards each connection only once."""
         for count, host in enumerate(("127.0.0.1", "0.0.0.0"), 1):
             await self.run_service(servers=[{"host": host, "port": self.front, "forwarder": "r"}])
@@ -373,7 +372,7 @@ class UdpTests(RelayCase):
         self.assertEqual(await deferToThread(client.recv, 65536), data[::-1])
         return address
 
-    async def test_datagrams(self):
+    async def test_datagrams_arrive_whole_and_flows_keep_their_port(self):
         """Datagrams of any size arrive whole, and each flow keeps its own source port."""
         await self.run_service(type="udp")
         client = self.client()
@@ -381,7 +380,7 @@ class UdpTests(RelayCase):
         self.assertEqual(len(ways), 1)
         self.assertNotIn(await self.exchange(self.client(), b"other"), ways)
 
-    async def test_a_loop(self):
+    async def test_looping_datagram_is_forwarded_only_once(self):
         """A service that is its own server forwards each datagram only once."""
         itself = {"host": "127.0.0.1", "port": self.front, "forwarder": "r"}
         await self.run_service(type="udp", servers=[itself])
@@ -394,7 +393,7 @@ class UdpTests(RelayCase):
         await settled()
         self.assertEqual((await self.carried()).traffic.connections, 1)
 
-    async def test_flows_expire(self):
+    async def test_idle_flow_expires(self):
         """An idle flow expires and is no longer counted."""
         await self.run_service(type="udp")
         await self.exchange(self.client(), b"x")
@@ -406,7 +405,7 @@ class UdpTests(RelayCase):
 
         await self.until(over)
 
-    async def test_one_packet(self):
+    async def test_one_packet_schedules_each_datagram_separately(self):
         """With one-packet, each datagram is scheduled separately and leaves no connection."""
         await self.run_service(type="udp", flags=["one-packet"])
         client = self.client()

@@ -101,7 +101,7 @@ class Case(SynchronousTestCase):
 
 
 class LifeTests(Case):
-    def test_routes(self):
+    def test_every_route_works_and_clients_reach_the_servers_in_turn(self):
         """Every route works, and a real client reaches the servers in turn."""
         one, two = (backend.server for backend in self.backends())
         one_id = f"127_0_0_1-{one['port']}"
@@ -123,7 +123,7 @@ class LifeTests(Case):
         self.assertEqual(self.value("DELETE", path), {"msg": "Success"})
         self.assertEqual(self.ask("GET", path), (404, {"error": "No Service Found"}))
 
-    def test_tokens(self):
+    def test_token_is_required_in_a_header_or_the_query(self):
         """Tokens work in headers and queries; a wrong one gets a bare 401; OPTIONS needs none."""
         token = self.token()
         for header in ("X-AUTH-TOKEN", "X-NANOBOX-TOKEN"):
@@ -135,7 +135,7 @@ class LifeTests(Case):
         foreign = {"Host": "evil.example", "X-AUTH-TOKEN": token}
         self.assertEqual(self.ask("GET", "/services", **foreign)[0], 403)
 
-    def test_refused_whole(self):
+    def test_rejected_service_changes_nothing(self):
         """An unsupported service or a port in use is rejected and changes nothing."""
         self.value("POST", "/services", self.service())
         wrong = self.service({"host": "127.0.0.1", "port": self.port, "forwarder": "g"})
@@ -171,7 +171,7 @@ class LifeTests(Case):
         self.assertEqual(self.ood.run("lb", "show-service", "tcp-1_1_1_1-1").returncode, 1)
         self.assertEqual(self.ood.run("lb", "show-service").returncode, 2)
 
-    def test_damaged(self):
+    def test_invalid_services_prevent_the_start(self):
         """With invalid services in its configuration, ood lists every fault and won't start."""
         self.ood.stop()
         file = self.ood.home / "config.json"
@@ -181,7 +181,7 @@ class LifeTests(Case):
         for key in ("services[0].host", "services[0].port"):
             self.assertIn(key, str(error))
 
-    def test_no_ipvs(self):
+    def test_unavailable_ipvs_gives_503_and_prevents_the_start(self):
         """If ``ipvs`` is unavailable, the API returns 503, and ood won't start with services."""
         if Path("/proc/net/ip_vs").exists() or has_ipvs():
             raise SkipTest("this kernel has IPVS")
@@ -196,8 +196,7 @@ class LifeTests(Case):
         file.write_text(json.dumps({"settings": settings, "services": [self.service()]}))
         self.assertIn("no IPVS", str(self.assertRaises(AssertionError, self.ood.start)))
 
-    def test_limit(self):
-        """The service raises its open file limit to the hard limit."""
+    def test_open_file_limit_is_raised_to_the_hard_limit(self):
         limits = Path(f"/proc/{self.ood.pid}/limits").read_text()
         (line,) = (line for line in limits.splitlines() if line.startswith("Max open files"))
         _, soft, hard, _ = line.removeprefix("Max open").split()
@@ -212,8 +211,7 @@ require("http").createServer((_, res) => res.end("from the app")).listen(process
 class AppTests(Case):
     """An ood app as a balancer server."""
 
-    def test_app(self):
-        """Clients reach the app only while it is running."""
+    def test_clients_reach_the_app_only_while_it_is_running(self):
         if shutil.which("node") is None:
             raise SkipTest("node is not installed")
         directory = self.ood.directory / "app"

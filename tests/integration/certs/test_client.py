@@ -90,7 +90,7 @@ class PebbleCase(TestCase):
 class IssueTests(PebbleCase):
     """Issuance with each challenge type."""
 
-    def test_http(self) -> Deferred[Any]:
+    def test_http_challenge_yields_a_certificate_and_leaves_no_token(self) -> Deferred[Any]:
         """http-01 yields a certificate and leaves no token behind."""
 
         async def work() -> None:
@@ -99,7 +99,7 @@ class IssueTests(PebbleCase):
 
         return Deferred.fromCoroutine(work())
 
-    def test_tls(self) -> Deferred[Any]:
+    def test_tls_challenge_yields_a_certificate_and_leaves_nothing(self) -> Deferred[Any]:
         """tls-alpn-01 yields a certificate and leaves no challenge behind."""
 
         async def work() -> None:
@@ -108,7 +108,7 @@ class IssueTests(PebbleCase):
 
         return Deferred.fromCoroutine(work())
 
-    def test_dns(self) -> Deferred[Any]:
+    def test_dns_challenge_validates_a_wildcard_with_its_base_name(self) -> Deferred[Any]:
         """dns-01 validates a wildcard and its base name together, then removes the records."""
 
         async def work() -> None:
@@ -119,8 +119,7 @@ class IssueTests(PebbleCase):
 
         return Deferred.fromCoroutine(work())
 
-    def test_thirty(self) -> Deferred[Any]:
-        """One order can hold thirty names."""
+    def test_one_order_can_hold_thirty_names(self) -> Deferred[Any]:
         names = tuple(f"n{number}.ood-test.com" for number in range(30))
         return Deferred.fromCoroutine(self.gets(names, self.http))
 
@@ -139,7 +138,7 @@ class IssueTests(PebbleCase):
 
         return Deferred.fromCoroutine(work())
 
-    def test_revoked(self) -> Deferred[Any]:
+    def test_second_revocation_fails(self) -> Deferred[Any]:
         """Revoking a certificate a second time fails with alreadyRevoked."""
 
         async def work() -> None:
@@ -158,7 +157,7 @@ class ChainTests(PebbleCase):
 
     environment = {"PEBBLE_ALTERNATE_ROOTS": "2", "PEBBLE_CHAIN_LENGTH": "2"}
 
-    def test_preferred(self) -> Deferred[Any]:
+    def test_chain_to_the_preferred_root_is_picked(self) -> Deferred[Any]:
         """The client picks the chain to the preferred root, or else the CA's default."""
 
         async def work() -> None:
@@ -190,8 +189,7 @@ class ManyNoncesTests(PebbleCase):
 
     nonce_reject = 60
 
-    def test_issue(self) -> Deferred[Any]:
-        """An order for ten names still succeeds."""
+    def test_order_for_ten_names_still_succeeds(self) -> Deferred[Any]:
         names = tuple(f"n{number}.ood-test.com" for number in range(10))
         return Deferred.fromCoroutine(self.gets(names, self.http))
 
@@ -201,7 +199,7 @@ class BindingTests(PebbleCase):
 
     binding = BINDING
 
-    def test_bound(self) -> Deferred[Any]:
+    def test_only_the_right_secret_binds_the_account(self) -> Deferred[Any]:
         """The right secret works; a missing or wrong one fails without leaking it."""
 
         async def work() -> None:
@@ -218,7 +216,7 @@ class BindingTests(PebbleCase):
 
         return Deferred.fromCoroutine(work())
 
-    def test_bound_once(self) -> Deferred[Any]:
+    def test_bound_account_works_without_the_secret(self) -> Deferred[Any]:
         """Once bound, the account works without the secret, from its URL or just its key."""
 
         async def work() -> None:

@@ -85,7 +85,7 @@ class ClusterTests(TestCase):
         """Return the number of orders that the CA has received."""
         return len(re.findall(r"There are now \d+ orders in the db", self.ca.log.read_text()))
 
-    def test_once(self) -> Deferred[None]:
+    def test_one_machine_orders_and_all_serve_the_certificate(self) -> Deferred[None]:
         """One machine orders, another answers the CA, and all serve the same certificate."""
 
         async def work() -> None:
@@ -101,7 +101,7 @@ class ClusterTests(TestCase):
 
         return Deferred.fromCoroutine(work())
 
-    def test_tls(self) -> Deferred[None]:
+    def test_single_order_suffices_with_the_tls_challenge(self) -> Deferred[None]:
         """A single order also suffices with tls-alpn-01."""
 
         async def work() -> None:
@@ -111,9 +111,7 @@ class ClusterTests(TestCase):
 
         return Deferred.fromCoroutine(work())
 
-    def test_wildcard(self) -> Deferred[None]:
-        """The DNS hook runs only once for the whole cluster."""
-
+    def test_dns_hook_runs_only_once_for_the_whole_cluster(self) -> Deferred[None]:
         async def work() -> None:
             hook = tuple(self.ca.hook())
             self.begin(
@@ -168,7 +166,7 @@ class ClusterTests(TestCase):
 
         return Deferred.fromCoroutine(work())
 
-    def test_refused_once(self) -> Deferred[None]:
+    def test_all_machines_report_the_same_failed_order(self) -> Deferred[None]:
         """After one failed order, all machines report the same reason and retry time."""
 
         async def work() -> None:

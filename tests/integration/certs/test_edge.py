@@ -141,8 +141,7 @@ class CdnTests(EdgeCase):
         self.addCleanup(cdn.shutdown)
         Thread(target=cdn.serve_forever, daemon=True).start()
 
-    def test_first_certificate(self) -> None:
-        """A name with no certificate gets a self-signed one during validation."""
+    def test_name_gets_a_self_signed_certificate_during_validation(self) -> None:
         self.service.add("shop", self.site, "--domain", SHOP)
         self.agree()
         self.until_valid(SHOP)
@@ -152,7 +151,7 @@ class CdnTests(EdgeCase):
 class HttpTests(EdgeCase):
     """http-01 through the edge."""
 
-    def test_fresh_names(self) -> None:
+    def test_names_get_https_once_the_terms_are_accepted(self) -> None:
         """Names get HTTPS once the terms are accepted, including a domain added later."""
         self.service.add("shop", self.site, "--domain", SHOP)
         status = self.service.json("status", "shop")["certificate"]
@@ -194,7 +193,7 @@ class HttpTests(EdgeCase):
         refused = self.service.run("cert", "remove", SHOP)
         self.assertIn("in use by shop", refused.stderr)
 
-    def test_killed(self) -> None:
+    def test_certificate_is_obtained_despite_a_kill_at_every_step(self) -> None:
         """A service killed at every step of an order still obtains and keeps the certificate."""
         gate = Gate(self.ca.port)
         self.addCleanup(gate.stop)
@@ -227,7 +226,7 @@ class TlsTests(EdgeCase):
 
     challenges = "tls-alpn-01"
 
-    def test_fresh_name(self) -> None:
+    def test_ca_gets_the_challenge_certificate_and_clients_the_real_one(self) -> None:
         """The CA validates with the challenge certificate, and clients get the real one."""
         self.service.add("shop", self.site, "--domain", SHOP)
         self.agree()
@@ -240,7 +239,7 @@ class WildcardTests(EdgeCase):
 
     challenges = "http-01,dns-01"
 
-    def test_hook(self) -> None:
+    def test_wildcard_from_the_dns_hook_serves_any_name_below_it(self) -> None:
         """A wildcard obtained through the DNS hook serves any name below it."""
         self.service.add("shop", self.site, "--domain", "*.ood-test.com")
         self.agree("acmeDnsHook", self.ca.hook()[0])
@@ -254,15 +253,14 @@ class WildcardTests(EdgeCase):
 class WithoutCaTests(EdgeCase):
     """Certificates that do not come from an ACME CA."""
 
-    def test_local(self) -> None:
-        """A local name gets a certificate that verifies against ood's own CA."""
+    def test_local_name_verifies_against_the_ca_of_ood(self) -> None:
         self.service.add("shop", self.site)
         with contextlib.suppress(ssl.SSLError):  # the first connection creates it
             peer(self.service.https_port, "shop.localhost")
         authority = self.service.home / "certs" / "local" / "ca.pem"
         peer(self.service.https_port, "shop.localhost", authority)
 
-    def test_own(self) -> None:
+    def test_supplied_files_are_served_and_reloaded(self) -> None:
         """User-supplied files are served and reloaded, and an expired pair is rejected."""
         self.service.add("shop", self.site, "--domain", SHOP)
         files = self.service.directory / "tls"
@@ -283,7 +281,7 @@ class WithoutCaTests(EdgeCase):
         self.service.ood("cert", "remove", SHOP)
         self.assertEqual(self.state(SHOP).get("source"), "acme")
 
-    def test_no_keys(self) -> None:
+    def test_keys_appear_in_neither_output_nor_log(self) -> None:
         """Keys appear in neither output nor log, and all certificate files are owner-only."""
         self.service.add("shop", self.site, "--domain", SHOP)
         self.agree()

@@ -106,7 +106,7 @@ class PartCase(TestCase):
 class FreshTests(PartCase):
     """Names get certificates automatically."""
 
-    def test_http(self) -> Deferred[None]:
+    def test_certificates_show_in_state_list_and_events_without_keys(self) -> Deferred[None]:
         """Certificates from http-01 show in the app's state, list and events, without keys."""
 
         async def work() -> None:
@@ -126,7 +126,7 @@ class FreshTests(PartCase):
 
         return Deferred.fromCoroutine(work())
 
-    def test_tls(self) -> Deferred[None]:
+    def test_certificate_is_obtained_with_the_tls_challenge(self) -> Deferred[None]:
         """A certificate is obtained with tls-alpn-01."""
 
         async def work() -> None:
@@ -135,7 +135,7 @@ class FreshTests(PartCase):
 
         return Deferred.fromCoroutine(work())
 
-    def test_wildcard(self) -> Deferred[None]:
+    def test_wildcard_from_the_dns_hook_serves_the_names_it_covers(self) -> Deferred[None]:
         """A wildcard obtained through the DNS hook serves the names it covers."""
 
         async def work() -> None:
@@ -149,7 +149,7 @@ class FreshTests(PartCase):
 
         return Deferred.fromCoroutine(work())
 
-    def test_bad_name(self) -> Deferred[None]:
+    def test_name_that_fails_validation_does_not_block_the_other(self) -> Deferred[None]:
         """If one of two names fails validation, the other is served and the reason is shown."""
 
         async def work() -> None:
@@ -173,7 +173,7 @@ class FreshTests(PartCase):
 
         return Deferred.fromCoroutine(work())
 
-    def test_account_binding(self) -> Deferred[None]:
+    def test_binding_secret_that_others_can_read_is_rejected(self) -> Deferred[None]:
         """A binding secret that others can read is rejected; removing the setting recovers."""
         secret = self.directory / "secret"
 
@@ -191,7 +191,7 @@ class FreshTests(PartCase):
 
         return Deferred.fromCoroutine(work())
 
-    def test_revoked(self) -> Deferred[None]:
+    def test_revoking_replaces_the_certificate_and_its_key(self) -> Deferred[None]:
         """Revoking replaces the certificate and its key, and revokes the old one at the CA.
 
         If the CA fails after the replacement, repeating the command still revokes the old one.
@@ -218,7 +218,7 @@ class FreshTests(PartCase):
 
         return Deferred.fromCoroutine(work())
 
-    def test_restart(self) -> Deferred[None]:
+    def test_certificate_is_served_after_a_restart_with_the_ca_down(self) -> Deferred[None]:
         """After a restart the certificate is served immediately, even with the CA down."""
 
         async def work() -> None:
@@ -240,7 +240,7 @@ class CustomerTests(PartCase):
 
     binding = ("kid-1", "zWNDZM6eQGHWpSRTPal5eIUYFTu7EajVIoguysqZ9wG44nMEtx3MUAsUDkMTQ12W")
 
-    def test_bound(self) -> Deferred[None]:
+    def test_setting_a_missing_binding_triggers_a_retry(self) -> Deferred[None]:
         """A missing binding is reported, and setting it triggers a successful retry."""
         secret = self.directory / "secret"
 
@@ -281,7 +281,7 @@ class ManyTests(PartCase):
 
     nonce_reject = 60
 
-    def test_many(self) -> Deferred[None]:
+    def test_each_of_many_names_gets_its_certificate(self) -> Deferred[None]:
         """Every name gets its certificate, even with more names than are ordered at once."""
         names = [f"n{number}.ood-test.com" for number in range(13)]
 
@@ -296,8 +296,7 @@ class ManyTests(PartCase):
 class UnusedTests(TestCase):
     """Nothing is loaded and no CA is contacted unless a certificate is needed."""
 
-    def test_nothing(self) -> None:
-        """Nothing is created without accepted terms or with HTTPS off."""
+    def test_nothing_is_created_without_terms_or_with_https_off(self) -> None:
         directory = Path(self.mktemp()).absolute()
         part = CertificatesPart(
             directory, reactor, MonotonicClock(reactor), root=False, run=run_command
@@ -317,8 +316,7 @@ class UnusedTests(TestCase):
         self.assertIsNone(shown(part, "shop.localhost"))
         self.assertFalse(directory.exists())
 
-    def test_local(self) -> None:
-        """A local name gets its certificate at the first handshake."""
+    def test_local_name_gets_its_certificate_at_the_first_handshake(self) -> None:
         directory = Path(self.mktemp()).absolute()
         part = CertificatesPart(
             directory, reactor, MonotonicClock(reactor), root=False, run=run_command

@@ -50,7 +50,7 @@ class UnderLoadTests(EdgeCase):
     def current(self) -> str:
         return str(self.state(SHOP)["fingerprint"])
 
-    def test_renewals(self) -> None:
+    def test_renewals_disturb_no_client(self) -> None:
         """Renewals disturb no client, whether alone or during a worker restart."""
         self.agree()
         self.until_valid(SHOP)
@@ -73,7 +73,7 @@ class UnderLoadTests(EdgeCase):
         self.assertEqual(len(set(certificates)), 1 + 2 * CHANGES)
         self.nobody_noticed(load, certificates)
 
-    def test_own_files(self) -> None:
+    def test_replacing_certificate_files_disturbs_no_client(self) -> None:
         """Replacing the certificate files while workers restart disturbs no client."""
         made = [
             write_pair(self.service.directory / f"tls{number}", [SHOP], wall_time())

@@ -77,7 +77,7 @@ class AddressTests(ClusterCase):
         machine.environment["PATH"] = f"{programs}:{machine.environment['PATH']}"
         machine.start()
 
-    def test_address(self) -> None:
+    def test_address_moves_when_its_machine_stops_serving(self) -> None:
         """The address moves if its machine dies or leaves, or ood stops; not on an upgrade."""
         status = self.machines["server1"].json("cluster", "address", ADDRESS)
         (shown,) = status["addresses"]
@@ -136,7 +136,7 @@ class HealedSplitTests(MachinesCase):
     names = ("server1", "server2")
     programs = ("keepalived",)
 
-    def test_visitors(self) -> None:
+    def test_clients_are_directed_to_the_winner_after_healing(self) -> None:
         """After healing, clients that cached the losing machine are directed to the winner."""
         reachable = "/proc/sys/net/ipv4/neigh/eth0/base_reachable_time_ms"
         self.machines.client.shell("sh", "-c", f"echo {HOUR_MS} >{reachable}")

@@ -92,7 +92,7 @@ class CertificateTests(MachinesCase):
         wait_until(same, "all machines show the same certificate")
         return self.shown(machines[0])
 
-    def test_certificates(self) -> None:
+    def test_one_order_serves_all_and_renewal_survives_a_machine_down(self) -> None:
         """One order serves all; renewal works with a machine down, which then catches up."""
         first, second, last = self.machines.values()
         ca = Ca(self.machines, last.address)

@@ -33,7 +33,7 @@ def ask(machine: Machine, other: Machine, port: str, path: str) -> str:
 class RemovedTests(ClusterCase):
     """A machine is removed while partitioned, and then reconnects."""
 
-    def test_removed(self) -> None:
+    def test_api_and_etcd_refuse_a_removed_machine(self) -> None:
         """The machine still has its certificate, but both the API and etcd refuse it."""
         machines = self.machines
         one, two, three = machines.values()

@@ -39,7 +39,7 @@ class DatabaseTests(ClusterCase):
             answer = client.ask("/" + text.replace(" ", "%20"))
             return answer.status, json.loads(answer.body)
 
-    def test_database(self) -> None:
+    def test_workers_on_any_machine_use_the_database(self) -> None:
         """Workers on any machine use the database, and report it while its machine is down."""
         one, two, _ = self.machines.values()
         source = one.directory / "source"

@@ -14,7 +14,7 @@ from tests.support.ood import wait_until
 class LifeTests(MachinesCase):
     """From one machine to three, and back."""
 
-    def test_life(self) -> None:
+    def test_site_stays_up_as_machines_join_leave_and_die(self) -> None:
         """The site stays up through concurrent joins, a leave and rejoin, and a machine's death."""
         one, two, three = self.machines.values()
         one.start()
@@ -70,7 +70,7 @@ class JoinTests(MachinesCase):
 
     names = ("server1", "server2")
 
-    def test_join_again(self) -> None:
+    def test_failed_join_changes_nothing_and_can_be_repeated(self) -> None:
         """A failed join leaves both machines unchanged and the token valid.
 
         The apps that the machine then brings along leave with it again, without interruption.
@@ -110,7 +110,7 @@ class JoinTests(MachinesCase):
 class CutOffTests(MachinesCase):
     names = ("server1",)
 
-    def test_cut_off(self) -> None:
+    def test_service_killed_during_create_restarts_standalone(self) -> None:
         """A service killed during ``cluster create`` restarts standalone and can try again."""
         one = self.machines["server1"]
         programs = one.directory / "programs"
@@ -138,7 +138,7 @@ class CutOffTests(MachinesCase):
 class MajorityLostTests(MachinesCase):
     """Two of three machines are lost permanently."""
 
-    def test_majority_lost(self) -> None:
+    def test_survivor_keeps_serving_and_a_backup_starts_a_new_cluster(self) -> None:
         """The survivor keeps serving, and a backup can start a new cluster on another machine."""
         self.machines.start()
         one, two, three = self.machines.values()

@@ -14,7 +14,7 @@ class OutsideEtcdTests(MachinesCase):
 
     names = ("server1", "server2", "etcd1")
 
-    def test_outside_etcd(self) -> None:
+    def test_machines_join_and_leave_without_an_etcd_of_their_own(self) -> None:
         """Machines join and leave without running an etcd of their own."""
         one, two, etcd = self.machines.values()
         files = etcd.directory / "etcd"

@@ -32,7 +32,7 @@ class PartedTests(MachinesCase):
         for one in self.machines.values():
             wait_until(partial(lambda one: email in self.email(one), one), f"{one.name}: {email}")
 
-    def test_parted(self) -> None:
+    def test_only_a_majority_makes_changes_and_visitors_are_undisturbed(self) -> None:
         """Only a majority can make changes, and no partition disturbs visitors."""
         one, two, three = self.machines.values()
         self.machines.start()

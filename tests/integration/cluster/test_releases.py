@@ -52,7 +52,7 @@ class ReleaseTests(ClusterCase):
             self.assertEqual(visitor.failures, [])
             self.assertEqual([*dict.fromkeys(visitor.texts)], [*texts])
 
-    def test_releases(self) -> None:
+    def test_deploys_cope_with_failing_and_missing_machines(self) -> None:
         """Deploys that succeed, fail on one machine, miss a machine, or lose their coordinator."""
         one, two, three = self.machines.values()
         self.write("first")

@@ -29,7 +29,7 @@ class RemovedTests(MachinesCase):
         done = subprocess.run(command, env=environment, capture_output=True, check=False)
         return done.returncode == 0
 
-    def test_no_access(self) -> None:
+    def test_removed_machine_gets_no_access_with_a_new_certificate(self) -> None:
         """A removed machine gets no access, even with a new certificate from its CA key."""
         self.machines.start()
         one, two, three = self.machines.values()

@@ -36,7 +36,7 @@ class SeeingTests(ClusterCase):
         self.addCleanup(machine.kill)
         return told
 
-    def test_all_machines(self) -> None:
+    def test_commands_cover_all_machines_and_name_unresponsive_ones(self) -> None:
         """status, log, why and doctor cover all machines and name the unresponsive ones."""
         one, two, three = self.machines.values()
         one.add_script("shop", SITE)

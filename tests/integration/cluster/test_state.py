@@ -137,7 +137,7 @@ class Linearizability(TestCase):
             except ProcessLookupError:
                 continue  # it is being restarted
 
-    async def test_linearizable(self):
+    async def test_concurrent_changes_are_linearizable(self):
         """No acknowledged change is lost, no refused one applied, and all agree on the order."""
         for store in self.stores.values():
             await patiently(lambda: store.update(unchanged))  # noqa: B023 - in this round

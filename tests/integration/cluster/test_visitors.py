@@ -72,7 +72,7 @@ class VisitorsTests(ClusterCase):
         """Return the site's processes on a machine."""
         return [one for one in self.machines[machine].processes() if runs_site(one)]
 
-    def test_visitors(self) -> None:
+    def test_visitors_are_served_through_any_machine_despite_losses(self) -> None:
         """Visitors are served through any machine, even as workers die or a machine is lost."""
         one, two, three = self.machines.values()
         one.add_script("shop", SITE)

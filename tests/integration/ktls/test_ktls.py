@@ -29,12 +29,12 @@ class KernelTlsTests(SynchronousTestCase):
         self.assertEqual(0, result.status, result.output[-6000:] + result.errors[-3000:])
         return result.output
 
-    def test_ciphers(self) -> None:
+    def test_kernel_tls_tests_pass_without_skips(self) -> None:
         """The kernel TLS tests (every cipher of both versions, edge cases) pass without skips."""
         output = self.guest("twisted.trial", "tests.proxy.tls.test_kernel")
         self.assertNotIn("SKIPPED", output)
 
-    def test_service(self) -> None:
+    def test_https_sockets_are_handed_off_and_survive_restarts(self) -> None:
         """HTTPS sockets are handed off to Node, appear encrypted, and survive restarts."""
         if not nodes():
             self.skipTest("there is no node")

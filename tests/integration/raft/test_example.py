@@ -33,7 +33,7 @@ class ExampleTests(ProcessCase):
             await sleep(0.1)
         raise AssertionError("the server does not answer")
 
-    async def test_http(self) -> None:
+    async def test_writes_are_readable_on_other_members_as_they_join_and_leave(self) -> None:
         """Writes are readable on other members, members join and leave, and metrics work."""
         processes: Processes = self.cluster(4)
         ports = dict(zip(processes.names, free_ports(4), strict=True))

@@ -28,7 +28,7 @@ class PartitionTests(ProcessCase):
     async def goes_on(self, recorder: Recorder) -> None:
         await recorder.until_more(30, RECOVERY_SECONDS)
 
-    async def test_isolated_leader(self) -> None:
+    async def test_isolating_the_leader_loses_nothing(self) -> None:
         """The leader is isolated twice; the others continue and nothing is lost."""
         recorder = await self.working(self.processes)
         for _ in range(2):
@@ -39,7 +39,7 @@ class PartitionTests(ProcessCase):
             await self.goes_on(recorder)
         await self.judge(recorder)
 
-    async def test_partial_partition(self) -> None:
+    async def test_cluster_survives_a_partial_partition(self) -> None:
         """Two members can't reach each other, the third reaches both (Cloudflare 2020)."""
         recorder = await self.working(self.processes)
         leader = await leader_of(self.processes.addresses)
@@ -53,7 +53,7 @@ class PartitionTests(ProcessCase):
         await self.goes_on(recorder)
         await self.judge(recorder)
 
-    async def test_one_way(self) -> None:
+    async def test_cluster_survives_a_leader_that_can_only_receive(self) -> None:
         """The leader's outgoing messages are lost while it still receives the others'."""
         recorder = await self.working(self.processes)
         leader = await leader_of(self.processes.addresses)
@@ -85,7 +85,7 @@ class PartitionTests(ProcessCase):
             await self.goes_on(recorder)
         await self.judge(recorder)
 
-    async def test_no_majority(self) -> None:
+    async def test_nothing_is_acknowledged_without_a_majority(self) -> None:
         """Nothing is acknowledged while all members are disconnected; they recover afterwards."""
         recorder = await self.working(self.processes)
         for name in "abc":

@@ -70,7 +70,7 @@ class ProcessCase(TestCase):
 
 
 class LoopbackTests(ProcessCase):
-    async def test_killed_leaders(self) -> None:
+    async def test_history_stays_linearizable_as_leaders_are_killed(self) -> None:
         """The history stays linearizable as successive leaders are killed under load."""
         processes = self.cluster(3)
         processes.start()
@@ -100,7 +100,7 @@ class LoopbackTests(ProcessCase):
         await recorder.until_more(30, RECOVERY_SECONDS)
         await self.judge(recorder)
 
-    async def test_paused_leader(self) -> None:
+    async def test_paused_leader_serves_no_stale_values(self) -> None:
         """A leader paused for longer than the election timeout serves no stale values."""
         processes = self.cluster(3)
         processes.start()
@@ -113,7 +113,7 @@ class LoopbackTests(ProcessCase):
             await recorder.until_more(30, RECOVERY_SECONDS)
         await self.judge(recorder)
 
-    async def test_full_disk(self) -> None:
+    async def test_member_with_a_full_disk_stops_and_the_others_continue(self) -> None:
         """A member whose disk is full stops with an explanation; the others continue."""
         if os.geteuid() != 0 or shutil.which("mount") is None:
             raise SkipTest("a small file system can only be mounted by root")
@@ -148,7 +148,7 @@ class LoopbackTests(ProcessCase):
             await client.command(body)
         raise AssertionError("the full disk was not noticed")
 
-    async def test_damaged_log(self) -> None:
+    async def test_member_with_a_corrupt_log_refuses_to_start(self) -> None:
         """A member with a corrupt acknowledged log refuses to start and names the location."""
         processes = self.cluster(3)
         processes.start()
@@ -175,7 +175,7 @@ class LoopbackTests(ProcessCase):
 class TlsTests(ProcessCase):
     """Members and clients with certificates."""
 
-    async def test_mutual_tls(self) -> None:
+    async def test_only_clients_with_certificates_are_served(self) -> None:
         """Clients with certificates are served; a plaintext client is not."""
         path = Path(self.mktemp())
         files = make_certificates(str(path), ["a", "b", "c", "client"])

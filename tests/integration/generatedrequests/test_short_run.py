@@ -18,7 +18,7 @@ class GeneratedRequestTests(SynchronousTestCase):
     if not nodes():
         skip = "there is no node"
 
-    def test_requests(self) -> None:
+    def test_no_request_becomes_part_of_another_or_gets_its_response(self) -> None:
         """Apps read what was sent, rules apply to it, and no client gets another's response."""
         *_, newest = nodes().values()
         self.assertGreater(Trial(RunningOod(newest), SEED).run(range(VISITS)), VISITS // 2)
