@@ -6,7 +6,7 @@ from ood.model.health import Health
 
 
 class HealthTests(SynchronousTestCase):
-    def test_checks(self) -> None:
+    def test_failed_checks_mark_a_server_down_and_good_ones_up(self) -> None:
         """Several failed checks mark a server down, and two good checks bring it back."""
         one = Health().after_check(None, 3)
         one = one.after_check("no", 3).after_check("no", 3)
@@ -20,7 +20,7 @@ class HealthTests(SynchronousTestCase):
         self.assertTrue(one.usable(0))
         self.assertEqual("", one.reason)
 
-    def test_last_check(self) -> None:
+    def test_last_result_is_known_before_it_changes_the_state(self) -> None:
         """The last check's own result is known while it doesn't yet change the server's state."""
         one, seen = Health(checked=True), []
         for failure in (None, "no", "no", None, None, None):
@@ -34,14 +34,13 @@ class HealthTests(SynchronousTestCase):
         self.assertTrue(Health().usable(0))
         self.assertFalse(Health().after_check("no", 3).usable(0))
 
-    def test_a_streak(self) -> None:
-        """Only consecutive failures count."""
+    def test_only_consecutive_failures_count(self) -> None:
         one = Health().after_check(None, 2)
         for _ in range(5):
             one = one.after_check("no", 2).after_check(None, 2)
         self.assertTrue(one.usable(0))
 
-    def test_requests(self) -> None:
+    def test_consecutive_failed_requests_disable_a_server_for_a_while(self) -> None:
         """Consecutive failed requests disable a server for a while; one more disables it again."""
         one = Health(checked=True)
         for _ in range(2):

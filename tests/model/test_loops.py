@@ -29,7 +29,7 @@ class LoopTests(SynchronousTestCase):
             return [fault.key.split(".")[1] for fault in error.faults]
         return []
 
-    def test_public_ports(self) -> None:
+    def test_public_ports_of_ood_are_refused(self) -> None:
         """ood's public ports are refused, because the Host header would route back to the app."""
         for own in (
             "127.0.0.1:8080",
@@ -56,8 +56,7 @@ class LoopTests(SynchronousTestCase):
         self.assertEqual(self.loops(a=a, b=b, c=c), ["a", "b", "c"])
         self.assertEqual(self.loops(a=a, b=b, c=proxy(3002, "10.0.0.1:80")), [])
 
-    def test_routes(self) -> None:
-        """A route counts towards a cycle unless it strips its prefix."""
+    def test_route_counts_towards_a_cycle_unless_it_strips_its_prefix(self) -> None:
         for route, refused in ((Route("x"), ["x"]), (Route("x", strip=True), [])):
             kit = App(cwd="/srv", port=3001, routes={"/old": route})
             self.assertEqual(self.loops(kit=kit, x=proxy(3000, "127.0.0.1:3001")), refused)

@@ -20,7 +20,7 @@ documents = st.builds(
 
 
 class MergeTests(SynchronousTestCase):
-    def test_own_settings(self) -> None:
+    def test_per_machine_settings_are_not_shared(self) -> None:
         """Per-machine settings are removed from the shared part and restored on each machine."""
         own = Settings(http_port=81, api_port=2030, edges=3, acme_email="a@a.example")
         document = Document(settings=own, apps={"x": App()})
@@ -30,7 +30,9 @@ class MergeTests(SynchronousTestCase):
         self.assertLessEqual({"edges", "apiTls"}, {*SETTINGS_KEYS})
 
     @given(documents, documents, documents)
-    def test_merged(self, before: Document, edited: Document, now: Document) -> None:
+    def test_merge_applies_the_edit_and_keeps_concurrent_changes(
+        self, before: Document, edited: Document, now: Document
+    ) -> None:
         """A three-way merge applies the edit and keeps concurrent changes to other apps."""
         self.assertEqual(merged(before, edited, before), edited)
         self.assertEqual(merged(before, before, now), now)
@@ -48,7 +50,7 @@ class MergeTests(SynchronousTestCase):
         now = Document(apps={"x": App(port=3000, instances=4), "y": App()})
         self.assertEqual(merged(before, edited, now).apps["x"], App(port=3001, instances=4))
 
-    def test_machines(self) -> None:
+    def test_machine_names_must_be_unique_dns_labels(self) -> None:
         """Machine names must be unique, valid DNS labels."""
         app = App(cwd="/srv", port=3000)
         after = changed_app("x", app, {"machines": "Web1,web2"})

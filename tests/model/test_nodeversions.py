@@ -25,7 +25,7 @@ def chosen(text, today=TODAY):
 
 
 class RangeTests(SynchronousTestCase):
-    def test_best(self):
+    def test_newest_matching_lts_is_chosen_or_else_the_newest_match(self):
         """The newest matching LTS version is chosen, or else the newest match."""
         table = {
             "22": "22.20.0",
@@ -54,7 +54,7 @@ class RangeTests(SynchronousTestCase):
         }
         self.assertEqual({text: chosen(text) for text in table}, table)
 
-    def test_lts(self):
+    def test_release_lines_become_lts_in_their_first_october(self):
         """Even release lines, and all from 27 on, become LTS in their first October."""
         autumn = {major: is_lts(major, date(2026, 11, 1)) for major in (24, 25, 26, 27)}
         self.assertEqual(autumn, {24: True, 25: False, 26: True, 27: False})
@@ -62,7 +62,7 @@ class RangeTests(SynchronousTestCase):
         self.assertTrue(is_lts(27, date(2027, 11, 1)))
         self.assertNotIn((20, 20, 2), parse_range("lts/*", TODAY))  # no longer supported
 
-    def test_refused(self):
+    def test_malformed_and_empty_ranges_are_rejected(self):
         """Malformed ranges are rejected, and the setting also rejects ranges that are empty."""
         for text in ("abc", "22abc", "lts/foo", "20;rm", "20.1.2.3", "9" * 300):
             with self.assertRaises(ValueError, msg=text):
@@ -71,6 +71,5 @@ class RangeTests(SynchronousTestCase):
             with self.assertRaises(ValueError, msg=value):
                 NODE_VERSION.parse(value)
 
-    def test_setting(self):
-        """The setting accepts a plain number and ``system``."""
+    def test_setting_accepts_a_plain_number_and_system(self):
         self.assertEqual([NODE_VERSION.parse(one) for one in (22, "system")], ["22", "system"])

@@ -38,7 +38,7 @@ class KindTests(SynchronousTestCase):
         self.assertIn(problem, error.faults[0].problem)
         self.assertTrue(error.faults[0].allowed)
 
-    def test_routes(self) -> None:
+    def test_route_is_an_app_name_with_options_or_an_object(self) -> None:
         """A route is an app name with optional ``strip`` and ``restore``, or an object."""
         for text in ("api strip", '{"app": "api", "strip": true}', {"app": "api", "strip": True}):
             self.assertEqual(
@@ -54,7 +54,7 @@ class KindTests(SynchronousTestCase):
         self.refused("routes.api", "api", "does not begin with /")
         self.refused("routes", "api", "--set routes./api APP")
 
-    def test_redirects(self) -> None:
+    def test_redirect_source_is_a_path_a_subtree_or_a_host(self) -> None:
         """A redirect's source is a path, a subtree or a host, and its status is optional."""
         for source, target, redirect in (
             ("/old", "/new", Redirect("/new")),
@@ -92,14 +92,14 @@ class KindTests(SynchronousTestCase):
         app = self.set("redirects.www.example.com", "example.com")
         self.assertIn("www.example.com", app.hosts("example.com"))
 
-    def test_rewrites(self) -> None:
+    def test_rewrites_are_parsed_and_unsafe_targets_refused(self) -> None:
         self.assertEqual({"/a/*": "/b/*"}, self.set("rewrites./a/*", "/b/*").rewrites)
         self.assertEqual({"/a": "/b?c=1"}, self.set("rewrites./a", "/b?c=1").rewrites)
         self.refused("rewrites./a/*", "/../b/*", "contains //, /./ or /../")
         self.refused("rewrites./a", "/b/*", "does not end in /*")
         self.refused("rewrites./a", "b", "does not begin with /")
 
-    def test_headers(self) -> None:
+    def test_header_injection_and_reserved_headers_are_rejected(self) -> None:
         """Header injection is rejected, and so are headers that ood sets itself."""
         self.assertEqual(
             {"X-Frame-Options": "DENY"}, self.set("headers.X-Frame-Options", "DENY").headers
@@ -114,7 +114,7 @@ class KindTests(SynchronousTestCase):
         for name in ("Host", "X-Forwarded-For", "X_Forwarded_For", "Forwarded", "Upgrade"):
             self.refused(f"requestHeaders.{name}", "a", "ood sets it itself")
 
-    def test_rules(self) -> None:
+    def test_path_rules_round_trip_as_words_or_json(self) -> None:
         """Path rules can be written as KEY=VALUE words or as JSON, and survive a round trip."""
         for name, text, rule in (
             (
@@ -154,7 +154,7 @@ class KindTests(SynchronousTestCase):
             self.assertNotIn(value, str(error))
             self.assertIn("ood password", str(error))
 
-    def test_networks(self) -> None:
+    def test_networks_are_normalized_and_mistakes_explained(self) -> None:
         self.assertEqual(("10.0.0.0/8", "::1/128"), self.set("deny", "10.0.0.0/8, ::1").deny)
         self.refused("allow", "10.0.0.1/8", "did you mean 10.0.0.0/8?")
         self.refused("allow", "example.com", "neither an address nor a network")
@@ -168,12 +168,12 @@ class KindTests(SynchronousTestCase):
         for text in ("0", "-1", "much", True, 1.5):
             self.refused("bodyLimit", text, "")
 
-    def test_error_pages(self) -> None:
+    def test_error_pages_are_set_only_for_known_statuses(self) -> None:
         pages = {"502": "502.html", "maintenance": "/srv/m.html"}
         self.assertEqual(pages, self.set("errorPages", json.dumps(pages)).error_pages)
         self.refused("errorPages.200", "x.html", "is not one of")
 
-    def test_unset(self) -> None:
+    def test_single_entry_can_be_unset(self) -> None:
         """A single entry can be unset, like an ``env`` variable."""
         app = changed_app("site", BASE, {"headers.A": "1", "headers.B": "2"})
         app = changed_app("site", app, {"headers.A": None})
@@ -214,7 +214,7 @@ class KindTests(SynchronousTestCase):
 
     @given(st.sampled_from(sorted(RULE_KEYS)), st.text(max_size=12) | st.none() | st.integers()
            | st.dictionaries(st.text(max_size=5), st.text(max_size=8) | st.integers()))  # fmt: skip
-    def test_anything(self, key: str, value: Any) -> None:
+    def test_any_input_parses_or_raises_value_error(self, key: str, value: Any) -> None:
         """Any input either parses or raises a ``ValueError`` with a message."""
         try:
             APP_KEYS[key].kind.parse(value)
@@ -231,22 +231,21 @@ class TogetherTests(SynchronousTestCase):
             return {fault.key: str(fault) for fault in error.faults}
         return {}
 
-    def test_routes(self) -> None:
-        """A route must point to another, existing app."""
+    def test_route_must_point_to_another_existing_app(self) -> None:
         site = changed_app("site", BASE, {"routes./api": "api", "routes./me": "site"})
         api = App(cwd="/", port=3002)
         self.assertEqual({"apps.site.routes./me"}, set(self.faults(site=site, api=api)))
         faults = self.faults(site=site)
         self.assertIn("there is no app api", faults["apps.site.routes./api"])
 
-    def test_handoff(self) -> None:
+    def test_forced_handoff_is_refused_with_the_rules_that_prevent_it(self) -> None:
         """``handoff: guard`` is refused with the names of the rules that prevent it."""
         site = changed_app("site", BASE, {"handoff": "guard", "rateLimit": "5", "allow": "::/0"})
         self.assertIn("allow, rateLimit", self.faults(site=site)["apps.site.handoff"])
         for handoff in ("auto", "never"):
             self.assertEqual({}, self.faults(site=changed_app("site", site, {"handoff": handoff})))
 
-    def test_passthrough(self) -> None:
+    def test_passthrough_conflicts_with_rules_that_need_the_request(self) -> None:
         """TLS passthrough conflicts with rules that need to see the request."""
         site = changed_app("site", BASE, {"tls": "passthrough", "headers.A": "b"})
         self.assertIn("headers", self.faults(site=site)["apps.site.tls"])
@@ -265,7 +264,7 @@ class TogetherTests(SynchronousTestCase):
         self.assertIn("names eve, who has no password", faults["apps.site.rules./a"])
         self.assertIn("without a rateLimit", faults["apps.site.rules./b"])
 
-    def test_keys(self) -> None:
+    def test_keys_that_force_proxying_are_known_and_listed(self) -> None:
         """Keys that force proxying are known keys, and ``proxied_because`` lists those in use."""
         self.assertLess(len(RULE_KEYS), len(RULE_FIELDS))
         self.assertLessEqual(
@@ -275,7 +274,7 @@ class TogetherTests(SynchronousTestCase):
         site = changed_app("site", BASE, {"headers.A": "1", "errorPages.502": "x"})
         self.assertEqual(("headers",), site.proxied_because())
 
-    def test_settings(self) -> None:
+    def test_global_rules_can_be_set_and_unset(self) -> None:
         settings = changed_settings(Document().settings, {"trustedProxies": "10.0.0.0/8"})
         self.assertEqual(("10.0.0.0/8",), settings.trusted_proxies)
         settings = changed_settings(settings, {"errorPages.404": "/srv/404.html"})

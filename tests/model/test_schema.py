@@ -35,7 +35,7 @@ def keys_of(error):
 class Units(SynchronousTestCase):
     """Durations and sizes."""
 
-    def test_durations(self):
+    def test_bare_duration_means_milliseconds_and_every_unit_is_parsed(self):
         """Every unit is parsed, and a bare number means milliseconds."""
         for text, milliseconds in (
             ("10", 10), ("10ms", 10), ("10s", 10_000), ("1.5m", 90_000), ("2 h", 7_200_000),
@@ -50,7 +50,7 @@ class Units(SynchronousTestCase):
         """Formatting and parsing a duration is lossless."""
         self.assertEqual(parse_duration_ms(format_duration_ms(milliseconds)), milliseconds)
 
-    def test_sizes(self):
+    def test_size_units_are_powers_of_1024(self):
         """Size units are powers of 1024, as usual for memory limits."""
         self.assertEqual(parse_size_bytes("300M"), 300 << 20)
         self.assertEqual(parse_size_bytes("64KiB"), 64 << 10)
@@ -105,7 +105,7 @@ class Faults(SynchronousTestCase):
         )
         self.assertIn("did you mean apiPort?", str(error))
 
-    def test_together(self):
+    def test_two_apps_cannot_share_a_port_a_host_or_the_default(self):
         """Two apps can't share a port or a host, or both be the default."""
         app = {"cwd": "/srv"}
         error = self.assertRaises(
@@ -124,7 +124,7 @@ class Faults(SynchronousTestCase):
             {"apps.b.port", "apps.b.domains", "apps.b.default", "apps.c.port"},
         )
 
-    def test_circle(self):
+    def test_dependency_cycles_are_reported(self):
         """Dependency cycles are reported, and a dependency on a missing app is allowed."""
         plain = {
             "a": {"dependsOn": ["b", "gone"]},
@@ -141,7 +141,7 @@ class Faults(SynchronousTestCase):
         apps["c"].pop("dependsOn")
         check_document({"apps": apps})
 
-    def test_calendar(self):
+    def test_cron_expression_must_match_a_date_that_exists(self):
         """A cron expression must be valid and match a date that exists."""
         app = check_app("x", {"cwd": "/srv", "port": 3001, "cronRestart": " 0  4 * * 1-5 "})
         self.assertEqual(app.cron_restart, "0 4 * * 1-5")
@@ -149,13 +149,12 @@ class Faults(SynchronousTestCase):
             with self.assertRaises(InvalidError):
                 check_app("x", {"cwd": "/srv", "port": 3001, "cronRestart": wrong})
 
-    def test_newer_schema(self):
+    def test_newer_document_is_rejected_for_its_schema_version(self):
         """A document from a newer ood is rejected for its schema version, not its unknown keys."""
         error = self.assertRaises(InvalidError, check_document, {"schema": 2, "new": 1})
         self.assertEqual(keys_of(error), {"schema"})
 
-    def test_deep_nesting(self):
-        """Excessively nested JSON is an ordinary validation error."""
+    def test_excessive_nesting_is_an_ordinary_validation_error(self):
         for key, text in (("args", "[" * 100_000), ("env", '{"a":' * 100_000)):
             plain = {"cwd": "/srv", "port": 3001, key: text}
             error = self.assertRaises(InvalidError, check_app, "x", plain)
@@ -186,8 +185,7 @@ class Faults(SynchronousTestCase):
 class CommandLine(SynchronousTestCase):
     """Values given as strings, as ``ood config --set`` passes them."""
 
-    def test_texts(self):
-        """Each value type parses its usual text form."""
+    def test_each_value_type_parses_its_usual_text_form(self):
         app = App(cwd="/srv", port=3001, env={"OLD": "1"})
         changed = changed_app(
             "x",
@@ -209,7 +207,7 @@ class CommandLine(SynchronousTestCase):
         self.assertEqual(changed.instances, "max")
         self.assertEqual(changed.env, {"NEW": "a=b"})
 
-    def test_unset(self):
+    def test_unsetting_an_unknown_key_is_an_error(self):
         """Unsetting an unknown key is an error. Unsetting a missing entry is not."""
         app = App(cwd="/srv", port=3001)
         with self.assertRaises(InvalidError) as caught:
@@ -225,7 +223,7 @@ class CommandLine(SynchronousTestCase):
     def test_scale_by_no_number(self):
         self.assertRaises(InvalidError, scaled, App(cwd="/srv", port=3001), "+²")
 
-    def test_international_name(self):
+    def test_international_names_are_converted_to_punycode(self):
         """Internationalized domain names are converted to Punycode, as browsers do."""
         app = check_app("x", {"cwd": "/srv", "port": 1, "domains": ["Bücher.example"]})
         self.assertEqual(app.domains, ("xn--bcher-kva.example",))
@@ -240,7 +238,7 @@ class CommandLine(SynchronousTestCase):
             with self.assertRaises(InvalidError):
                 check_app("x", {"cwd": "/srv", "port": 1, "domains": [wrong]})
 
-    def test_hosts(self):
+    def test_app_serves_its_local_name_and_its_own_host_name(self):
         """Every app serves NAME.localhost, and an app named like a host also serves that host."""
         app = App(cwd="/srv", port=3001, domains=("www.a.example",))
         self.assertEqual(
@@ -248,7 +246,7 @@ class CommandLine(SynchronousTestCase):
         )
         self.assertEqual(app.hosts("shop"), ("www.a.example", "shop.localhost"))
 
-    def test_free_port(self):
+    def test_first_unused_and_acceptable_port_is_chosen(self):
         """``free_port`` returns the first port that no app uses and the predicate accepts."""
         document = Document(apps={"x": App(cwd="/srv", port=3001)})
         self.assertEqual(free_port(document), 3002)
@@ -262,7 +260,7 @@ SERVICE = {"host": "10.0.0.1", "port": 80, "servers": [{"host": "10.0.1.1", "por
 class Services(SynchronousTestCase):
     """The balancer's services in the document."""
 
-    def test_read_back(self):
+    def test_services_round_trip_without_their_defaults(self):
         """Only non-default values are written, and services survive a round trip."""
         document = check_document({"services": [SERVICE]})
         written = json.loads(msgspec.json.encode(document))
@@ -274,7 +272,7 @@ class Services(SynchronousTestCase):
         document = check_document({"services": [{**SERVICE, **more, "servers": [server]}]})
         self.assertEqual(check_document(json.loads(msgspec.json.encode(document))), document)
 
-    def test_every_fault(self):
+    def test_service_faults_are_reported_with_their_full_path(self):
         """Service faults have their full path and are reported with the document's other faults."""
         wrong = {"host": "x", "port": 0, "servers": [{"host": "10.0.1.1", "port": "http"}]}
         plain = {"settings": {"apiPort": 0}, "services": [SERVICE, wrong]}

@@ -21,7 +21,7 @@ def read(**files: Any) -> SiteFile:
 
 
 class SiteFileTests(TestCase):
-    def test_where(self) -> None:
+    def test_ood_json_takes_precedence_over_package_json(self) -> None:
         """ood.json takes precedence over the ``ood`` key of package.json, and both are optional."""
         package = {"name": "shop", "ood": {"instances": 2}}
         self.assertEqual(read(), SiteFile())
@@ -31,7 +31,7 @@ class SiteFileTests(TestCase):
         both = read(package_json=package, ood_json={"killTimeout": "10s"})
         self.assertEqual((both.name, both.config), ("ood.json", {"killTimeout": 10_000}))
 
-    def test_faults(self) -> None:
+    def test_all_faults_are_reported_with_file_and_line(self) -> None:
         """All faults are reported at once, with file and line."""
         for text, words in (
             (
@@ -47,7 +47,7 @@ class SiteFileTests(TestCase):
             for one in words:
                 self.assertIn(one, caught.exception.message)
 
-    def test_beyond_the_site(self) -> None:
+    def test_keys_that_reach_beyond_the_site_are_ignored(self) -> None:
         """Keys that would give the developer access beyond the site are ignored with a note."""
         for key, value in (
             ("user", "root"),
@@ -83,7 +83,7 @@ class SiteFileTests(TestCase):
                 found = read_site_file(app, {"ood.json": json.dumps(values)}.get)
                 self.assertEqual({}, found.config, values)
 
-    def test_exported(self) -> None:
+    def test_export_can_be_read_back_and_omits_secrets(self) -> None:
         """An export can be read back, and omits secrets and machine-specific settings."""
         env = {"NODE_ENV": "production", "API_TOKEN": "x", "DB": "postgres://me:pw@db/shop"}
         values = {"port": 3001, "user": "ood-shop", "source": "/x", "script": "a.js", "env": env}

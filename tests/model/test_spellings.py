@@ -114,22 +114,21 @@ NO_NAMES = (
 
 
 class SpellingTests(SynchronousTestCase):
-    def test_read(self) -> None:
-        """Unambiguous spellings are accepted."""
+    def test_unambiguous_spellings_are_accepted(self) -> None:
         for key, text, wanted in READ:
             with self.subTest(f"{key} {text}"):
                 app = changed_app("site", APP, {key: text})
                 field = "".join(f"_{c.lower()}" if c.isupper() else c for c in key)
                 self.assertEqual(getattr(app, field), wanted)
 
-    def test_refused(self) -> None:
+    def test_ambiguous_and_invalid_spellings_are_rejected(self) -> None:
         """Ambiguous and invalid spellings are rejected with the reason."""
         for key, text, words in REFUSED:
             with self.subTest(f"{key} {text}"):
                 error = self.assertRaises(InvalidError, changed_app, "site", APP, {key: text})
                 self.assertIn(words, error.faults[0].problem)
 
-    def test_networks(self) -> None:
+    def test_networks_are_normalized_to_cidr(self) -> None:
         """Netmasks, ranges and IPv4-mapped addresses are normalized to CIDR networks."""
         for text, wanted in NETWORKS:
             with self.subTest(str(text)):
@@ -137,7 +136,7 @@ class SpellingTests(SynchronousTestCase):
                 self.assertEqual(app.deny, wanted)
                 self.assertEqual(changed_app("site", APP, {"deny": wanted}).deny, wanted)
 
-    def test_no_networks(self) -> None:
+    def test_invalid_and_misleading_networks_are_rejected(self) -> None:
         """Invalid networks, and those that would match too much or too little, are rejected."""
         for text, words in NO_NETWORKS:
             with self.subTest(str(text)):
@@ -151,14 +150,13 @@ class SpellingTests(SynchronousTestCase):
             self.assertFalse(AccessRules((), deny).allows("127.0.0.1"), text)
             self.assertFalse(AccessRules((), deny).allows("::ffff:127.0.0.1"), text)
 
-    def test_upstreams(self) -> None:
+    def test_bracketed_ipv6_address_is_not_taken_for_a_json_list(self) -> None:
         """A bracketed IPv6 address is distinguished from a JSON list."""
         for text in ("[::1]:11620", '["[::1]:11620"]', "http://[::1]:11620/"):
             (found,) = changed_app("site", REMOTE, {"upstreams": text}).upstreams
             self.assertEqual(found.address, "[::1]:11620")
 
-    def test_names(self) -> None:
-        """App names are normalized like host names."""
+    def test_app_names_are_normalized_like_host_names(self) -> None:
         for text, wanted in NAMES:
             self.assertEqual(parse_app_name(text), wanted)
             plain = {"apps": {text: {"cwd": "/srv", "port": 3001}}}
@@ -167,8 +165,7 @@ class SpellingTests(SynchronousTestCase):
             error = self.assertRaises(ValueError, parse_app_name, text)
             self.assertIn(words, str(error))
 
-    def test_same_name(self) -> None:
-        """Two spellings of the same app name conflict."""
+    def test_two_spellings_of_the_same_app_name_conflict(self) -> None:
         plain = {name: {"cwd": "/srv", "port": 3001} for name in ("a.example", "A.example")}
         error = self.assertRaises(InvalidError, check_document, {"apps": plain})
         self.assertIn("is the same as the existing app a.example", str(error))

@@ -9,8 +9,7 @@ from ood.model.upstreams import UPSTREAMS, Tls, Upstream, parse_address, unverif
 
 
 class AddressTests(SynchronousTestCase):
-    def test_forms(self) -> None:
-        """Every spelling of an address is normalized to one canonical form."""
+    def test_every_spelling_of_an_address_has_one_canonical_form(self) -> None:
         for text, written in {
             "http://10.0.0.5:8080": "10.0.0.5:8080",
             "http://10.0.0.5:8080/": "10.0.0.5:8080",
@@ -29,8 +28,7 @@ class AddressTests(SynchronousTestCase):
             self.assertEqual(written, str(parse_address(text)), text)
             self.assertEqual(written, str(parse_address(written)))
 
-    def test_refused(self) -> None:
-        """Invalid addresses are rejected with the reason."""
+    def test_invalid_addresses_are_rejected_with_the_reason(self) -> None:
         for text, problem in {
             "ftp://10.0.0.5": "https://",
             "https://http://10.0.0.5": "must begin with",
@@ -51,8 +49,7 @@ class AddressTests(SynchronousTestCase):
 
 
 class UpstreamsTests(SynchronousTestCase):
-    def test_forms(self) -> None:
-        """The text, list and object forms are equivalent."""
+    def test_text_list_and_object_forms_are_equivalent(self) -> None:
         wanted = (Upstream("10.0.0.5:8080", 3), Upstream("unix:/x", backup=True))
         for value in (
             "10.0.0.5:8080 weight=3, unix:/x backup",
@@ -61,8 +58,7 @@ class UpstreamsTests(SynchronousTestCase):
         ):
             self.assertEqual(wanted, UPSTREAMS.parse(value))
 
-    def test_refused(self) -> None:
-        """Invalid lists are rejected with the reason."""
+    def test_invalid_lists_are_rejected_with_the_reason(self) -> None:
         for value, problem in (
             (["a:1", "http://a:1"], "twice"),
             (["a:1 backup"], "backup servers"),
@@ -78,8 +74,7 @@ class UpstreamsTests(SynchronousTestCase):
         ):
             self.assertIn(problem, str(self.assertRaises(ValueError, UPSTREAMS.parse, value)))
 
-    def test_host(self) -> None:
-        """An upstream can have its own Host header."""
+    def test_upstream_can_have_its_own_host_header(self) -> None:
         for value in (
             "https://a host=B.example:8443",
             [{"address": "https://a", "host": "b.example:8443"}],
@@ -92,7 +87,7 @@ class UpstreamsTests(SynchronousTestCase):
 
 
 class TlsTests(SynchronousTestCase):
-    def test_forms(self) -> None:
+    def test_tls_options_are_the_same_in_text_and_object_form(self) -> None:
         """TLS options are the same in text and object form, and defaults are not stored."""
         words = "serverName=API.example caFile=/ca certFile=/cert keyFile=/key"
         plain = {
@@ -111,13 +106,13 @@ class TlsTests(SynchronousTestCase):
         self.assertEqual({"address": "https://api.example:443", "verify": False}, to_plain(found))
         self.assertEqual(("https://api.example:443",), unverified([found]))
 
-    def test_plain(self) -> None:
+    def test_no_tls_is_used_without_https(self) -> None:
         """Without https:// there is no TLS, and default TLS options are tolerated."""
         (found,) = UPSTREAMS.parse([{"address": "http://a", "verify": True, "caFile": ""}])
         self.assertIsNone(found.tls())
         self.assertEqual({"address": "a:80"}, to_plain(found))
 
-    def test_names(self) -> None:
+    def test_certificate_is_checked_against_host_or_server_name(self) -> None:
         """The certificate is checked against the host or serverName, which can be an IP address."""
         for value, name in {
             "https://Api.example": "api.example",
@@ -128,8 +123,7 @@ class TlsTests(SynchronousTestCase):
             (found,) = UPSTREAMS.parse([value])
             self.assertEqual(name, found.tls().server_name)
 
-    def test_refused(self) -> None:
-        """Invalid or contradictory TLS options are rejected with the reason."""
+    def test_invalid_or_contradictory_tls_options_are_rejected(self) -> None:
         for value, problem in (
             ("http://a caFile=/ca", "requires an https:// address"),
             ("a:1 verify=false", "requires an https:// address"),
@@ -152,15 +146,14 @@ class TypeTests(SynchronousTestCase):
         error = self.assertRaises(InvalidError, check_app, "x", {"port": 3001, **values})
         return [f"{fault.key}: {fault.problem}" for fault in error.faults]
 
-    def test_proxy(self) -> None:
-        """A proxy app needs upstreams and no directory."""
+    def test_proxy_app_needs_upstreams_and_no_directory(self) -> None:
         app = check_app("x", {"port": 3001, "type": "proxy", "upstreams": "a:1, b:2"})
         self.assertEqual(("a:1", "b:2"), tuple(one.address for one in app.upstreams))
         self.assertEqual(app, check_app("x", to_plain(app)))
         (fault,) = self.faults(type="proxy")
         self.assertIn("upstreams: is missing", fault)
 
-    def test_no_program(self) -> None:
+    def test_proxy_app_rejects_process_settings(self) -> None:
         """A proxy app rejects process settings but accepts health checks and stickiness."""
         there = {"type": "proxy", "upstreams": ["a:1"]}
         values = {
@@ -173,8 +166,7 @@ class TypeTests(SynchronousTestCase):
         asked = {"healthPath": "/ok", "healthTimeout": "2s", "sticky": "ip", "dependsOn": ["y"]}
         check_app("x", {"port": 3001, **there, **asked})
 
-    def test_node(self) -> None:
-        """A Node app needs a directory and can't have upstreams."""
+    def test_node_app_needs_a_directory_and_cannot_have_upstreams(self) -> None:
         self.assertEqual(["cwd: is missing"], self.faults())
         self.assertEqual(["cwd: is missing"], self.faults(type="node", script="x.js"))
         (fault,) = self.faults(cwd="/srv", upstreams=["a:1"])

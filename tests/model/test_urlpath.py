@@ -21,7 +21,7 @@ targets = st.lists(
 
 
 class ReadTargetTests(SynchronousTestCase):
-    def test_exact(self) -> None:
+    def test_equivalent_paths_are_normalized_to_the_same_form(self) -> None:
         """Paths that are equivalent under RFC 3986 are normalized to the same form."""
         for target, exact in (
             (b"/", b"/"),
@@ -40,7 +40,7 @@ class ReadTargetTests(SynchronousTestCase):
         ):
             self.assertEqual(exact, read_target(target).exact, target)
 
-    def test_the_rest(self) -> None:
+    def test_query_and_fragment_are_not_part_of_the_path(self) -> None:
         """The query and the fragment, which some parsers strip, are not part of the path."""
         for target, exact, rest in (
             (b"/a?b=/../c", b"/a", b"?b=/../c"),
@@ -50,7 +50,7 @@ class ReadTargetTests(SynchronousTestCase):
             path = read_target(target)
             self.assertEqual((exact, rest), (path.exact, path.rest))
 
-    def test_sent(self) -> None:
+    def test_app_gets_the_path_with_only_dot_segments_resolved(self) -> None:
         """The app gets the path unchanged, except that dot segments are resolved."""
         for target, sent in (
             (b"/img//https://x/y.png", b"/img//https://x/y.png"),
@@ -63,7 +63,7 @@ class ReadTargetTests(SynchronousTestCase):
         ):
             self.assertEqual(sent, read_target(target).sent)
 
-    def test_hidden_dots(self) -> None:
+    def test_malformed_escapes_and_hidden_dot_segments_are_rejected(self) -> None:
         """Malformed escapes, and ``..`` segments that only some parsers would see, are rejected."""
         for target in (
             b"/a/..%2fb", b"/a/%2e.%2F", b"/a%5c..%5cb", b"/a/..\\b", b"/x/%", b"/x/%4",
@@ -122,7 +122,7 @@ class ReadTargetTests(SynchronousTestCase):
         self.assertEqual(readings_of(path.sent), path.readings)
 
     @given(targets)
-    def test_nothing_climbs(self, target: bytes) -> None:
+    def test_no_form_of_an_accepted_path_climbs(self, target: bytes) -> None:
         """No form of an accepted path contains ``..``, and normalization is idempotent."""
         try:
             path = read_target(target)
@@ -135,12 +135,12 @@ class ReadTargetTests(SynchronousTestCase):
 
 
 class ParsePathTests(SynchronousTestCase):
-    def test_spellings(self) -> None:
+    def test_configured_paths_are_encoded_and_normalized(self) -> None:
         """Configured paths are percent-encoded and normalized."""
         self.assertEqual("/caf%C3%A9", parse_path("/café"))
         self.assertEqual("/a%20b", parse_path("/a b"))
         self.assertEqual("/a", parse_path("/%61"))
 
-    def test_refused(self) -> None:
+    def test_relative_and_ambiguous_paths_are_rejected(self) -> None:
         for text in ("", "a", "/a?b", "/a#b", "/a\\b", "/a//b", "/a/../b", "/%zz"):
             self.assertRaises(ValueError, parse_path, text)
