@@ -17,7 +17,7 @@ class SiftedTests(SynchronousTestCase):
         self.reader, self.writer = os.pipe()
         self.addCleanup(os.close, self.reader)
 
-    def test_descriptors(self) -> None:
+    def test_data_is_read_and_attached_descriptors_are_closed(self) -> None:
         """The data is read, and attached descriptors are closed by ood rather than the kernel."""
         ours = as_bytes_only(self.ours)
         self.addCleanup(ours.close)
@@ -26,7 +26,7 @@ class SiftedTests(SynchronousTestCase):
         self.assertEqual(ours.recv(100), b"some")
         self.assertEqual(os.read(self.reader, 1), b"")
 
-    def test_only_bytes(self) -> None:
+    def test_descriptors_are_refused_or_discarded(self) -> None:
         """Descriptors are either refused by the kernel or discarded on receipt."""
         ours = refuse_descriptors(self.ours)
         self.addCleanup(ours.close)

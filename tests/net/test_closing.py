@@ -85,8 +85,7 @@ class HeldTests(SynchronousTestCase):
         self.assertEqual(os.read(reader, 1), b"")
         os.close(reader)
 
-    def test_held_once(self) -> None:
-        """``held`` returns an already held socket unchanged."""
+    def test_socket_that_is_already_held_is_returned_unchanged(self) -> None:
         ours, theirs = socket.socketpair()
         theirs.close()
         sock = held(ours)

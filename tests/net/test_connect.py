@@ -14,7 +14,7 @@ from tests.support.ipv6 import has_ipv6
 
 
 class LocalTests(SynchronousTestCase):
-    def test_either_address(self) -> None:
+    def test_program_is_reached_on_either_loopback_address(self) -> None:
         """A program on localhost is reached on either the IPv4 or the IPv6 loopback address."""
         addresses = [(socket.AF_INET, LOOPBACK)]
         addresses += [(socket.AF_INET6, LOOPBACK_6)] if has_ipv6() else []
@@ -30,7 +30,7 @@ class LocalTests(SynchronousTestCase):
                 with sock:
                     self.assertEqual(address, sock.getpeername()[0])
 
-    def test_another_user(self) -> None:
+    def test_another_user_on_the_port_gets_no_connections(self) -> None:
         """A different user who listens on a dead program's port doesn't get its connections."""
         if not owners_supported():
             self.skipTest("this kernel doesn't tell who listens")
@@ -49,8 +49,7 @@ class LocalTests(SynchronousTestCase):
                 error = refused.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
             self.assertEqual(error, errno.ECONNREFUSED)
 
-    def test_nobody(self) -> None:
-        """A failed connection attempt leaves its error in SO_ERROR for the caller."""
+    def test_failed_attempt_leaves_its_error_for_the_caller(self) -> None:
         with socket.socket() as unused:
             unused.bind((LOOPBACK, 0))
             sock = connect_local(unused.getsockname()[1])

@@ -28,7 +28,7 @@ class Response:
 
 
 class UrlTests(SynchronousTestCase):
-    def test_escaping(self) -> None:
+    def test_host_names_and_paths_are_encoded_but_addresses_are_not(self) -> None:
         """IPv4 and IPv6 addresses are unchanged; host names and paths are encoded."""
         for url, escaped in (
             ("https://[fd00::1]:2018/ä?b=c", "https://[fd00::1]:2018/%C3%A4?b=c"),
@@ -42,7 +42,7 @@ class BodyTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.response = Response()
 
-    def test_whole(self) -> None:
+    def test_body_up_to_the_limit_is_returned_when_complete(self) -> None:
         whole = Deferred.fromCoroutine(whole_body(self.response, 100))
         self.response.body.dataReceived(b"x" * 99)
         self.response.body.dataReceived(b"y")
@@ -50,20 +50,19 @@ class BodyTests(SynchronousTestCase):
         self.response.end(ResponseDone())
         self.assertEqual(self.successResultOf(whole), b"x" * 99 + b"y")
 
-    def test_endless(self) -> None:
-        """A body over the limit fails and its connection is closed."""
+    def test_body_over_the_limit_fails_and_closes_its_connection(self) -> None:
         whole = Deferred.fromCoroutine(whole_body(self.response, 100))
         self.response.body.dataReceived(b"x" * 101)
         self.failureResultOf(whole, TooLongError)
         self.assertTrue(self.response.transport.disconnecting)
 
-    def test_broken_off(self) -> None:
+    def test_lost_connection_fails_the_body(self) -> None:
         whole = Deferred.fromCoroutine(whole_body(self.response, 100))
         self.response.body.dataReceived(b"x")
         self.response.end(ConnectionLost())
         self.failureResultOf(whole, ConnectionLost)
 
-    def test_slow_receiver(self) -> None:
+    def test_transport_is_paused_while_the_receiver_is_busy(self) -> None:
         """While the receiver is busy, the transport is paused and later pieces are queued."""
         pieces, busy = [], [Deferred(), None]
 

@@ -49,7 +49,7 @@ class LinkTests(TestCase):
         while len(self.came) + len(self.ended) < count:
             await deferLater(reactor, 0.01, lambda: None)
 
-    async def test_order(self) -> None:
+    async def test_messages_arrive_in_order_with_their_sockets(self) -> None:
         """Small messages and a multi-megabyte one arrive in order, each with its own socket."""
         for number in range(40):
             here, there = socket.socketpair()
@@ -69,7 +69,7 @@ class LinkTests(TestCase):
             with sock:
                 self.assertEqual(sock.recv(10), b"%d" % number)
 
-    async def test_nonsense(self) -> None:
+    async def test_invalid_message_closes_both_ends(self) -> None:
         """An invalid message closes the receiving end of the link, and then the sending end."""
         self.service.send(m.Done(1))  # type: ignore[arg-type] - only edges send this
         await self.until(2)
@@ -84,7 +84,7 @@ class LinkTests(TestCase):
         self.assertEqual(self.came, [(m.Pause(1), None)])
         self.assertEqual(len(self.flushLoggedErrors(ValueError)), 1)
 
-    async def test_failed_send(self) -> None:
+    async def test_sender_learns_of_a_closed_link_after_the_last_messages(self) -> None:
         """A sender learns of a closed link only later, after the other end's last messages."""
         here, there = socket.socketpair()
         service, edge = self.end(here, m.FROM_EDGE, "service"), self.end(there, m.TO_EDGE, "edge")
@@ -96,8 +96,7 @@ class LinkTests(TestCase):
         await self.until(2)
         self.assertEqual((self.came, self.ended), ([(m.Done(1), None)], ["service"]))
 
-    async def test_full_queue(self) -> None:
-        """The link is lost if the other end falls too far behind."""
+    async def test_link_is_lost_if_the_other_end_falls_too_far_behind(self) -> None:
         self.patch(link, "QUEUE_MESSAGES_MAX", 2)
         here, there = socket.socketpair()
         self.addCleanup(there.close)

@@ -11,13 +11,13 @@ from tests.support.ipv6 import has_ipv6
 
 
 class BindTests(SynchronousTestCase):
-    def test_listens(self) -> None:
+    def test_clients_can_connect_as_soon_as_the_socket_is_bound(self) -> None:
         """Clients can connect to a bound socket before anything else is started."""
         with bind("127.0.0.1", 0, what="test") as sock, socket.socket() as client:
             client.connect(sock.getsockname())
             self.assertFalse(sock.getblocking())
 
-    def test_both_families(self) -> None:
+    def test_public_port_listens_on_ipv4_and_ipv6(self) -> None:
         """A public port listens on IPv4 and, if available, on IPv6."""
         sockets = bind_public(0, what="test")
         self.addCleanup(lambda: [sock.close() for sock in sockets])
@@ -31,7 +31,7 @@ class BindTests(SynchronousTestCase):
             with socket.create_connection(("::1", port)):
                 pass
 
-    def test_occupied(self) -> None:
+    def test_error_names_the_process_that_holds_the_port(self) -> None:
         """The error names the port, the process that holds it, and the remedy."""
         with bind("127.0.0.1", 0, what="test") as taken:
             port = taken.getsockname()[1]
@@ -53,15 +53,14 @@ class BindTests(SynchronousTestCase):
         error = self.assertRaises(StartupError, bind, "203.0.113.1", 0, what="HTTP")
         self.assertIn("can't listen on 203.0.113.1:0", str(error))
 
-    def test_early(self) -> None:
+    def test_early_socket_is_bound_before_its_address_is_configured(self) -> None:
         """An ``early`` socket can be bound during boot, before its address is configured."""
         addresses = ["192.0.2.1", *(["2001:db8::1"] if has_ipv6() else [])]
         for address in addresses:
             with bind(address, 0, what="members", early=True) as sock:
                 self.assertEqual(sock.getsockname()[0], address)
 
-    def test_privileged(self) -> None:
-        """An unprivileged user gets a clear error for a low port."""
+    def test_unprivileged_user_gets_a_clear_error_for_a_low_port(self) -> None:
         if os.geteuid() == 0:
             raise SkipTest("root may")
         error = self.assertRaises(StartupError, bind, "127.0.0.1", 81, what="HTTP")

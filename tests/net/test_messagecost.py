@@ -15,8 +15,7 @@ class MessageCostTests(SynchronousTestCase):
     def add(self, now: float, seconds: float = 0, size: int = 0, descriptors: int = 0) -> str:
         return self.cost.add(now, seconds=seconds, size=size, descriptors=descriptors)
 
-    def test_each(self) -> None:
-        """Time, bytes and descriptors each have a limit."""
+    def test_time_bytes_and_descriptors_each_have_a_limit(self) -> None:
         most = {
             "seconds": messagecost.TIME_SECONDS_MAX,
             "size": messagecost.BYTES_MAX,
@@ -27,8 +26,7 @@ class MessageCostTests(SynchronousTestCase):
             self.assertEqual(self.add(now, **{name: limit}), "")
             self.assertNotEqual(self.add(now, **{name: 1}), "")
 
-    def test_a_window(self) -> None:
-        """Costs from earlier windows don't count."""
+    def test_costs_from_earlier_windows_do_not_count(self) -> None:
         for now in range(0, 100, 5):
             self.assertEqual(self.add(now, seconds=messagecost.TIME_SECONDS_MAX), "")
 

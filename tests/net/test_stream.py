@@ -88,14 +88,14 @@ class StreamTests(SynchronousTestCase):
         while self.stream.backlog <= WRITE_HIGH_BYTES:
             self.stream.write(bytes(100_000))
 
-    def test_at_once(self) -> None:
+    def test_accepted_write_does_not_involve_the_reactor(self) -> None:
         """A write that the kernel accepts at once doesn't involve the reactor."""
         self.stream.write(b"abc")
         self.assertEqual(b"abc", self.peer.recv(9))
         self.assertFalse(self.writing())
         self.assertFalse(self.reading())
 
-    def test_reading(self) -> None:
+    def test_stream_reads_when_resumed_and_reports_eof_once(self) -> None:
         """The stream reads after ``resume_reading`` and reports EOF once."""
         self.stream.resume_reading()
         self.peer.send(b"abc")
@@ -106,7 +106,7 @@ class StreamTests(SynchronousTestCase):
         self.assertEqual([b"abc", "ended"], self.stream.told)
         self.assertFalse(self.reading())
 
-    def test_longer_reads(self) -> None:
+    def test_read_size_grows_in_bulk_and_shrinks_after_a_short_read(self) -> None:
         """The read size grows during a bulk transfer and shrinks after a short read."""
         self.stream.resume_reading()
         self.peer.sendall(bytes(100_000))
@@ -120,7 +120,7 @@ class StreamTests(SynchronousTestCase):
         self.assertEqual([READ_BYTES, 100_000 - READ_BYTES, 1, READ_BYTES], sizes)
         self.assertLess(100_000, READ_BYTES_MAX)
 
-    def test_backlog(self) -> None:
+    def test_unaccepted_data_is_queued_in_order(self) -> None:
         """Data that the kernel doesn't accept is queued in order; ``drained`` follows later."""
         self.stream.write(b"first")
         self.fill()
@@ -142,7 +142,7 @@ class StreamTests(SynchronousTestCase):
         self.assertGreater(before, WRITE_LOW_BYTES)
         self.assertLessEqual(self.stream.backlog, WRITE_LOW_BYTES)
 
-    def test_a_file(self) -> None:
+    def test_sending_a_file_never_blocks(self) -> None:
         """Sending a file to a peer that doesn't read never blocks, even on a blocking socket."""
         size = 10 * WRITE_HIGH_BYTES
         self.assertIsNotNone(self.stream.write_file(MemoryFile(size), 0, size))
@@ -158,15 +158,14 @@ class StreamTests(SynchronousTestCase):
         self.addCleanup(file.close)
         self.assertIsNone(stream.write_file(file, 0, 1))
 
-    def test_finish(self) -> None:
-        """``finish`` closes the stream once the backlog is sent."""
+    def test_finish_closes_once_the_backlog_is_sent(self) -> None:
         self.fill()
         self.stream.finish()
         self.assertFalse(self.stream.closed)
         self.drain_peer()
         self.assertEqual("gone", self.stream.told[-1])
 
-    def test_end_writing(self) -> None:
+    def test_peer_can_still_send_after_writing_has_ended(self) -> None:
         """After ``end_writing`` the peer gets all data, then EOF, and can still send."""
         self.fill()
         self.stream.end_writing()
@@ -185,8 +184,7 @@ class StreamTests(SynchronousTestCase):
         self.stream.finish()
         self.assertEqual(["gone"], self.stream.told)
 
-    def test_lost(self) -> None:
-        """A lost connection is reported only once."""
+    def test_lost_connection_is_reported_only_once(self) -> None:
         self.stream.resume_reading()
         self.stream.connectionLost(Failure(ConnectionError()))
         self.stream.connectionLost(Failure(ConnectionError()))
@@ -204,7 +202,7 @@ class ConnectingTests(SynchronousTestCase):
         self.addCleanup(stream.close)
         return stream
 
-    def test_established(self) -> None:
+    def test_data_written_while_connecting_is_sent_afterwards(self) -> None:
         """Data written while connecting is sent once the connection is established."""
         with socket.create_server(("127.0.0.1", 0)) as server:
             stream = self.connecting(server.getsockname())
@@ -215,7 +213,7 @@ class ConnectingTests(SynchronousTestCase):
                 self.assertEqual("connected", stream.told[0])
                 self.assertEqual(b"abc", peer.recv(9))
 
-    def test_refused(self) -> None:
+    def test_refused_connection_fails_and_is_gone(self) -> None:
         with socket.create_server(("127.0.0.1", 0)) as server:
             address = server.getsockname()
         stream = self.connecting(address)
@@ -272,8 +270,7 @@ class OwingTests(SynchronousTestCase):
         self.assertIn(self.stream, self.reactor.getReaders())
         self.assertNotIn(self.stream, self.reactor.getWriters())
 
-    def test_paused_meanwhile(self) -> None:
-        """A blocked read is not retried if reading was paused in the meantime."""
+    def test_blocked_read_is_not_retried_once_reading_is_paused(self) -> None:
         self.sock.debt = 1
         self.stream.resume_reading()
         self.stream.doRead()

@@ -40,13 +40,13 @@ class SupervisorTests(SynchronousTestCase):
         }
         return SystemdNotifier(self.environ, PID)
 
-    def test_environment(self) -> None:
+    def test_variables_of_systemd_are_removed_from_the_environment(self) -> None:
         """systemd's variables are removed from the environment, so children don't inherit them."""
         with bind(LOOPBACK, 0, what="test") as sock:
             self.passed(sock).release_unused()
         self.assertEqual(self.environ, {"PATH": "/bin"})
 
-    def test_messages(self) -> None:
+    def test_readiness_and_shutdown_are_reported(self) -> None:
         """Readiness and shutdown are reported in the sd_notify format."""
         known = SystemdNotifier({"NOTIFY_SOCKET": self.systemd.path}, PID)
         known.ready()
@@ -55,7 +55,7 @@ class SupervisorTests(SynchronousTestCase):
         known.stopping(300)  # apps have a longer killTimeout than the unit allows for
         self.assertEqual(self.systemd.hear(), ["STOPPING=1", "EXTEND_TIMEOUT_USEC=300000000"])
 
-    def test_nobody(self) -> None:
+    def test_nothing_happens_without_systemd(self) -> None:
         """Without systemd, or with variables for another process, nothing happens."""
         alone = SystemdNotifier({"LISTEN_PID": "1", "LISTEN_FDS": "2"}, PID)
         alone.ready()
@@ -63,14 +63,13 @@ class SupervisorTests(SynchronousTestCase):
             alone.keep(sock)
         self.assertIsNone(alone.take(LOOPBACK, 80))
 
-    def test_gone(self) -> None:
-        """If systemd doesn't listen, a warning is logged."""
+    def test_warning_is_logged_if_systemd_does_not_listen(self) -> None:
         with capturedLogs() as events:
             SystemdNotifier({"NOTIFY_SOCKET": self.systemd.path + "x"}, PID).ready()
         (event,) = events
         self.assertEqual((event["log_level"], event["state"]), (LogLevel.warn, "READY=1"))
 
-    def test_kept(self) -> None:
+    def test_next_process_reuses_the_stored_sockets(self) -> None:
         """New public sockets go to the descriptor store, and the next process reuses them."""
         known = SystemdNotifier({"NOTIFY_SOCKET": self.systemd.path}, PID)
         before = bind_public(0, what="test", systemd=known)
@@ -91,7 +90,7 @@ class SupervisorTests(SynchronousTestCase):
         for sock in after:
             sock.close()
 
-    def test_other_port(self) -> None:
+    def test_unused_inherited_socket_is_closed_and_removed(self) -> None:
         """An unused inherited socket is closed and removed from the descriptor store."""
         with bind(LOOPBACK, 0, what="test") as sock:
             port = sock.getsockname()[1]
@@ -102,7 +101,7 @@ class SupervisorTests(SynchronousTestCase):
         with socket.socket() as client:
             self.assertNotEqual(client.connect_ex((LOOPBACK, port)), 0)
 
-    def test_strange_descriptors(self) -> None:
+    def test_inherited_descriptor_that_is_no_listener_is_closed(self) -> None:
         """An inherited descriptor that isn't a listening TCP socket is closed."""
         one, other = socket.socketpair()
         with one, other:
