@@ -56,7 +56,7 @@ class ChannelTests(SynchronousTestCase):
         globalLogPublisher.addObserver(observe)
         self.addCleanup(globalLogPublisher.removeObserver, observe)
 
-    def test_tries_again(self) -> None:
+    def test_message_is_retried_with_growing_delays(self) -> None:
         """A message is retried a few times with growing delays, then the next one is sent."""
         self.watch_log()
         self.channel.take(event(1))
@@ -75,7 +75,7 @@ class ChannelTests(SynchronousTestCase):
         self.assertIn("no answer", self.lines[0])
         self.assertNotIn("verysecret", self.lines[0])
 
-    def test_refused(self) -> None:
+    def test_permanent_failure_is_not_retried(self) -> None:
         """A permanent failure is not retried, and its logging is rate-limited."""
         self.watch_log()
         for number in range(3):
@@ -87,7 +87,7 @@ class ChannelTests(SynchronousTestCase):
         self.answer(SendError("status 404", retryable=False))
         self.assertEqual(len(self.lines), 2)
 
-    def test_coalesced(self) -> None:
+    def test_crash_loop_sends_only_two_messages(self) -> None:
         """A crash loop sends two messages: the first event at once, the rest after the window."""
         for number in range(50):
             self.channel.take(event(number))
@@ -97,8 +97,7 @@ class ChannelTests(SynchronousTestCase):
         self.assertEqual([batch.count for batch, _ in self.tries], [1, 49])
         self.answer()
 
-    def test_bounded(self) -> None:
-        """While a target hangs, the queue keeps only the newest messages."""
+    def test_queue_keeps_only_the_newest_messages_while_a_target_hangs(self) -> None:
         for number in range(60 + QUEUE_MAX):
             self.channel.take(event(number, app=str(number)))
             self.clock.advance(60)
@@ -107,12 +106,12 @@ class ChannelTests(SynchronousTestCase):
         sent = [int(batch.event.app) for batch, _ in self.tries]
         self.assertEqual(sent, [0, *range(60, 60 + QUEUE_MAX)])
 
-    def test_not_wanted(self) -> None:
+    def test_unsubscribed_events_are_ignored(self) -> None:
         """Events that the target has not subscribed to are ignored."""
         self.channel.take(event(1, "worker"))
         self.assertEqual(self.tries, [])
 
-    def test_finish(self) -> None:
+    def test_waiting_messages_get_one_last_attempt_at_shutdown(self) -> None:
         """At shutdown, messages awaiting their window or a retry get one last attempt."""
         self.channel.take(event(1))
         self.answer(SendError("no answer", retryable=True))
@@ -169,7 +168,7 @@ class NotifierTests(SynchronousTestCase):
         self.assertEqual((len(self.posts), len(self.programs)), (1, 2))
         self.stop()
 
-    def test_statuses(self) -> None:
+    def test_only_5xx_and_429_responses_are_retryable(self) -> None:
         """5xx and 429 responses are retryable; other failures are not."""
         for status, retryable in ((500, True), (429, True), (404, False), (302, False)):
             sent = self.begin()
@@ -192,7 +191,7 @@ class NotifierTests(SynchronousTestCase):
         self.clock.advance(POST_SECONDS)
         self.assertIn("no response within", str(self.failureResultOf(sent, SendError).value))
 
-    def test_silent_server(self) -> None:
+    def test_silent_server_is_reported_as_a_timeout(self) -> None:
         """A server that accepts the connection and never responds is reported as a timeout."""
         reactor = MemoryReactorClock()
         post = senders.web_post(reactor)
@@ -206,7 +205,7 @@ class NotifierTests(SynchronousTestCase):
         self.clock.advance(POST_SECONDS)
         self.assertIn("no response within", str(self.failureResultOf(sent, SendError).value))
 
-    def test_test(self) -> None:
+    def test_trial_notifies_every_target_and_reports_without_secrets(self) -> None:
         """A test notifies every target immediately and reports the results without secrets."""
         self.fault = "exited with status 1"
         self.converge(TARGET, NotifyTarget(command=("/bin/page",), events=("errored",)))
@@ -217,8 +216,7 @@ class NotifierTests(SynchronousTestCase):
         self.assertNotIn("verysecret", results[0].target)
         self.stop()
 
-    def test_end(self) -> None:
-        """Shutdown waits for pending notifications, up to a timeout."""
+    def test_shutdown_waits_for_pending_notifications_up_to_a_timeout(self) -> None:
         self.converge(TARGET)
         self.events.publish("death", "x died", "x")
         self.events.publish("death", "x died again", "x")

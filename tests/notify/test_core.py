@@ -49,14 +49,13 @@ class CoalesceTests(SynchronousTestCase):
         one.take(event(6))
         self.assertEqual(one.ready(10.0 + 3 * WINDOW_SECONDS)[0].count, 1, "after a rest, at once")
 
-    def test_apart(self) -> None:
-        """Events of another app or kind are not delayed."""
+    def test_events_of_another_app_or_kind_are_not_delayed(self) -> None:
         one = Coalescer()
         for number, (app, kind) in enumerate((("a", "death"), ("b", "death"), ("a", "errored"))):
             one.take(event(number, kind, app))
             self.assertEqual(len(one.ready(0.0)), 1)
 
-    def test_last_state(self) -> None:
+    def test_last_message_about_a_flapping_app_tells_its_state(self) -> None:
         """The last message about an app that fails and recovers repeatedly tells its state."""
         for kinds in (("errored", "recovered"), ("recovered", "errored")):
             one, sent = Coalescer(), []
@@ -67,7 +66,7 @@ class CoalesceTests(SynchronousTestCase):
                 sent += one.ready(due)
             self.assertEqual([batch.event.id for batch in sent], [0, 1, 3, 4])
 
-    def test_hour(self) -> None:
+    def test_messages_over_the_hourly_limit_are_held(self) -> None:
         """Messages over the hourly limit are held until the limit allows them."""
         one = Coalescer()
         for number in range(MESSAGES_PER_HOUR_MAX + 5):
@@ -77,8 +76,7 @@ class CoalesceTests(SynchronousTestCase):
         self.assertEqual(len(one.ready(HOUR_SECONDS)), 5)
         self.assertIsNone(one.due(HOUR_SECONDS))
 
-    def test_rest(self) -> None:
-        """Flushing returns all pending events."""
+    def test_flushing_returns_all_pending_events(self) -> None:
         one = Coalescer()
         one.take(event(1))
         one.ready(0.0)
@@ -103,7 +101,7 @@ class CoalesceTests(SynchronousTestCase):
         told += sum(batch.count for batch in one.flush())
         self.assertEqual(told, sum(count for count, _, _ in steps))
 
-    def test_bounded(self) -> None:
+    def test_memory_is_bounded_and_every_event_is_still_counted(self) -> None:
         """Memory is bounded for any number of apps, and every event is still counted."""
         one = Coalescer()
         for number in range(KEYS_MAX + 50):
@@ -115,7 +113,7 @@ class CoalesceTests(SynchronousTestCase):
 
 
 class MessageTests(SynchronousTestCase):
-    def test_wants(self) -> None:
+    def test_target_gets_actionable_events_or_those_it_lists(self) -> None:
         """By default a target gets actionable events; otherwise only those it lists."""
         plain = NotifyTarget(webhook=HOOK)
         for kind in DEFAULT_EVENTS:
@@ -132,7 +130,7 @@ class MessageTests(SynchronousTestCase):
         self.assertFalse(message.wants(some, event(app="shop")))
         self.assertTrue(message.wants(some, event(kind="errored", app="shop")))
 
-    def test_chat(self) -> None:
+    def test_chat_messages_are_escaped_and_limited_in_length(self) -> None:
         """Chat messages escape Slack's control characters, ping nobody, and are length-limited."""
         one = Event(id=1, time="t", kind="death", app="x", text="<!channel> & @everyone" * 200)
         body = message.chat(Notification(one), "host")
@@ -142,8 +140,7 @@ class MessageTests(SynchronousTestCase):
         self.assertEqual(body["event"]["kind"], "death")
         json.dumps(body)
 
-    def test_count(self) -> None:
-        """A message that covers several events gives their count."""
+    def test_message_that_covers_several_events_gives_their_count(self) -> None:
         batch = Notification(event(5), 4, "2026-01-01T00:00:02.000Z")
         text = "[h] site death (4 such events since 2026-01-01T00:00:02.000Z)"
         self.assertEqual(message.sentence(batch, "h"), text)
@@ -151,7 +148,7 @@ class MessageTests(SynchronousTestCase):
         self.assertEqual(environment["OOD_EVENT_COUNT"], "4")
         self.assertEqual(environment["OOD_EVENT_KIND"], "death")
 
-    def test_no_nul(self) -> None:
+    def test_nul_bytes_are_dropped(self) -> None:
         """NUL bytes are dropped, since environment variables can't hold them."""
         one = Event(id=1, time="t", kind="death", app="x", text="a\0b")
         self.assertEqual(message.environment(Notification(one), "h")["OOD_EVENT_TEXT"], "ab")
@@ -163,7 +160,7 @@ class SettingTests(SynchronousTestCase):
     def parsed(self, value: Any) -> tuple[NotifyTarget, ...]:
         return check_settings({"notify": value}).notify
 
-    def test_right(self) -> None:
+    def test_setting_accepts_a_list_or_a_single_object(self) -> None:
         """The setting accepts a list or a single object, parsed or as JSON text."""
         hook = {"webhook": HOOK, "events": ["death"], "apps": ["site"]}
         run = {"command": ["/bin/page", "a b"]}
@@ -176,8 +173,7 @@ class SettingTests(SynchronousTestCase):
         self.assertEqual(self.parsed(json.dumps(run)), expected[1:])
         self.assertEqual(self.parsed([]), ())
 
-    def test_wrong(self) -> None:
-        """An invalid value is rejected with a reason that does not echo the URL."""
+    def test_invalid_value_is_rejected_without_echoing_the_url(self) -> None:
         for value, why in (
             ("[", "not valid JSON"),
             (3, "not a list"),
@@ -195,7 +191,7 @@ class SettingTests(SynchronousTestCase):
             self.assertIn(why, str(error), value)
             self.assertNotIn("verysecret", str(error))
 
-    def test_masked(self) -> None:
+    def test_masked_url_reveals_only_the_host_and_can_be_sent_back(self) -> None:
         """A masked URL reveals only the host, and resolves to the stored URL when sent back."""
         self.assertRegex(
             mask("https://u:pw@h.example:8443/a?b#c"), r"^https://h\.example:8443/\*\*\*#"
