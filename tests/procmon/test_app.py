@@ -17,7 +17,7 @@ from tests.procmon.machine import ContainerTestCase, Node
 
 
 class LifeTests(ContainerTestCase):
-    def test_start(self) -> None:
+    def test_app_is_settled_when_every_worker_listens(self) -> None:
         """An app is settled when every worker listens, not before."""
         self.converge(instances=2)
         settled = self.container.settled()
@@ -32,7 +32,7 @@ class LifeTests(ContainerTestCase):
         instances = [node.env["NODE_APP_INSTANCE"] for node in self.machine.nodes]
         self.assertEqual(instances, ["0", "1"])
 
-    def test_wait_ready(self) -> None:
+    def test_worker_with_wait_ready_is_online_only_once_ready(self) -> None:
         """With waitReady, a listening worker isn't online until it sends "ready"."""
         self.converge(wait_ready=True)
         (node,) = self.machine.nodes
@@ -43,7 +43,7 @@ class LifeTests(ContainerTestCase):
         self.machine.pump()
         self.assertEqual(self.states(), ["online"])
 
-    def test_stop(self) -> None:
+    def test_stop_settles_once_the_workers_have_exited(self) -> None:
         """A stop asks the workers to disconnect and settles once they have exited."""
         (node,) = self.start()
         self.converge(running=False)
@@ -70,7 +70,7 @@ class LifeTests(ContainerTestCase):
         self.clock.pump([0, OUTPUT_FLUSH_SECONDS])
         self.assertIn("exited with status 3", self.failureResultOf(settled).value.message)
 
-    def test_late(self) -> None:
+    def test_worker_that_does_not_listen_in_time_is_restarted(self) -> None:
         """A worker that doesn't listen in time is stopped, and restarted after a delay."""
         self.converge(listen_timeout=5000)
         settled = self.container.settled()
@@ -81,7 +81,7 @@ class LifeTests(ContainerTestCase):
         self.clock.advance(1)
         self.assertEqual(len(self.machine.nodes), 2)
 
-    def test_scale(self) -> None:
+    def test_scaling_down_drains_the_newest_workers(self) -> None:
         """Scaling down drains the newest workers and leaves the others alone."""
         nodes = self.start(3)
         self.converge(instances=1)
@@ -93,7 +93,7 @@ class LifeTests(ContainerTestCase):
         asked = [node.heard[-1].get("act") == "disconnect" for node in nodes]
         self.assertEqual(asked, [False, True, True])
 
-    def test_depends_on(self) -> None:
+    def test_only_the_first_worker_waits_for_dependencies(self) -> None:
         """The first worker waits for the app's dependencies; its replacements don't."""
         self.dependencies.append("api")
         self.converge()
@@ -122,8 +122,7 @@ class LifeTests(ContainerTestCase):
         self.clock.pump([1] * int(DEPENDENCIES_SECONDS))
         self.assertEqual(len(self.machine.nodes), 1)
 
-    def test_changed_settings(self) -> None:
-        """Only changes to settings that workers run with make them stale."""
+    def test_only_changes_to_their_own_settings_make_workers_stale(self) -> None:
         self.start()
         (worker,) = self.container.launcher.workers
         self.converge(domains=("a.example",), kill_timeout=5)
@@ -161,7 +160,7 @@ class DeathTests(ContainerTestCase):
         self.machine.pump()
         self.successResultOf(self.container.settled())
 
-    def test_errored(self) -> None:
+    def test_worker_is_errored_after_max_restarts_and_still_retried(self) -> None:
         """After maxRestarts the worker is errored, and retried forever at the maximum delay."""
         self.converge(max_restarts=3)
         for _ in range(3):
@@ -208,7 +207,7 @@ class DeathTests(ContainerTestCase):
         self.machine.pump()
         self.successResultOf(waiting)
 
-    def test_long_pauses(self) -> None:
+    def test_requests_do_not_wait_when_the_next_start_is_far_off(self) -> None:
         """Requests don't wait when the next start is far off or will never happen."""
         (node,) = self.start()
         self.converge(restart_delay=60_000)
@@ -222,7 +221,7 @@ class DeathTests(ContainerTestCase):
         refused = self.failureResultOf(self.available()).value
         self.assertEqual(refused.retry_seconds, 0)
 
-    def test_reason(self) -> None:
+    def test_exit_reason_is_shown_until_a_worker_is_online(self) -> None:
         """The last exit reason is shown until a worker is online, even while the next one boots."""
         self.converge()
         self.machine.nodes[-1].exit(3)
@@ -239,7 +238,7 @@ class DeathTests(ContainerTestCase):
         (worker,) = self.container.status().workers
         self.assertEqual((worker.state, worker.reason), ("online", ""))
 
-    def test_restart_delay(self) -> None:
+    def test_restart_delay_applies_even_to_a_long_running_worker(self) -> None:
         """With restartDelay, even a long-running worker is replaced only after the delay."""
         (node,) = self.start()
         self.converge(restart_delay=3000)
@@ -251,8 +250,7 @@ class DeathTests(ContainerTestCase):
         self.clock.advance(0.1)
         self.assertEqual(len(self.machine.nodes), 2)
 
-    def test_left_stopped(self) -> None:
-        """Without autorestart a worker that exits stays down."""
+    def test_worker_stays_down_without_autorestart(self) -> None:
         (node,) = self.start()
         self.converge(autorestart=False)
         node.exit(0)
@@ -260,7 +258,7 @@ class DeathTests(ContainerTestCase):
         self.assertEqual((self.states(), len(self.machine.nodes)), (["stopped"], 1))
         self.failureResultOf(self.container.settled(), WorkerError)
 
-    def test_retry(self) -> None:
+    def test_explicit_start_reports_the_result_of_a_new_attempt(self) -> None:
         """An explicit start reports the result of a new attempt, not the previous failure."""
         self.converge()
         self.machine.nodes[-1].exit(3)
@@ -324,7 +322,7 @@ class DeathTests(ContainerTestCase):
         self.clock.advance(60)
         self.assertEqual(len(self.machine.nodes), 1)
 
-    def test_cwd_missing(self) -> None:
+    def test_missing_cwd_fails_the_start_with_advice(self) -> None:
         """A missing cwd fails the start with an error that says what to do."""
         self.converge(cwd="/nowhere")
         error = self.failureResultOf(self.container.settled(), WorkerError).value
@@ -335,8 +333,7 @@ class DeathTests(ContainerTestCase):
 class WaitingTests(ContainerTestCase):
     """Requests that wait for a worker."""
 
-    def test_available(self) -> None:
-        """A request waits until a worker is online."""
+    def test_request_waits_until_a_worker_is_online(self) -> None:
         self.converge()
         available = self.available()
         self.assertNoResult(available)
@@ -344,7 +341,7 @@ class WaitingTests(ContainerTestCase):
         self.machine.pump()
         self.successResultOf(available)
 
-    def test_patience(self) -> None:
+    def test_waiting_request_times_out_or_is_cancelled(self) -> None:
         """A waiting request times out, and can be cancelled before that."""
         self.converge()
         late, gone = (
@@ -356,8 +353,7 @@ class WaitingTests(ContainerTestCase):
         self.clock.advance(AVAILABLE_SECONDS)
         self.failureResultOf(late, UnavailableError)
 
-    def test_stopped(self) -> None:
-        """Requests don't wait for a stopped app."""
+    def test_requests_do_not_wait_for_a_stopped_app(self) -> None:
         self.converge(running=False)
         self.failureResultOf(self.available(), UnavailableError)
 
@@ -382,7 +378,7 @@ class RefusalTests(ContainerTestCase):
         self.machine.pump()
         return len(messages)
 
-    def test_refusal(self) -> None:
+    def test_refused_connection_goes_to_another_worker(self) -> None:
         """A refused connection goes to another worker, and is closed if all keep refusing it."""
         first, second = self.start(2)
         self.give()
@@ -390,8 +386,7 @@ class RefusalTests(ContainerTestCase):
             self.assertEqual(self.refuse(node), 1)
         self.assertEqual(self.sent.fileno(), -1)
 
-    def test_death(self) -> None:
-        """A connection is closed if its worker dies before acknowledging it."""
+    def test_connection_is_closed_if_its_worker_dies_before_the_ack(self) -> None:
         first, second = self.start(2)
         self.give()
         first.exit(None, 9)

@@ -22,7 +22,7 @@ class TellingTests(RollTestCase):
         self.assertLessEqual({event.app for event in events}, {"app"})
         return [tuple(event.data[key] for key in keys) for event in events]
 
-    def test_life(self) -> None:
+    def test_state_changes_are_published_in_order(self) -> None:
         """A worker's state changes are published in order, with its pid."""
         (node,) = self.start()
         self.converge(running=False)
@@ -33,7 +33,7 @@ class TellingTests(RollTestCase):
         self.assertEqual({pid for (pid,) in self.data("worker", "pid")}, {node.pid})
         self.assertEqual(self.data("death"), [])
 
-    def test_death(self) -> None:
+    def test_death_event_has_exit_status_and_uptime(self) -> None:
         """A death event has the exit status or signal, and the uptime."""
         (node,) = self.start()
         self.clock.advance(2.5)
@@ -68,7 +68,7 @@ class TellingTests(RollTestCase):
         self.clock.advance(60)
         self.assertEqual((len(self.data("errored")), self.data("recovered")), (1, []))
 
-    def test_restart(self) -> None:
+    def test_restart_publishes_its_beginning_progress_and_end(self) -> None:
         """A restart publishes "begun", "progress", and then "ended" or "failed"."""
         old = self.start(2)
         done = self.node_app.roll()

@@ -34,7 +34,7 @@ def cause(**facts: object) -> Cause:
 class CauseTests(SynchronousTestCase):
     """Causes derived from the exit status, the signal and the last output."""
 
-    def test_unsupported_node(self) -> None:
+    def test_native_crash_advises_a_rebuild_with_another_node(self) -> None:
         """After a native crash the advice is to rebuild, with another Node if possible."""
         site = SiteFacts(
             unavailable_node="engines.node: ^22.23.1 is not available", other_node="22"
@@ -67,8 +67,7 @@ class CauseTests(SynchronousTestCase):
         for line in ("0 errors found", "no error here", '{"level":30,"msg":"started"}'):
             self.assertIn("process.exit()", cause(code=1, err=(line,)).text, line)
 
-    def test_tables(self) -> None:
-        """A database schema error is not blamed on unset variables."""
+    def test_schema_error_is_not_blamed_on_unset_variables(self) -> None:
         site = SiteFacts(unset=("PORT_OF_SMTP",))
         for error in (
             "Error: CREATE INDEX a - SQLITE_ERROR: index a already exists",
@@ -78,16 +77,14 @@ class CauseTests(SynchronousTestCase):
             self.assertEqual(found.kind, "tables")
             self.assertNotIn("PORT_OF_SMTP", found.advice)
 
-    def test_unseen(self) -> None:
-        """An exception is reported even when the exit status is unknown."""
+    def test_exception_is_reported_even_without_an_exit_status(self) -> None:
         reason = describe_exit(None, None)
         facts = ExitFacts(app="shop", cwd="/srv/shop", reason=reason)
         self.assertEqual(explain(facts).kind, "unseen")
         thrown = explain(replace(facts, err=UNCAUGHT.splitlines()))
         self.assertEqual(thrown.error, cause(code=1, err=UNCAUGHT.splitlines()).error)
 
-    def test_stderr(self) -> None:
-        """Without the guard an exception is read from stderr."""
+    def test_exception_is_read_from_stderr_without_the_guard(self) -> None:
         found = cause(code=1, err=UNCAUGHT.splitlines())
         self.assertEqual(found.kind, "exception")
         self.assertEqual(found.error, "TypeError: no price at /srv/shop/server.js:3:11")
@@ -98,7 +95,7 @@ class CauseTests(SynchronousTestCase):
         found = cause(code=1, err=UNCAUGHT.splitlines(), thrown=thrown)
         self.assertEqual(found.error, "Error: really this at /srv/shop/a.js:1:2")
 
-    def test_elsewhere(self) -> None:
+    def test_program_that_picks_another_port_is_advised_handoff_never(self) -> None:
         """``serve`` picks another port when ood holds its own, so the advice is "handoff never"."""
         reason = "did not listen on a port within 30 s"
         log = (" INFO  Accepting connections at http://localhost:42649",)
@@ -107,7 +104,7 @@ class CauseTests(SynchronousTestCase):
         own = replace(facts, site=SiteFacts(handed=False))
         self.assertNotIn("handoff", explain(own).advice)
 
-    def test_refused(self) -> None:
+    def test_failed_release_advises_a_redeploy(self) -> None:
         """For a failed release the advice is to redeploy, since a restart would run the old one."""
         unset = ["DATABASE_URL is not set"]
         self.assertIn("VALUE && ood restart shop", cause(code=1, err=unset).advice)
@@ -117,13 +114,13 @@ class CauseTests(SynchronousTestCase):
         self.assertIn("/srv/shop", cause(code=1, err=missing).advice)
         self.assertNotIn("/srv/shop", cause(code=1, err=missing, refused=True).advice)
 
-    def test_logged(self) -> None:
+    def test_logged_error_is_not_blamed_for_a_kill_or_clean_exit(self) -> None:
         """A logged error is not blamed when the worker was killed or exited with status 0."""
         self.assertEqual(cause(code=0, err=UNCAUGHT.splitlines()).error, "")
         killed = cause(signal="SIGTERM", err=UNCAUGHT.splitlines())
         self.assertEqual((killed.kind, killed.error), ("killed", ""))
 
-    def test_codes(self) -> None:
+    def test_known_error_codes_are_explained(self) -> None:
         """Known error codes are explained, with advice specific to the app."""
         for message, code, kind, about in (
             ("listen EADDRINUSE: address already in use :::80", "", "address-in-use", ":::80"),
@@ -145,7 +142,7 @@ class CauseTests(SynchronousTestCase):
         refused = Thrown("Error", "connect ECONNREFUSED 127.0.0.1:27017", "ECONNREFUSED")
         self.assertIn("MongoDB: start it, or install it", cause(code=1, thrown=refused).advice)
 
-    def test_database(self) -> None:
+    def test_database_advice_has_the_command_to_run(self) -> None:
         """Advice for a database error has the command to run, with the names from the error."""
         for line, kind, command in (
             ('error: password authentication failed for user "wiki js"', "database-login",
@@ -162,7 +159,7 @@ class CauseTests(SynchronousTestCase):
             self.assertEqual(found.kind, kind)
             self.assertIn(command, found.advice)
 
-    def test_unreadable(self) -> None:
+    def test_syntax_error_is_reported_with_its_location(self) -> None:
         """A syntax error is reported with its location, and distinguished from invalid JSON."""
         lines = ("/srv/shop/app.js:3", "res.send('ok') );", "", "SyntaxError: Unexpected token ')'")
         found = cause(code=1, err=lines)
@@ -171,14 +168,14 @@ class CauseTests(SynchronousTestCase):
         data = cause(code=1, err=["SyntaxError: Unexpected end of JSON input"])
         self.assertEqual(data.kind, "json")
 
-    def test_news(self) -> None:
+    def test_detail_is_what_the_cause_adds_to_the_exit_status(self) -> None:
         """The detail is what the cause adds to the exit status, if anything."""
         missing = cause(code=1, err=["Error: Cannot find module 'moment'"])
         self.assertEqual(missing.detail, "a file or package that it loads is missing: moment")
         self.assertEqual(cause(code=1, err=["Error: no price"]).detail, "Error: no price")
         self.assertEqual((cause(code=1).detail, cause(signal="SIGKILL").detail), ("", ""))
 
-    def test_signals(self) -> None:
+    def test_fatal_signals_map_to_distinct_causes(self) -> None:
         """Fatal signals map to distinct causes. Signals that ood sends never get here."""
         heap = "FATAL ERROR: Reached heap limit Allocation failed - JavaScript heap out of memory"
         for signal, oom, err, kind in (
@@ -191,7 +188,7 @@ class CauseTests(SynchronousTestCase):
         ):
             self.assertEqual(cause(signal=signal, oom_killed=oom, err=err).kind, kind, signal)
 
-    def test_statuses(self) -> None:
+    def test_known_exit_statuses_are_explained(self) -> None:
         """Exit statuses with a known meaning are explained; others are reported as they are."""
         kinds = {code: cause(code=code).kind for code in (0, 13, 42, 127, 137)}
         expected = {0: "ended", 13: "unsettled", 42: "exit", 127: "no-command", 137: "killed"}
@@ -213,7 +210,7 @@ class CauseTests(SynchronousTestCase):
             self.assertEqual(found.kind, kind, line)
             self.assertIn(advice, found.advice)
 
-    def test_usage(self) -> None:
+    def test_program_that_prints_its_usage_is_advised_to_get_arguments(self) -> None:
         """A program that prints its usage is advised to get arguments, not a schedule."""
         for line in (
             "Usage: serve [options]",
@@ -237,7 +234,7 @@ class CauseTests(SynchronousTestCase):
         for line in ("memory usage: 30 MB", "see --help", "listens"):
             self.assertEqual(cause(code=0, log=[line]).kind, "ended", line)
 
-    def test_by_ood(self) -> None:
+    def test_failures_that_ood_detects_itself_are_explained(self) -> None:
         """Failures that ood detects itself (hung, not listening, not ready) are explained."""
         self.assertEqual(cause(hung=True).kind, "hang")
         silent = ExitFacts("a", "/", "did not listen on a port within 3 s")
@@ -266,8 +263,9 @@ class CauseTests(SynchronousTestCase):
         self.assertEqual(explain(unready).kind, "unready")
 
     @given(st.integers(0, 255), st.lists(st.text()), st.text(), st.text())
-    def test_anything(self, code: int, err: list[str], name: str, stack: str) -> None:
-        """Arbitrary output yields an error text of bounded length."""
+    def test_arbitrary_output_yields_a_text_of_bounded_length(
+        self, code: int, err: list[str], name: str, stack: str
+    ) -> None:
         found = cause(code=code, err=err, thrown=Thrown(name, name * 100, name, stack))
         self.assertLess(len(found.error), 500 + 2 * len(stack) + len(name) + 100)
 
@@ -275,30 +273,29 @@ class CauseTests(SynchronousTestCase):
 class LastWordsTests(SynchronousTestCase):
     """The report file that a dying process leaves."""
 
-    def test_object(self) -> None:
-        """The JSON format has the exception and the requests."""
+    def test_json_format_has_the_exception_and_the_requests(self) -> None:
         content = {"error": {"name": "E", "more": 1}, "requests": [["GET", "/a?b=c", 12.5]]}
         words = parse(json.dumps(content).encode())
         self.assertEqual(words.thrown, Thrown("E"))
         self.assertEqual(words.requests, (RequestInFlight(method="GET", path="/a", age_ms=12),))
 
-    def test_slots(self) -> None:
+    def test_free_slots_are_skipped(self) -> None:
         """The slot format has requests in fixed-size slots; free slots are skipped."""
         slots = [b"GET /a\n", b"\0ET /gone\n", b"", b"POST /b\nrest of an older one\n"]
         words = parse(b"".join(one.ljust(SLOT_BYTES, b"\0") for one in slots))
         self.assertEqual([one.path for one in words.requests], ["/a", "/b"])
 
     @given(st.binary(max_size=2000))
-    def test_nonsense(self, content: bytes) -> None:
+    def test_arbitrary_content_parses_without_error(self, content: bytes) -> None:
         """Arbitrary content parses without error, since the app can write to the file."""
         parse(b"{" + content)
         self.assertLessEqual(len(parse(content).requests), 32)
 
-    def test_wrong_values(self) -> None:
+    def test_value_of_the_wrong_type_discards_the_whole_report(self) -> None:
         """A value of the wrong type discards the whole report without raising."""
         self.assertEqual(parse(b'{"requests":[["GET",1,2]]}'), NOTHING)
 
-    def test_masked(self) -> None:
+    def test_masking_keeps_the_route_and_removes_possible_secrets(self) -> None:
         """Masking keeps the route and removes anything that may be a secret."""
         for path, shown in (
             ("/reports/2026?key=1", "/reports/2026"),
@@ -326,31 +323,30 @@ class PatternTests(SynchronousTestCase):
         self.assertEqual(pattern([death("/b")]), "")
         self.assertEqual(pattern([]), "")
 
-    def test_numbers(self) -> None:
+    def test_paths_that_differ_only_in_an_id_count_as_one_route(self) -> None:
         """Paths that differ only in a numeric id count as the same route."""
         row = [death("/user/1"), death("/user/22"), death("/user/1")]
         self.assertEqual(pattern(row), "GET /user/* was in progress in the last 3 crashes")
 
-    def test_exact(self) -> None:
+    def test_exact_path_is_preferred_to_a_wildcard(self) -> None:
         """An exact path common to all deaths is preferred to a wildcard."""
         self.assertIn("GET /user/1 was", pattern([death("/user/1"), death("/user/1", "/user/2")]))
 
-    def test_streams(self) -> None:
+    def test_long_lived_request_is_suspected_only_if_the_worker_hung(self) -> None:
         """A long-lived request such as an event stream is suspected only if the worker hung."""
         row = [death("/events", age=60_000)] * 3
         self.assertEqual(pattern(row), "")
         hung = [death("/regex", age=60_000, cause="hang")] * 2
         self.assertIn("GET /regex", pattern(hung))
 
-    def test_too_many(self) -> None:
-        """No request is suspected when too many are common to all deaths."""
+    def test_no_request_is_suspected_when_too_many_are_common(self) -> None:
         self.assertEqual(pattern([death("/a", "/b", "/c", "/d")] * 5), "")
 
 
 class GrowthTests(SynchronousTestCase):
     """A worker's memory growth."""
 
-    def test_line(self) -> None:
+    def test_growth_rate_is_the_slope_through_noisy_samples(self) -> None:
         """The growth rate is the slope of a line fitted through noisy samples."""
         growth = Growth()
         for second in range(0, 100, 5):
@@ -358,15 +354,14 @@ class GrowthTests(SynchronousTestCase):
         self.assertAlmostEqual(growth.per_minute() or 0, 420, 1)
         self.assertEqual(growth.last, 1000 + 7 * 95)
 
-    def test_short(self) -> None:
-        """Too short a history gives no growth rate."""
+    def test_short_history_gives_no_growth_rate(self) -> None:
         growth = Growth()
         self.assertEqual((growth.last, growth.per_minute()), (0, None))
         for at in (0, 1, 2):
             growth.add(at, at)
         self.assertIsNone(growth.per_minute())
 
-    def test_bounded(self) -> None:
+    def test_only_the_last_few_minutes_count(self) -> None:
         """Only the last few minutes count, so growth during startup is forgotten."""
         growth = Growth()
         for look in range(1000):

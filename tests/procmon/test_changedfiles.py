@@ -12,7 +12,7 @@ from ood.procmon.rolling.trust import changed_since
 
 
 class ChangedFilesTests(SynchronousTestCase):
-    def test_changes(self) -> None:
+    def test_changes_to_code_count_but_logs_and_git_do_not(self) -> None:
         """A change to code counts regardless of its mtime; changes to logs and .git don't."""
         top = Path(self.mktemp())
         for name in ("lib/a.js", "node_modules/express/index.js", ".git/HEAD", "logs/app.log"):

@@ -17,8 +17,9 @@ class LinesTests(SynchronousTestCase):
     """Splitting a stream into lines."""
 
     @given(st.lists(st.binary(max_size=9).filter(lambda line: b"\n" not in line)), st.data())
-    def test_any_cut(self, lines: list[bytes], data: st.DataObject) -> None:
-        """The lines are the same however the stream is chunked."""
+    def test_lines_are_the_same_however_the_stream_is_chunked(
+        self, lines: list[bytes], data: st.DataObject
+    ) -> None:
         stream = b"".join(line + b"\n" for line in lines)
         found: list[bytes] = []
         splitter = Lines(100)
@@ -29,8 +30,7 @@ class LinesTests(SynchronousTestCase):
         self.assertEqual(found, lines)
         self.assertFalse(splitter.partial)
 
-    def test_too_long(self) -> None:
-        """An unterminated line is refused as soon as it exceeds the limit."""
+    def test_line_is_refused_as_soon_as_it_exceeds_the_limit(self) -> None:
         splitter = Lines(10)
         splitter.feed(b"x" * 10)
         self.assertRaises(TooLongError, splitter.feed, b"x")
@@ -49,8 +49,7 @@ class LinesTests(SynchronousTestCase):
 class JoinTests(SynchronousTestCase):
     """The messages of the join protocol."""
 
-    def test_kinds(self) -> None:
-        """Each message type is decoded with its values."""
+    def test_each_message_type_is_decoded_with_its_values(self) -> None:
         said = {
             b'{"ood":"hello","v":1,"token":"t","pid":5,"node":"v20"}': join.Hello(1, "t", 5, "v20"),
             b'{"ood":"listening","id":63,"port":80,"host":null,"tls":true,"http":false}': (
@@ -69,7 +68,7 @@ class JoinTests(SynchronousTestCase):
         for line, message in said.items():
             self.assertEqual(join.decode(line), message)
 
-    def test_unknown_kind(self) -> None:
+    def test_unknown_message_type_is_ignored(self) -> None:
         """An unknown message type, as from a later version, is ignored."""
         self.assertIsNone(join.decode(b'{"ood":"poem","text":"..."}'))
 
@@ -95,15 +94,14 @@ class JoinTests(SynchronousTestCase):
             self.assertRaises(InvalidMessageError, join.decode, line)
 
     @given(st.binary(max_size=200) | st.text(max_size=200).map(lambda text: text.encode()))
-    def test_anything(self, line: bytes) -> None:
+    def test_arbitrary_bytes_raise_only_invalid_message_error(self, line: bytes) -> None:
         """Decoding arbitrary bytes raises nothing but InvalidMessageError."""
         try:
             join.decode(line)
         except InvalidMessageError:
             return
 
-    def test_hosts(self) -> None:
-        """The hosts message uses the keys that the protocol defines."""
+    def test_hosts_message_uses_the_keys_of_the_protocol(self) -> None:
         line = join.encode_hosts(join.Hosts(("a.b",), ("c.d",), default=True, port=3001))
         self.assertTrue(line.endswith(b"\n"))
         expected = {"ood": "hosts", "own": ["a.b"], "foreign": ["c.d"], "default": True}
@@ -121,7 +119,7 @@ class JoinTests(SynchronousTestCase):
         self.assertLess(len(line), MESSAGE_BYTES_MAX)
         self.assertTrue(json.loads(line)["every"])
 
-    def test_connection(self) -> None:
+    def test_two_bytes_of_a_handoff_name_the_server(self) -> None:
         """The two bytes of a hand-off name the server."""
         self.assertEqual(connection(0), b"C@")
         self.assertEqual(connection(63), b"C\x7f")
@@ -140,18 +138,16 @@ class ClusterTests(SynchronousTestCase):
         assert isinstance(message, node_ipc.Query)
         return message
 
-    def test_listen(self) -> None:
+    def test_reply_to_listen_has_the_requested_port(self) -> None:
         """The reply to listen() has the requested port; otherwise Node reports EADDRINUSE."""
         answer = json.loads(node_ipc.listen_reply(self.query(), 9, None))
         self.assertEqual((answer["ack"], answer["errno"], answer["seq"]), (1, 0, 9))
         self.assertEqual(answer["sockname"], {"address": "::", "family": "IPv6", "port": 3000})
 
-    def test_error(self) -> None:
-        """An errno is sent as a negative number."""
+    def test_errno_is_sent_as_a_negative_number(self) -> None:
         self.assertEqual(json.loads(node_ipc.error_reply(self.query(), 1, 98))["errno"], -98)
 
-    def test_user_messages(self) -> None:
-        """The app's own messages are distinguished from protocol messages."""
+    def test_app_messages_are_distinguished_from_protocol_messages(self) -> None:
         self.assertEqual(node_ipc.decode(b'"ready"'), node_ipc.User("ready"))
         self.assertEqual(node_ipc.decode(b'{"cmd":"mine"}'), node_ipc.User({"cmd": "mine"}))
         self.assertEqual(
@@ -165,8 +161,7 @@ class ClusterTests(SynchronousTestCase):
             st.text() | st.integers() | st.none(),
         )
     )
-    def test_strange_values(self, values: dict[str, object]) -> None:
-        """Fields of any type are decoded without error."""
+    def test_fields_of_any_type_are_decoded_without_error(self, values: dict[str, object]) -> None:
         for act in ("queryServer", "listening", "close", "exitedAfterDisconnect"):
             plain = {"act": act, **values, "cmd": "NODE_CLUSTER"}
             message = node_ipc.decode(json.dumps(plain).encode())
@@ -184,14 +179,14 @@ class RestartTests(SynchronousTestCase):
         death = restart.Exit(started=100, was_online=more.get("was_online", True))
         return restart.decide(history, death, 100 + uptime, self.LIMITS, 0.5)
 
-    def test_ran_long(self) -> None:
+    def test_worker_that_ran_long_is_replaced_at_once(self) -> None:
         """A worker that ran longer than minUptime is replaced at once, whatever its history."""
         decision = self.die(restart.RestartHistory(early_deaths=3), 1.0)
         self.assertEqual((decision.delay, decision.history.early_deaths), (0, 0))
         decision = self.die(restart.RestartHistory(early_deaths=3, short_runs=3), 20.0)
         self.assertEqual((decision.delay, decision.history), (0, restart.RestartHistory()))
 
-    def test_loop(self) -> None:
+    def test_worker_that_keeps_dying_is_errored_until_it_runs_longer(self) -> None:
         """A worker that keeps dying after a few seconds is errored until it runs for longer."""
         history = restart.RestartHistory()
         seen = []
@@ -201,12 +196,12 @@ class RestartTests(SynchronousTestCase):
             seen.append(decision.state)
         self.assertEqual(seen, [*["launching"] * 3, "errored", "errored", "launching"])
 
-    def test_never_answered(self) -> None:
+    def test_worker_that_never_came_online_counts_as_an_early_death(self) -> None:
         """A worker that never came online counts as an early death, however long it ran."""
         decision = self.die(restart.RestartHistory(), 500, was_online=False)
         self.assertEqual(decision.history.early_deaths, 1)
 
-    def test_series(self) -> None:
+    def test_delay_doubles_up_to_the_cap(self) -> None:
         """The delay doubles until the worker is errored; retries then continue at the cap."""
         history = restart.RestartHistory()
         seen = []
@@ -217,15 +212,16 @@ class RestartTests(SynchronousTestCase):
         waiting = [("waiting-restart", delay) for delay in (0.1, 0.2, 0.4)]
         self.assertEqual(seen, [*waiting, *[("errored", 15.0)] * 3])
 
-    def test_left_stopped(self) -> None:
-        """Without autorestart the worker stays down."""
+    def test_worker_stays_down_without_autorestart(self) -> None:
         death = restart.Exit(0, was_online=True)
         limits = restart.Limits(autorestart=False)
         decision = restart.decide(restart.RestartHistory(), death, 99, limits, 0.5)
         self.assertEqual((decision.delay, decision.state), (None, "stopped"))
 
     @given(st.integers(0, 10_000), st.floats(0, 1), st.floats(0, 604_800))
-    def test_bounds(self, early_deaths: int, jitter: float, first: float) -> None:
+    def test_delay_is_positive_and_never_exceeds_the_cap(
+        self, early_deaths: int, jitter: float, first: float
+    ) -> None:
         """The delay after an early death is positive and never exceeds the cap."""
         limits = restart.Limits(first_delay=first, max_restarts=20_000)
         death = restart.Exit(0, was_online=False)

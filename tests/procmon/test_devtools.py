@@ -55,7 +55,7 @@ class TalkTests(SynchronousTestCase):
         return InspectorSession(4711, UUID)
 
     @given(st.integers(1, 200))
-    def test_pieces(self, size: int) -> None:
+    def test_stack_is_read_however_the_bytes_are_chunked(self, size: int) -> None:
         """The stack is read with its file names, however the bytes are chunked."""
         session = self.session()
         self.assertIn(f"GET /{UUID} HTTP/1.1\r\nHost: 127.0.0.1:4711\r\n".encode(), session.begin())
@@ -70,20 +70,19 @@ class TalkTests(SynchronousTestCase):
         self.assertEqual([one.path for one in session.requests], ["/a"])
         self.assertTrue(session.finished)
 
-    def test_no_guard(self) -> None:
+    def test_session_finishes_with_just_the_stack_without_a_guard(self) -> None:
         """Without a guard to report the requests, the session finishes with just the stack."""
         session = self.session()
         session.feed(UPGRADED + paused(call("f", "1", 0)) + flight(None))
         self.assertTrue(session.finished)
         self.assertEqual(session.requests, ())
 
-    def test_deep(self) -> None:
-        """A very deep stack is cut to its innermost frames."""
+    def test_deep_stack_is_cut_to_its_innermost_frames(self) -> None:
         session = self.session()
         session.feed(UPGRADED + paused(*(call("f", "1", line) for line in range(900))))
         self.assertEqual(session.stack, tuple(f"f (?:{n + 1}:5)" for n in range(FRAMES_MAX)))
 
-    def test_refused(self) -> None:
+    def test_other_protocols_raise_devtools_error(self) -> None:
         """Anything that isn't the inspector protocol raises DevtoolsError."""
         for data in (
             b"HTTP/1.1 400 Bad Request\r\n\r\n",
@@ -98,14 +97,13 @@ class TalkTests(SynchronousTestCase):
                 self.session().feed(data)
 
     @given(st.lists(st.binary(max_size=300)))
-    def test_nonsense(self, pieces: list[bytes]) -> None:
-        """Arbitrary bytes raise nothing but DevtoolsError."""
+    def test_arbitrary_bytes_raise_only_devtools_error(self, pieces: list[bytes]) -> None:
         session = self.session()
         with contextlib.suppress(DevtoolsError):
             for piece in (UPGRADED, *pieces):
                 session.feed(piece)
 
-    def test_listening(self) -> None:
+    def test_last_loopback_address_on_stderr_wins(self) -> None:
         """The inspector's address is read from stderr; the last loopback one wins."""
         lines = [f"Debugger listening on ws://127.0.0.1:{port}/{UUID}" for port in (1, 2)]
         self.assertEqual(listening(["x", *lines, "For help, see"]), (2, UUID))
@@ -115,7 +113,7 @@ class TalkTests(SynchronousTestCase):
 class SilentInspectorTests(SynchronousTestCase):
     """A process that is blocked in a system call never answers."""
 
-    def test_already_open(self) -> None:
+    def test_connection_times_out_after_an_earlier_wait_has_timed_out(self) -> None:
         """The connection times out even if the wait for a new address has timed out before."""
         self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, lambda *_: 0))
         reactor = MemoryReactorClock()
@@ -138,7 +136,7 @@ class OptionTests(SynchronousTestCase):
     def options(self, own: str = "", *, debugged: bool = False) -> str:
         return environment.with_guard(own, "/guard.cjs", debugged=debugged)
 
-    def test_quiet(self) -> None:
+    def test_inspector_address_is_published_only_on_stderr(self) -> None:
         """The inspector's address is published only on stderr, unless the app is being debugged."""
         self.assertIn("--inspect-publish-uid=stderr", self.options("--max-old-space-size=99"))
         self.assertNotIn("publish", self.options("--inspect=9300"))

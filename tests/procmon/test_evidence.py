@@ -42,14 +42,13 @@ class CrashEvidenceTestCase(SynchronousTestCase):
 class TakeTests(CrashEvidenceTestCase):
     """Reading a process's report file."""
 
-    def test_taken(self) -> None:
-        """The report is deleted once it has been read."""
+    def test_report_is_deleted_once_it_has_been_read(self) -> None:
         path = self.leave(7)
         self.assertEqual([one.path for one in take_report(self.directory, 7).requests], ["/left"])
         self.assertFalse(path.exists())
         self.assertEqual(take_report(self.directory, 7), NOTHING)
 
-    def test_links(self) -> None:
+    def test_link_in_place_of_the_report_is_not_read(self) -> None:
         """A symlink or hard link in place of the report is not read."""
         secret = self.leave(1)
         (self.directory / "last-2").symlink_to(secret)
@@ -57,7 +56,7 @@ class TakeTests(CrashEvidenceTestCase):
         self.assertEqual(take_report(self.directory, 2), NOTHING)
         self.assertEqual(take_report(self.directory, 3), NOTHING)
 
-    def test_no_file(self) -> None:
+    def test_fifo_or_directory_is_ignored_without_blocking(self) -> None:
         """A FIFO or directory in place of the report is ignored without blocking."""
         os.mkfifo(self.directory / "last-4")
         (self.directory / "last-5").mkdir()
@@ -88,21 +87,20 @@ class EvidenceTests(CrashEvidenceTestCase):
         )
         self.app = App(cwd="/srv", port=3000, release="r1")
 
-    def test_gone_before(self) -> None:
-        """A process's report counts only if its worker dies soon afterwards."""
+    def test_report_counts_only_if_its_worker_dies_soon_afterwards(self) -> None:
         self.leave(7)
         self.evidence.gone(Member(7))
         self.assertEqual(len(self.evidence.evidence(self.app, []).requests), 1)
         self.clock.advance(6)
         self.assertEqual(self.evidence.evidence(self.app, []).requests, ())
 
-    def test_slow(self) -> None:
+    def test_slow_requests_from_the_last_stats_replace_a_missing_report(self) -> None:
         """Without a report, the slow requests from the last stats are used, with updated ages."""
         endpoint = Member(7, slow=(("GET", "/slow?x", 1500),))
         (request,) = self.evidence.evidence(self.app, [endpoint]).requests
         self.assertEqual((request.path, request.age_ms), ("/slow", 3500))
 
-    def test_rest(self) -> None:
+    def test_evidence_includes_memory_release_and_last_log_lines(self) -> None:
         """The evidence includes memory use and growth, the release and the last log lines."""
         for second in range(0, 60, 5):
             self.clock.advance(5)
@@ -123,8 +121,7 @@ class TailTests(SynchronousTestCase):
 
     REASON = "MongoServerSelectionError: connect ECONNREFUSED 127.0.0.1:27017"
 
-    def test_long_exception(self) -> None:
-        """The exception's message is kept and shown first."""
+    def test_message_of_a_long_exception_is_kept_and_shown_first(self) -> None:
         tail = Tail()
         dump = [f"      servers: {number}," for number in range(200)]
         tail.add("err", ["/srv/driver.js:3", self.REASON, "    at a (/srv/a.js:1:2) {", *dump])
@@ -134,8 +131,7 @@ class TailTests(SynchronousTestCase):
         facts = ExitFacts("shop", "/srv", "", code=1, err=tail.err)
         self.assertEqual(explain(facts).kind, "refused")
 
-    def test_forgotten(self) -> None:
-        """An exception that was only logged is not blamed for a much later exit."""
+    def test_logged_exception_is_not_blamed_for_a_much_later_exit(self) -> None:
         tail = Tail()
         tail.add("err", [self.REASON, "    at a (/srv/a.js:1:2)"])
         tail.add("err", ["going on"])
@@ -157,7 +153,7 @@ class OomTests(CrashEvidenceTestCase):
         self.patch(machine, "OWN_CGROUP", own)
         self.patch(machine, "CGROUPS", self.directory)
 
-    def test_group(self) -> None:
+    def test_count_of_the_own_control_group_is_preferred(self) -> None:
         """The count of ood's own control group is used where there is one."""
         own = self.write("own", "0::/system/ood\n")
         vmstat = self.write("vmstat", "oom_kill 5\n")
@@ -174,8 +170,7 @@ class OomTests(CrashEvidenceTestCase):
         kills.poll()
         self.assertFalse(kills.rose())
 
-    def test_machine(self) -> None:
-        """Without cgroup v2, the machine-wide count is used if there is one."""
+    def test_machine_wide_count_is_used_without_cgroup_v2(self) -> None:
         own = self.write("own", "3:memory:/x\n")
         vmstat = self.write("vmstat", "pgfault 1\noom_kill 5\npgpgin 3\n")
         self.use(vmstat, own)
@@ -196,7 +191,7 @@ class CrashHistoryTests(CrashEvidenceTestCase):
         now = datetime(2026, 1, 2, 3, 4, number, tzinfo=timezone.utc)
         return Death(now, number, 1, "exited with status 1", 2.5, code=1)
 
-    def test_bounded(self) -> None:
+    def test_most_recent_deaths_survive_a_restart(self) -> None:
         """The most recent deaths survive a restart and are listed newest first."""
         deaths = self.kept()
         for number in range(DEATHS_KEPT + 5):
@@ -206,7 +201,7 @@ class CrashHistoryTests(CrashEvidenceTestCase):
         self.assertEqual((listed[0].uptime_ms, listed[0].time), (2500, "2026-01-02T03:04:24.000Z"))
         self.assertEqual([one.name for one in self.directory.rglob("*.json")], ["shop.json"])
 
-    def test_damaged(self) -> None:
+    def test_damaged_file_reads_as_empty_and_is_replaced(self) -> None:
         """A damaged file reads as empty and is replaced at the next death."""
         self.kept().append(self.death())
         path = self.directory / "deaths" / "shop.json"
@@ -217,8 +212,7 @@ class CrashHistoryTests(CrashEvidenceTestCase):
             deaths.append(self.death(3))
             self.assertEqual(len(self.kept().listed().deaths), 1)
 
-    def test_no_room(self) -> None:
-        """Deaths are kept in memory if the file can't be written."""
+    def test_deaths_are_kept_in_memory_if_the_file_cannot_be_written(self) -> None:
         (self.directory / "deaths").write_text("in the way")
         deaths = self.kept()
         deaths.append(self.death())

@@ -59,8 +59,7 @@ class FdChannelTests(SynchronousTestCase):
                 count += 1
         return data, count
 
-    def test_both_ways(self) -> None:
-        """Bytes and a descriptor can be sent and received."""
+    def test_bytes_and_a_descriptor_can_be_sent_and_received(self) -> None:
         self.assertTrue(self.channel.send(b"ab", self.peer.fileno()))
         self.assertEqual(self.take(), (b"ab", 1))
         rights = array.array("i", [self.peer.fileno()])
@@ -85,7 +84,7 @@ class FdChannelTests(SynchronousTestCase):
         self.assertTrue(self.channel.send(b"x", one.fileno()))
         self.assertFalse(os.get_blocking(one.fileno()))
 
-    def test_blocked(self) -> None:
+    def test_messages_are_queued_in_order_up_to_a_limit(self) -> None:
         """While the peer isn't reading, messages are queued in order, up to a limit."""
         if resource.getrlimit(resource.RLIMIT_NOFILE)[0] < QUEUE_MESSAGES_MAX * 2:
             self.skipTest("this user may not open enough files (ulimit -Hn)")
@@ -106,7 +105,7 @@ class FdChannelTests(SynchronousTestCase):
         self.assertEqual(self.blocked, [True, False])
         self.assertNotIn(self.channel, self.reactor.writers)
 
-    def test_close_forgets(self) -> None:
+    def test_closing_also_closes_queued_descriptors(self) -> None:
         """Closing the channel closes queued descriptors and doesn't report a lost connection."""
         before = open_descriptors()
         self.fill()
@@ -116,8 +115,7 @@ class FdChannelTests(SynchronousTestCase):
         self.assertEqual((self.lost, self.reactor.readers, self.reactor.writers), (0, set(), set()))
         self.assertFalse(self.channel.send(b"x"))
 
-    def test_end(self) -> None:
-        """The end of the stream is reported once."""
+    def test_end_of_the_stream_is_reported_once(self) -> None:
         self.peer.close()
         self.channel.doRead()
         self.channel.connectionLost(None)  # type: ignore[arg-type]

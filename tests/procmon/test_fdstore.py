@@ -78,7 +78,7 @@ class FdStoreTests(SynchronousTestCase):
         self.run_directory = Path(tempfile.mkdtemp(prefix="ood-", dir="/tmp"))
         self.addCleanup(rmtree, self.run_directory)
 
-    def test_next_services(self) -> None:
+    def test_each_new_service_gets_the_channel_and_missed_output(self) -> None:
         """Each new service gets the worker's open channel and the output written in between."""
         reader, writer = os.pipe()
         ours, theirs = socket.socketpair()
@@ -173,8 +173,7 @@ class FdStoreTests(SynchronousTestCase):
             for descriptor in (*worker.descriptors(), *worker.unread.values()):
                 os.close(descriptor)
 
-    def test_no_workers(self) -> None:
-        """A store without workers exits and releases its ports."""
+    def test_store_without_workers_exits_and_releases_its_ports(self) -> None:
         store = started()
         with socket.create_server(("127.0.0.1", 0)) as sock:
             store.keep_listening([sock.fileno()])
@@ -185,7 +184,7 @@ class FdStoreTests(SynchronousTestCase):
         with socket.create_server(("127.0.0.1", port)):
             pass
 
-    def test_nobody_comes(self) -> None:
+    def test_workers_are_ended_if_no_service_comes(self) -> None:
         """If no service comes, the worker gets its stop signal and its children are ended too."""
         self.patch(process, "ORPHAN_SECONDS", 0.0)
         with subprocess.Popen(

@@ -31,15 +31,14 @@ class RecordTests(SynchronousTestCase):
         self.directory = Path(self.mktemp())
         self.directory.mkdir()
 
-    def test_kept_paths(self) -> None:
-        """The paths that were recorded earlier stay."""
+    def test_paths_recorded_earlier_stay(self) -> None:
         kept = KeptPaths(self.directory / "beside.json")
         kept.with_new(["var/pads.db"])
         with self.assertRaises(OSError), full_disk():
             kept.with_new(["uploads"])
         self.assertEqual(kept.with_new(()), ("var/pads.db",))
 
-    def test_release(self) -> None:
+    def test_failed_record_of_a_release_leaves_nothing_behind(self) -> None:
         """Nothing is left, and the next attempt to copy a release can record it."""
         files = ReleaseFiles(self.directory)
         files.make_passages("shop")

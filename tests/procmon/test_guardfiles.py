@@ -35,7 +35,7 @@ class Installing(SynchronousTestCase):
         self.assertEqual(self.install(), entry)
         self.assertEqual({path: path.stat().st_ino for path in before}, before)
 
-    def test_older_versions(self):
+    def test_older_files_are_kept_while_workers_may_load_them(self):
         """Older versions' files are kept while workers may still load them."""
         old = self.run_directory / "guard-0123456789ab"
         old.mkdir()

@@ -26,14 +26,14 @@ MIB = 1 << 20
 class HeadroomTests(SynchronousTestCase):
     """Cores limit concurrent starts; memory limits extra workers."""
 
-    def test_limits(self) -> None:
+    def test_starts_are_limited_by_cores_and_free_memory(self) -> None:
         """One start is allowed per core, and extra workers may fill half the free memory."""
         for free, worker, extra in ((2000, 100, 10), (2000, 0, 15), (150, 100, 1), (0, 500, 1)):
             room = headroom(Machine(4, free * MIB), worker * MIB)
             self.assertEqual(room, Headroom(starting=4, extra=extra))
 
     @given(st.integers(0, 64), st.integers(0, 1 << 40), st.integers(0, 1 << 36))
-    def test_never_none(self, count: int, free: int, worker: int) -> None:
+    def test_one_extra_worker_is_always_allowed(self, count: int, free: int, worker: int) -> None:
         """One extra worker is always allowed; more only if they fit in free memory."""
         room = headroom(Machine(count, free), worker)
         self.assertGreaterEqual(min(room.starting, room.extra), 1)
@@ -53,8 +53,7 @@ class MachineTests(TemporaryTestCase):
         self.patch(machine, "CGROUPS", self.directory)
         self.patch(machine, "OWN_CGROUP", own)
 
-    def test_no_limits(self) -> None:
-        """Without limits, the machine's own resources count."""
+    def test_resources_of_the_machine_count_without_limits(self) -> None:
         (self.ood / "memory.max").write_text("max\n")
         (self.ood / "cpu.max").write_text("max 100000\n")
         self.assertEqual(cores(), len(os.sched_getaffinity(0)))
@@ -73,8 +72,7 @@ class MachineTests(TemporaryTestCase):
         (self.ood.parent / "memory.current").write_text(f"{12 * MIB}\n")
         self.assertEqual(free_bytes(), 0)
 
-    def test_no_groups(self) -> None:
-        """Without cgroup v2, no limits apply."""
+    def test_no_limits_apply_without_cgroup_v2(self) -> None:
         self.patch(machine, "OWN_CGROUP", self.directory / "none")
         self.assertEqual(cores(), len(os.sched_getaffinity(0)))
         self.assertGreater(machine.machine().free_bytes, 0)

@@ -41,7 +41,7 @@ class CheckupTests(ContainerTestCase):
         self.machine.pump()
         return asked
 
-    def test_healthy(self) -> None:
+    def test_good_response_puts_the_worker_online(self) -> None:
         """The check uses its own connection, and a good response puts the worker online."""
         node = self.begin()
         self.assertEqual(self.states(), ["launching"])
@@ -50,8 +50,7 @@ class CheckupTests(ContainerTestCase):
         self.assertTrue(asked.startswith(b"GET /up?x=1 HTTP/1.1\r\nHost: app.localhost\r\n"), asked)
         self.assertEqual(self.states(), ["online"])
 
-    def test_settled(self) -> None:
-        """A good response settles the app without any further event."""
+    def test_good_response_settles_the_app_without_further_events(self) -> None:
         node = self.begin()
         settled = self.container.settled()
         self.machine.pump()
@@ -62,8 +61,7 @@ class CheckupTests(ContainerTestCase):
         self.machine.pump()
         self.successResultOf(settled)
 
-    def test_warming_up(self) -> None:
-        """The check is retried after a bad or empty response."""
+    def test_check_is_retried_after_a_bad_or_empty_response(self) -> None:
         node = self.begin()
         for bad in (b"HTTP/1.1 503 Later\r\n\r\n", b"", b"ssh\r\n"):
             self.answer(node, bad)
@@ -72,7 +70,7 @@ class CheckupTests(ContainerTestCase):
         self.answer(node, b"HTTP/1.1 200 OK\r\n\r\n")
         self.assertEqual(self.states(), ["online"])
 
-    def test_never_healthy(self) -> None:
+    def test_worker_that_is_not_healthy_in_time_fails_to_start(self) -> None:
         """A worker that isn't healthy in time fails to start, and the error has its last status."""
         node = self.begin()
         settled = self.container.settled()
@@ -81,7 +79,7 @@ class CheckupTests(ContainerTestCase):
         error = self.failureResultOf(settled, WorkerError).value
         self.assertIn("GET /up?x=1 returned 500 for 5 s", error.message)
 
-    def test_hangs(self) -> None:
+    def test_worker_that_never_responds_fails_to_start(self) -> None:
         """A worker that accepts the check but never responds fails to start."""
         node = self.begin()
         settled = self.container.settled()
@@ -90,8 +88,7 @@ class CheckupTests(ContainerTestCase):
         error = self.failureResultOf(settled, WorkerError).value
         self.assertIn("got no response", error.message)
 
-    def test_dies_meanwhile(self) -> None:
-        """The worker's death cancels the check."""
+    def test_death_of_the_worker_cancels_the_check(self) -> None:
         node = self.begin()
         node.exit(1)
         self.machine.pump()

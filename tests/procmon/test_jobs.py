@@ -28,14 +28,14 @@ STEP_SECONDS = 360
 
 
 class TimeTests(SynchronousTestCase):
-    def test_clock_changes(self) -> None:
+    def test_schedule_keeps_local_time_when_daylight_saving_begins(self) -> None:
         """A 04:00 schedule stays at 04:00 local time when daylight saving time begins."""
         before = datetime(2026, 3, 28, 12, tzinfo=ZoneInfo("Europe/Vienna"))
         moments = [next_time("0 4 * * *", before + timedelta(days=day)) for day in range(2)]
         self.assertEqual([one.hour for one in moments], [4, 4])
         self.assertEqual([one.utcoffset() for one in moments], [timedelta(hours=2)] * 2)
 
-    def test_repeated_hour(self) -> None:
+    def test_time_of_day_runs_once_when_the_clocks_go_back(self) -> None:
         """When the clocks go back, a time of day runs once, and an interval keeps its pace."""
         for schedule, minutes in (("30 2 * * *", [40]), ("*/30 * * * *", [10, 40, 70, 100, 130])):
             self.assertEqual(self.runs(schedule, 140), minutes)
@@ -144,7 +144,7 @@ class JobTests(MachineTestCase):
         self.pass_hours(24)
         self.assertEqual((len(self.nodes), self.job.status().trouble), (2, ()))
 
-    def test_late(self) -> None:
+    def test_missed_runs_are_made_up_with_a_single_run(self) -> None:
         """Runs missed while ood was down are made up with a single run at startup."""
         self.job.end()
         self.clock.advance(3 * 24 * HOUR)
@@ -155,14 +155,14 @@ class JobTests(MachineTestCase):
         self.job = self.begin()
         self.assertEqual(len(self.nodes), 1)
 
-    def test_new_times(self) -> None:
+    def test_new_schedule_applies_only_from_now_on(self) -> None:
         """A new schedule applies from now on; its times earlier today are not made up."""
         self.pass_hours(1)
         self.converge(schedule="30 22 * * *")
         self.converge(timezone="Europe/Vienna")
         self.assertEqual(self.nodes, [])
 
-    def test_by_hand(self) -> None:
+    def test_manual_run_settles_on_exit_or_after_a_limit(self) -> None:
         """A manual run settles when the job exits, or after WATCHED_SECONDS at the latest."""
         self.job.run_now()
         done = self.job.settled()
@@ -175,7 +175,7 @@ class JobTests(MachineTestCase):
         self.successResultOf(done)
         self.assertEqual(self.job.status().state, "online")
 
-    def test_failure(self) -> None:
+    def test_nonzero_status_is_a_failure_and_is_not_retried(self) -> None:
         """A nonzero status is a failure with the last output, and isn't retried before the next
         run.
         """
@@ -189,7 +189,7 @@ class JobTests(MachineTestCase):
         self.assertEqual((len(self.nodes), self.job.status().state), (1, "errored"))
         self.assertEqual((self.outcome(), len(self.job.deaths().deaths)), ("failed", 1))
 
-    def test_stopped(self) -> None:
+    def test_stopped_run_is_neither_a_success_nor_a_death(self) -> None:
         """A stopped run is neither a success nor a death, and no further run follows."""
         self.job.run_now()
         self.converge(running=False)

@@ -33,7 +33,7 @@ from tests.procmon.test_parts import TemporaryTestCase
 class ModeTests(SynchronousTestCase):
     """Choosing how connections reach workers."""
 
-    def test_modes(self) -> None:
+    def test_handoff_setting_decides_the_mode(self) -> None:
         """The handoff setting decides; without the guard, Node's channel or a port is used."""
         app = App(cwd="/", port=1)
         for changes, guard_unsupported, expected in (
@@ -69,7 +69,7 @@ class EnvironmentTests(ContainerTestCase):
         self.assertEqual(env["HOME"], account.home)
         self.assertEqual((env["USER"], env["LOGNAME"]), (account.name, account.name))
 
-    def test_own_values(self) -> None:
+    def test_app_variables_win_except_those_needed_to_find_ood(self) -> None:
         """The app's variables win, except those that the worker needs to find ood."""
         (self.home / "package.json").write_text('{"name": "shop", "version": "1.2.0"}')
         own = {"NODE_ENV": "test", "PORT": "9", "HOME": "/x", "npm_package_name": "mine"}
@@ -79,7 +79,7 @@ class EnvironmentTests(ContainerTestCase):
         self.assertEqual((env["NODE_ENV"], env["PORT"], env["HOME"]), ("test", "9", "/x"))
         self.assertEqual((env["NODE_APP_INSTANCE"], env["OOD_APP"]), ("", "app"))
 
-    def test_guard(self) -> None:
+    def test_guard_comes_after_the_options_of_the_app(self) -> None:
         """The guard comes after the app's own options, in quotes that Node understands."""
         self.context.guard = '/o d/"g".cjs'
         env = self.environment(handoff="guard", env={"NODE_OPTIONS": "--enable-source-maps"})
@@ -90,13 +90,13 @@ class EnvironmentTests(ContainerTestCase):
         for variable, name in (("OOD_JOIN", "join.sock"), ("OOD_BACK", "back.sock")):
             self.assertEqual([Path(env[variable])], [*self.context.run.glob(f"*/{name}")])
 
-    def test_without_guard(self) -> None:
+    def test_nothing_points_to_the_guard_on_the_cluster_channel(self) -> None:
         """On Node's cluster channel, nothing points to the guard."""
         env = self.environment(node_args=("--title=a",))
         self.assertFalse({"NODE_OPTIONS", "OOD_JOIN"} & set(env))
         self.assertEqual((env["NODE_UNIQUE_ID"], env["NODE_CHANNEL_FD"]), ("1", "3"))
 
-    def test_other_interpreter(self) -> None:
+    def test_node_arguments_go_into_node_options_for_other_interpreters(self) -> None:
         """Where ood doesn't start Node itself, its arguments go into NODE_OPTIONS."""
         env = self.environment(interpreter="sh", handoff="never", node_args=("-r", "a b.js"))
         self.assertRegex(env["NODE_OPTIONS"], r'^-r "a b.js" --require \S*loopback.cjs$')
@@ -116,7 +116,7 @@ class ControlGroupTests(ContainerTestCase):
         self.converge()
         self.assertEqual(self.group.members(), [self.machine.nodes[0].pid])
 
-    def test_spawn_fails(self) -> None:
+    def test_failed_spawn_leaves_no_group_behind(self) -> None:
         """A failed spawn leaves no group behind: each retry would add another."""
 
         def spawn(*args: Any, **options: Any) -> None:
@@ -133,8 +133,7 @@ class ControlGroupTests(ContainerTestCase):
 class PermissionTests(TemporaryTestCase):
     """Node's permission model in npm scripts, which the guard would detect too late."""
 
-    def test_scripts(self) -> None:
-        """The mode depends on the script that is run."""
+    def test_mode_depends_on_the_script_that_is_run(self) -> None:
         scripts = {"start": "node --permission --allow-fs-read=* a.js", "other": "node a.js"}
         (self.directory / "package.json").write_text(json.dumps({"scripts": scripts}))
         app = App(cwd=str(self.directory), port=1, interpreter="npm")
@@ -155,8 +154,7 @@ class PreflightTests(TemporaryTestCase):
         raised = self.assertRaises(WorkerError, command.command, self.app(**changes), runtime)
         return str(raised)
 
-    def test_missing(self) -> None:
-        """The error names the setting whose value is missing."""
+    def test_error_names_the_setting_whose_value_is_missing(self) -> None:
         self.assertIn("a.js: No such file or directory", self.error())
         self.assertIn("script: none is set", self.error(script=None))
         self.assertIn("cwd: /nowhere", self.error(cwd="/nowhere"))
@@ -167,7 +165,7 @@ class PreflightTests(TemporaryTestCase):
         self.assertIn("no script start", error)
         self.assertIn("there are: serve", error)
 
-    def test_odd_package(self) -> None:
+    def test_malformed_package_json_counts_as_having_no_scripts(self) -> None:
         """A malformed package.json, or a FIFO in its place, counts as having no scripts."""
         for content in ("[]", "{", '{"scripts":7}', "\x00"):
             (self.directory / "package.json").write_text(content)
@@ -176,14 +174,12 @@ class PreflightTests(TemporaryTestCase):
         os.mkfifo(self.directory / "package.json")
         self.assertIn("no script", self.error(interpreter="npm", script="x"))
 
-    def test_not_executable(self) -> None:
-        """A program must be executable."""
+    def test_program_must_be_executable(self) -> None:
         (self.directory / "a.js").write_text("")
         (self.directory / "a.js").chmod(0o644)
         self.assertIn("can't run", self.error(interpreter="none"))
 
-    def test_groups_count(self) -> None:
-        """A directory's group permissions apply to members only."""
+    def test_group_permissions_apply_to_members_only(self) -> None:
         inner = self.directory / "inner"
         inner.mkdir(mode=0o750)
         group = inner.stat().st_gid
@@ -206,7 +202,7 @@ class PreflightTests(TemporaryTestCase):
     def stranger(self) -> accounts.SystemUser:
         return accounts.SystemUser("x", "/", 99_999, 99_999, frozenset({99_999}), other=True)
 
-    def test_command(self) -> None:
+    def test_resolved_script_stands_between_node_and_app_arguments(self) -> None:
         """The script's symlink is resolved, with Node's arguments before it and the app's after."""
         (self.directory / "b.js").write_text("")
         (self.directory / "a.js").symlink_to("b.js")
@@ -219,7 +215,7 @@ class PreflightTests(TemporaryTestCase):
 class PortTests(SynchronousTestCase):
     """Worker ports and extra app ports."""
 
-    def test_free_port(self) -> None:
+    def test_free_port_is_below_the_ephemeral_range_and_unused(self) -> None:
         """A free port is below the ephemeral range and has no listener."""
         port = free_port(frozenset(), random.Random(1))
         self.assertTrue(20_000 <= port < 32_768)
@@ -229,7 +225,7 @@ class PortTests(SynchronousTestCase):
             sock.listen()
             self.assertTrue(accepts(port))
 
-    def test_occupied(self) -> None:
+    def test_occupied_extra_port_is_reported_once_and_others_are_served(self) -> None:
         """An extra port that is in use is reported once, and the other ports are still served."""
         machine: Any = Machine()
         remarks: list[str] = []
@@ -250,7 +246,7 @@ class PortTests(SynchronousTestCase):
 class ProcessTests(SynchronousTestCase):
     """The process table."""
 
-    def test_myself(self) -> None:
+    def test_current_process_is_found_with_its_parent(self) -> None:
         """The current process is found with its parent, and belongs to it but not the reverse."""
         me = processes.read(os.getpid())
         assert me is not None
@@ -260,7 +256,7 @@ class ProcessTests(SynchronousTestCase):
         self.assertFalse(processes.belongs(me.parent, me.pid))
         self.assertFalse(processes.belongs(1 << 23, me.pid))
 
-    def test_family(self) -> None:
+    def test_family_is_the_session_and_its_descendants(self) -> None:
         """A family is the session's processes plus their descendants in any session."""
 
         def process(pid: int, parent: int, session: int, zombie: bool = False) -> processes.Process:

@@ -52,7 +52,9 @@ class LineTests(SynchronousTestCase):
         st.sampled_from(["out", "err", "ood"]),
         st.text(st.characters(exclude_characters="\n", exclude_categories=["Cs"])),
     )
-    def test_round_trip(self, instance: int, stream: str, text: str) -> None:
+    def test_any_text_survives_encoding_and_decoding(
+        self, instance: int, stream: str, text: str
+    ) -> None:
         """Encoding and decoding preserve any text."""
         time = "2026-01-02T03:04:05.000Z"
         line = LogLine(time=time, instance=instance, stream=stream, text=text)
@@ -64,7 +66,7 @@ class LineTests(SynchronousTestCase):
 class WritingTests(LogsTestCase):
     """Writing lines to the log and reading them back."""
 
-    def test_format(self) -> None:
+    def test_line_has_timestamp_worker_stream_and_text(self) -> None:
         """A line has a timestamp, worker, stream and text; ood's own notices use worker -1."""
         self.logs.lines("app", 3, "err", ["what?"])
         self.logs.notice("app", "worker 3 died")
@@ -73,7 +75,7 @@ class WritingTests(LogsTestCase):
             "2026-01-02T03:04:05.000Z 3 err what?\n2026-01-02T03:04:05.000Z -1 ood worker 3 died\n",
         )
 
-    def test_tail(self) -> None:
+    def test_tail_returns_the_last_lines(self) -> None:
         """tail returns the last lines, optionally of one stream only."""
         for number in range(5):
             self.logs.lines("app", 0, "out" if number % 2 else "err", [str(number)])
@@ -82,7 +84,7 @@ class WritingTests(LogsTestCase):
         self.assertEqual(self.successResultOf(self.logs.tail("other", 5)), [])
 
     @given(st.lists(st.tuples(st.sampled_from(["out", "err"]), st.text(" er\xfc", max_size=30))))
-    def test_rare_stream(self, lines: list[tuple[str, str]]) -> None:
+    def test_filtering_by_a_rare_stream_misses_no_line(self, lines: list[tuple[str, str]]) -> None:
         """Filtering by stream misses no line, although only some chunks of the file are parsed."""
         rmtree(self.directory / "app", ignore_errors=True)
         for stream, text in lines:
@@ -92,7 +94,7 @@ class WritingTests(LogsTestCase):
             expected = [text for one, text in lines if one == stream]
             self.assertEqual(self.texts(stream=stream), expected)
 
-    def test_read_aside(self) -> None:
+    def test_tail_reads_in_a_thread_and_leaves_out_later_lines(self) -> None:
         """tail reads in a thread and leaves out lines written after the call."""
         thread: Deferred[None] = Deferred()
 
@@ -108,7 +110,7 @@ class WritingTests(LogsTestCase):
         thread.callback(None)
         self.assertEqual([line.text for line in self.successResultOf(tail)], ["before"])
 
-    def test_removed(self) -> None:
+    def test_removed_file_is_created_again(self) -> None:
         """If the file is removed or renamed, the next line creates a new one."""
         self.logs.lines("app", 0, "out", ["first"])
         self.current.unlink()
@@ -121,14 +123,13 @@ class WritingTests(LogsTestCase):
         self.logs.lines("app", 0, "out", ["fourth"])
         self.assertEqual(self.texts(), ["fourth"])
 
-    def test_emptied(self) -> None:
-        """A file that was truncated externally isn't rotated until it is full again."""
+    def test_truncated_file_is_not_rotated_until_it_is_full_again(self) -> None:
         self.logs.lines("app", 0, "out", ["x" * 60_000] * 150)
         os.truncate(self.current, 0)
         self.logs.lines("app", 0, "out", ["x" * 60_000] * 150)
         self.assertEqual([path.name for path in self.current.parent.iterdir()], ["current.log"])
 
-    def test_rotation(self) -> None:
+    def test_full_files_are_rotated_compressed_and_pruned(self) -> None:
         """Full files are rotated, compressed, read by tail, and pruned."""
         text = "x" * 60_000
         for _ in range(13):
@@ -157,7 +158,7 @@ class WritingTests(LogsTestCase):
         kept = [int(text) for text in self.texts()]
         self.assertEqual(kept, list(range(2 * logfile.KEPT_FILES))[-logfile.KEPT_FILES - 1 :])
 
-    def test_compression_elsewhere(self) -> None:
+    def test_stopping_waits_for_compression_in_a_thread(self) -> None:
         """A rotated file is compressed in a thread, and stopService waits for it."""
         held: Deferred[None] = Deferred()
         work: list[Path] = []
@@ -176,7 +177,7 @@ class WritingTests(LogsTestCase):
         held.callback(None)
         self.successResultOf(stopped)
 
-    def test_follow(self) -> None:
+    def test_follower_gets_each_new_line_until_it_unsubscribes(self) -> None:
         """A follower gets each new line until it unsubscribes, even if another follower raises."""
         seen: list[str] = []
         self.logs.follow("app", self.fail_at)
@@ -191,7 +192,7 @@ class WritingTests(LogsTestCase):
     def fail_at(line: LogLine) -> None:
         raise IndexError(line.text)
 
-    def test_full_disk(self) -> None:
+    def test_lines_dropped_on_a_full_disk_are_counted(self) -> None:
         """Lines are dropped while the disk is full, and the log later says how many."""
         self.current.parent.mkdir()
         self.current.symlink_to("/dev/full")
@@ -204,7 +205,7 @@ class WritingTests(LogsTestCase):
         lost = "4 lines were lost: No space left on device"
         self.assertEqual(self.texts(), [lost, "four"])
 
-    def test_torn_line(self) -> None:
+    def test_torn_line_does_not_swallow_the_next_one(self) -> None:
         """A line that was cut when the disk was full does not swallow the next one."""
         self.current.parent.mkdir()
         self.current.write_text("2026-01-02T03:04:05.000Z 0 out whole\n2026-01-02T03:04:0")
@@ -228,7 +229,7 @@ class OutputTests(LogsTestCase):
         super().setUp()
         self.output = WorkerOutput(self.clock, self.logs, "app", 1)
 
-    def test_pieces(self) -> None:
+    def test_chunks_are_joined_into_lines_per_stream(self) -> None:
         """Chunks are joined into lines per stream, and invalid UTF-8 is replaced."""
         self.output.write("out", b"hel")
         self.output.write("err", b"oops\r\n")
@@ -236,7 +237,7 @@ class OutputTests(LogsTestCase):
         self.output.end()
         self.assertEqual(self.texts(), ["oops", "hello", "\ufffd", "\x1b[31mred"])
 
-    def test_long_lines(self) -> None:
+    def test_only_oversized_lines_are_truncated(self) -> None:
         """A long line stays whole; an oversized or unterminated one is truncated with a marker."""
         self.output.write("out", b'{"a":"' + b"x" * 200_000)
         self.output.write("out", b'"}\n' + b"y" * (LINE_BYTES_MAX + 7) + b"\nnext\n")
@@ -270,22 +271,21 @@ class OutputTests(LogsTestCase):
         self.assertGreater(len(last), 20)
         self.assertEqual(after, texts[len(texts) - len(after) :])
 
-    def test_flood(self) -> None:
+    def test_excess_output_is_dropped_and_counted(self) -> None:
         """Excess output is dropped and counted, and the log says so when the flood is over."""
         lines = self.flood()
         self.clock.advance(QUIET_SECONDS)
         self.check_flood(lines, [])
         self.assertEqual([], self.clock.getDelayedCalls())
 
-    def test_junk(self) -> None:
-        """Binary output has a lower limit than text."""
+    def test_binary_output_has_a_lower_limit_than_text(self) -> None:
         for _ in range(BURST_BYTES_MAX >> 13):
             self.output.write("out", bytes(range(256)) * 32)
         self.output.end()
         self.assertLess(self.current.stat().st_size, BURST_BYTES_MAX / 4)
         self.assertIn("logged too much", "".join(self.texts(stream="ood")))
 
-    def test_last_words(self) -> None:
+    def test_last_lines_before_an_exit_survive_a_flood(self) -> None:
         """The last lines of both streams before an exit survive a flood."""
         lines = self.flood()
         self.output.write("err", b"Error: the reason\n")

@@ -24,13 +24,12 @@ from tests.support.ports import free_port
 
 
 class MonitorTests(MonitorTestCase):
-    def test_interfaces(self) -> None:
+    def test_app_and_logs_provide_their_interfaces(self) -> None:
         self.converge(running=False)
         verifyObject(IApp, self.monitor.apps["app"])
         verifyObject(ILogs, self.logs)
 
-    def test_stopped_app(self) -> None:
-        """An app that is stopped has a state, and can't be restarted."""
+    def test_stopped_app_has_a_state_and_cannot_be_restarted(self) -> None:
         self.converge(running=False)
         status = self.monitor.apps["app"].status()
         self.assertEqual((status.state, status.wanted, status.workers), ("stopped", 0, ()))
@@ -38,14 +37,13 @@ class MonitorTests(MonitorTestCase):
         self.failureResultOf(self.monitor.apps["app"].restart(), WorkerError)
         self.successResultOf(self.monitor.apps["app"].settled())
 
-    def test_deleted_app(self) -> None:
-        """A deleted app is forgotten and its sockets are removed."""
+    def test_deleted_app_is_forgotten_and_its_sockets_are_removed(self) -> None:
         self.converge(running=False)
         self.monitor.converge(Document())
         self.assertEqual(self.monitor.apps, {})
         self.assertEqual(list((self.home / "run").glob("app*")), [])
 
-    def test_run_directory(self) -> None:
+    def test_others_can_traverse_the_run_directory_but_not_list_it(self) -> None:
         """Other users can traverse the run directory and read the guard, but can't list it."""
         run = self.home / "run"
         self.assertEqual(run.stat().st_mode & 0o777, 0o711)
@@ -54,8 +52,7 @@ class MonitorTests(MonitorTestCase):
         self.assertTrue((guard / "guard.cjs").exists())
         self.assertTrue(all(one.stat().st_mode & 0o777 == 0o644 for one in guard.iterdir()))
 
-    def test_detached(self) -> Deferred[None]:
-        """A worker's detached child is ended when the worker is killed."""
+    def test_detached_child_is_ended_when_the_worker_is_killed(self) -> Deferred[None]:
         options = "{detached: true, stdio: 'ignore'}"
         child = f"require('child_process').spawn('sleep', ['999'], {options}).pid"
         self.write("server.js", f"console.log('child', {child}); {SERVER}")
@@ -70,8 +67,7 @@ class MonitorTests(MonitorTestCase):
 
         return Deferred.fromCoroutine(play())
 
-    def test_cluster_worker(self) -> Deferred[None]:
-        """An app that needs ``cluster.worker`` is switched to Node's cluster channel."""
+    def test_app_that_needs_cluster_worker_is_switched_to_that_channel(self) -> Deferred[None]:
         self.write("server.js", f"process.title = require('cluster').worker.id; {SERVER}")
 
         async def play() -> None:
@@ -115,9 +111,7 @@ class MonitorTests(MonitorTestCase):
 
         return Deferred.fromCoroutine(play())
 
-    def test_stop_twice(self) -> Deferred[None]:
-        """A service that has stopped can be stopped again, and started."""
-
+    def test_stopped_service_can_be_stopped_again_and_started(self) -> Deferred[None]:
         async def play() -> None:
             await self.monitor.stopService()
             await self.monitor.stopService()
@@ -128,7 +122,7 @@ class MonitorTests(MonitorTestCase):
 
         return Deferred.fromCoroutine(play())
 
-    def test_settles_before(self) -> Deferred[None]:
+    def test_settle_hook_runs_before_an_app_starts(self) -> Deferred[None]:
         """The settle hook runs before an app starts, and its failure goes to the app's log."""
         seen: list[int] = []
 
@@ -165,7 +159,7 @@ class MonitorTests(MonitorTestCase):
 
         return Deferred.fromCoroutine(play())
 
-    def test_depends_on(self) -> Deferred[None]:
+    def test_app_starts_once_its_dependencies_are_online(self) -> Deferred[None]:
         """An app starts once its dependencies are online, whatever their order in the document."""
 
         async def play() -> None:
@@ -192,7 +186,7 @@ class DocumentTests(MachineTestCase):
         self.addCleanup(self.clock.pump, [1] * 10)
         self.addCleanup(self.monitor.stopService)
 
-    def test_while_stopping(self) -> None:
+    def test_change_saved_while_stopping_does_not_delay_the_end(self) -> None:
         """A change that is saved while the service stops doesn't delay its end."""
         self.monitor.converge(Document(apps={"app": self.app}))
         self.monitor.startService()

@@ -88,7 +88,7 @@ class TogetherTests(TogetherTestCase):
         self.successResultOf(done)
         self.assertEqual(len(self.fresh()), MANY)
 
-    def test_little_memory(self) -> None:
+    def test_free_memory_limits_the_extra_workers(self) -> None:
         """Free memory limits the extra workers; an old one counts until it exits, or for 5 s."""
         self.room = Room(cores=8, free_bytes=4 * WORKER_BYTES_MIN)
         done = self.roll()
@@ -104,8 +104,7 @@ class TogetherTests(TogetherTestCase):
         self.finish()
         self.successResultOf(done)
 
-    def test_no_memory(self) -> None:
-        """One extra worker is allowed even with no free memory."""
+    def test_one_extra_worker_is_allowed_even_without_free_memory(self) -> None:
         self.room = Room(cores=8, free_bytes=0)
         done = self.roll()
         self.assertEqual(len(self.fresh()), 1)
@@ -116,8 +115,7 @@ class TogetherTests(TogetherTestCase):
         self.successResultOf(done)
         self.assertEqual(self.runs(), "n" * MANY)
 
-    def test_way_back(self) -> None:
-        """A rollback to settings that ran well skips probation."""
+    def test_rollback_to_settings_that_ran_well_skips_probation(self) -> None:
         done = self.roll()
         self.finish()
         self.successResultOf(done)
@@ -151,7 +149,7 @@ class TogetherTests(TogetherTestCase):
 class FailureTests(TogetherTestCase):
     """Failures in the middle of a restart."""
 
-    def test_two_die(self) -> None:
+    def test_failed_workers_get_one_more_try_before_the_rollback(self) -> None:
         """Failed workers get one more try, alone; if that fails, all workers are rolled back."""
         done = self.roll()
         self.answer(self.fresh()[1])
@@ -221,8 +219,7 @@ class FailureTests(TogetherTestCase):
         self.failureResultOf(done, WorkerError)
         self.assertEqual(self.states(), ["online"] * MANY)
 
-    def test_in_turn(self) -> None:
-        """Workers that can't overlap are never stopped together."""
+    def test_workers_that_cannot_overlap_are_never_stopped_together(self) -> None:
         self.converge(overlap=False)
         done = self.node_app.roll(msgspec.structs.replace(self.app, env=NEW))
         for number in range(MANY):

@@ -86,14 +86,14 @@ class JoinListenerTests(TemporaryTestCase):
         sock.setblocking(True)
         return sock
 
-    def test_hello(self) -> None:
+    def test_process_is_admitted_with_its_hello_and_real_pid(self) -> None:
         """A process is admitted with its hello and the pid that the kernel reports."""
         self.knock(self.join_listener(), b'{"ood":"hello","v":1,"token":"t","pid":1}\n')
         self.addCleanup(self.channel.close)
         self.assertEqual(self.admitted, [(Hello(1, "t", 1), os.getpid())])
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
-    def test_at_once(self) -> None:
+    def test_data_that_arrives_with_the_hello_is_not_lost(self) -> None:
         """Data and descriptors that arrive together with the hello are not lost."""
         sock = self.knock(self.join_listener(), b"")
         hello = b'{"ood":"hello","v":1,"token":"t","pid":1}\n'
@@ -104,15 +104,13 @@ class JoinListenerTests(TemporaryTestCase):
         os.close(descriptor)
         self.assertEqual(data, b"more")
 
-    def test_refused(self) -> None:
-        """A rejected process is disconnected, and the log says why."""
+    def test_rejected_process_is_disconnected_and_the_log_says_why(self) -> None:
         self.refusal = "no"
         sock = self.knock(self.join_listener(), b'{"ood":"hello","v":1,"token":"t","pid":1}\n')
         self.assertEqual(sock.recv(1), b"")
         self.assertIn("was rejected: no", self.remarks[0])
 
-    def test_refused_often(self) -> None:
-        """Repeated rejections don't flood the log."""
+    def test_repeated_rejections_do_not_flood_the_log(self) -> None:
         self.refusal = "no"
         join_listener = self.join_listener()
         hello = b'{"ood":"hello","v":1,"token":"t","pid":1}\n'
@@ -123,7 +121,7 @@ class JoinListenerTests(TemporaryTestCase):
         self.knock(join_listener, hello)
         self.assertIn("was rejected: no (and 4 before it)", self.remarks[1])
 
-    def test_nonsense(self) -> None:
+    def test_process_that_sends_no_hello_first_is_disconnected(self) -> None:
         """A process whose first message isn't a hello is disconnected."""
         for data in (b"GET / HTTP/1.1\r\n\r\n", b'{"ood":"ack","n":1}\n', b"x" * 66_000):
             sock = self.knock(self.join_listener(self.directory / f"d{len(data)}"), data)
@@ -144,13 +142,13 @@ class JoinListenerTests(TemporaryTestCase):
         obstacle.rmdir()
         self.join_listener()
 
-    def test_silent(self) -> None:
+    def test_silent_process_is_disconnected_after_a_timeout(self) -> None:
         """A process that sends nothing is disconnected after a timeout."""
         sock = self.knock(self.join_listener(), b"")
         self.clock.advance(60)
         self.assertEqual(sock.recv(1), b"")
 
-    def test_other_user(self) -> None:
+    def test_process_of_another_user_is_disconnected_at_once(self) -> None:
         """A process of another user is disconnected before it sends anything."""
         sock = self.knock(self.join_listener(uid=4_000_000), b"")
         self.assertEqual(sock.recv(1), b"")
@@ -161,8 +159,7 @@ class JoinListenerTests(TemporaryTestCase):
         error = self.assertRaises(WorkerError, self.join_listener, directory)
         self.assertIn("at most 107 bytes", str(error))
 
-    def test_long_names(self) -> None:
-        """Long app names map to short, distinct directory names."""
+    def test_long_app_names_map_to_short_distinct_directories(self) -> None:
         names = {directory_name("a" * 99 + end, 1) for end in "bc"}
         self.assertEqual(len(names), 2)
         self.assertTrue(all(len(name) < 60 for name in names))
@@ -185,7 +182,7 @@ class ConnectionTestCase(SynchronousTestCase):
 class ReturnedTests(ConnectionTestCase):
     """Connections that workers give back."""
 
-    def test_client(self) -> None:
+    def test_returned_connection_is_untouched_until_it_is_read_again(self) -> None:
         """A returned connection is accepted, and counts as untouched until it is read again."""
         self.client.sendall(b"first request")
         self.ours.recv(100)
@@ -199,13 +196,12 @@ class ReturnedTests(ConnectionTestCase):
         returned.recv(3)
         self.assertFalse(untouched(returned))
 
-    def test_fin(self) -> None:
-        """A client's FIN doesn't make the connection count as read."""
+    def test_fin_does_not_make_the_connection_count_as_read(self) -> None:
         self.client.sendall(b"request")
         self.client.shutdown(socket.SHUT_WR)
         self.assertTrue(untouched(self.ours))
 
-    def test_others(self) -> None:
+    def test_sockets_that_are_not_client_connections_are_refused(self) -> None:
         """Connections on other ports, listeners, and Unix and UDP sockets are refused."""
         self.assertIsNone(returned_socket(self.ours, {1}))
         left, right = socket.socketpair()
@@ -295,7 +291,7 @@ class AcknowledgementTests(ConnectionTestCase):
     def say(self, data: bytes) -> None:
         self.channel.received(data, [])
 
-    def test_cumulative(self) -> None:
+    def test_ack_covers_all_earlier_handoffs_except_refused_ones(self) -> None:
         """An ack covers all earlier hand-offs except the refused ones."""
         self.say(b'{"ood":"nack","n":2}\n{"ood":"ack","n":2}\n')
         self.assertEqual(list(self.endpoint.handoffs.pending), [3])
@@ -312,7 +308,7 @@ class AcknowledgementTests(ConnectionTestCase):
         self.say(b'tening","id":1,"port":2}\n')
         self.assertEqual(([], 2), (self.complaints, len(self.endpoint.servers.ports())))
 
-    def test_no_descriptor(self) -> None:
+    def test_process_that_is_out_of_descriptors_gets_a_rest(self) -> None:
         """A process that is out of descriptors gets a rest, which is logged once."""
         for number in (b"1", b"2"):
             self.say(b'{"ood":"nack","n":%b,"full":true}\n' % number)
@@ -334,7 +330,7 @@ class AcknowledgementTests(ConnectionTestCase):
         self.say(b'{"ood":"stats","connections":5}\n')
         self.assertEqual(self.endpoint.handoffs.load, 5)
 
-    def test_lies(self) -> None:
+    def test_process_that_reports_an_unknown_connection_is_disconnected(self) -> None:
         """A process that acks, refuses or returns a connection it never got is disconnected."""
         for lie in (b'{"ood":"ack","n":4}\n', b'{"ood":"nack","n":4}\n', b'{"ood":"back"}\n'):
             self.setUp()
@@ -342,7 +338,7 @@ class AcknowledgementTests(ConnectionTestCase):
             self.assertEqual(len(self.complaints), 1)
             self.assertFalse(self.channel.open)
 
-    def test_no_socket(self) -> None:
+    def test_returning_something_other_than_a_connection_is_a_violation(self) -> None:
         """Returning a descriptor that isn't a connection is a violation, and it is closed."""
         reader, writer = os.pipe()
         self.channel.received(b'{"ood":"back"}\n', [writer])
@@ -350,7 +346,7 @@ class AcknowledgementTests(ConnectionTestCase):
         os.close(reader)
         self.assertEqual(len(self.complaints), 1)
 
-    def test_costly_messages(self) -> None:
+    def test_process_with_costly_messages_is_disconnected(self) -> None:
         """A process whose messages take too much time to handle is disconnected."""
         self.patch(messagecost, "TIME_SECONDS_MAX", 0.0)
         self.say(b'{"ood":"stats"}\n')
@@ -358,8 +354,7 @@ class AcknowledgementTests(ConnectionTestCase):
         self.assertIn("too much time", self.complaints[0])
         self.assertFalse(self.channel.open)
 
-    def test_backwards(self) -> None:
-        """A decreasing ack is a protocol violation."""
+    def test_decreasing_ack_is_a_protocol_violation(self) -> None:
         self.say(b'{"ood":"ack","n":2}\n{"ood":"ack","n":1}\n')
         self.assertEqual(len(self.complaints), 1)
 
@@ -374,12 +369,11 @@ class HostsTests(SynchronousTestCase):
     def hosts_of(name: str, document: Document) -> Hosts:
         return HostsByApp(document).of(name)
 
-    def test_alone(self) -> None:
-        """The only app is the default."""
+    def test_only_app_is_the_default(self) -> None:
         hosts = self.hosts_of("a", self.document(a=App(cwd="/", port=1, domains=("a.example",))))
         self.assertEqual((hosts.own, hosts.default), (("a.example", "a.localhost"), True))
 
-    def test_foreign(self) -> None:
+    def test_only_the_default_app_is_told_the_names_of_others(self) -> None:
         """The default app is told all other apps' names; other apps are told none."""
         apps = {"a": App(cwd="/", port=1, default=True), "b": App(cwd="/", port=2)}
         document = self.document(**apps)
@@ -387,7 +381,7 @@ class HostsTests(SynchronousTestCase):
         self.assertEqual(self.hosts_of("b", document).foreign, ())
         self.assertFalse(self.hosts_of("b", document).default)
 
-    def test_every(self) -> None:
+    def test_guard_returns_every_request_if_a_rule_must_see_it(self) -> None:
         """If a rule must see every request, the guard is told to return them all."""
         app = App(cwd="/", port=1, headers={"A": "b"})
         self.assertTrue(self.hosts_of("a", self.document(a=app)).every)
@@ -403,7 +397,7 @@ class HostsTests(SynchronousTestCase):
             app = App(cwd="/", port=1, maintenance=Maintenance(), running=running, headers=headers)
             self.assertEqual(self.hosts_of("a", self.document(a=app)).every, every)
 
-    def test_reserved(self) -> None:
+    def test_guard_is_told_reserved_requests_and_trusted_proxies(self) -> None:
         """The guard is told which requests are reserved for the proxy, and the trusted proxies."""
         document = Document(
             settings=Settings(trusted_proxies=("10.0.0.0/8",)), apps={"a": App(cwd="/", port=1)}
@@ -412,8 +406,7 @@ class HostsTests(SynchronousTestCase):
         self.assertEqual((("a",), ("/b",)), (hosts.schemes, hosts.paths))
         self.assertEqual(("10.0.0.0/8",), hosts.proxies)
 
-    def test_wildcard(self) -> None:
-        """An app with a wildcard is told the matching names that belong to other apps."""
+    def test_wildcard_app_is_told_matching_names_of_other_apps(self) -> None:
         apps = {
             "a": App(cwd="/", port=1, domains=("*.example.com",)),
             "b": App(cwd="/", port=2, domains=("www.example.com", "other.example")),
@@ -429,7 +422,7 @@ class AddressTests(SynchronousTestCase):
         document = Document(settings=Settings(**ports), apps={"shop": app})
         return urls("shop", document, False)
 
-    def test_plain(self) -> None:
+    def test_urls_are_each_name_and_the_own_port(self) -> None:
         """The URLs are each name over HTTP, plus the app's own port."""
         own = ("http://127.0.0.1:3001",)
         found = self.addresses(http_port=80, https_port=443)
@@ -437,15 +430,13 @@ class AddressTests(SynchronousTestCase):
         self.assertEqual(self.addresses(http_port=8000)[0], "http://a.org:8000")
         self.assertEqual(self.addresses(http_port=0), own)
 
-    def test_redirected(self) -> None:
-        """A name that only redirects is not listed."""
+    def test_name_that_only_redirects_is_not_listed(self) -> None:
         redirects = {"www.a.org": Redirect(to="a.org")}
         app = App(cwd="/", port=3001, domains=("a.org",), redirects=redirects)
         found = urls("shop", Document(apps={"shop": app}), False)
         self.assertFalse([url for url in found if "www." in url], found)
 
-    def test_passed_through(self) -> None:
-        """An app with TLS passthrough has only HTTPS URLs."""
+    def test_app_with_tls_passthrough_has_only_https_urls(self) -> None:
         own = ("https://127.0.0.1:3001",)
         found = self.addresses("passthrough", http_port=80, https_port=443)
         self.assertEqual(found, ("https://a.org", "https://shop.localhost", *own))

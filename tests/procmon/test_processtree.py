@@ -13,8 +13,7 @@ from ood.system.processtree import ProcessTree
 
 
 class OthersTests(SynchronousTestCase):
-    def test_others(self) -> None:
-        """``others`` returns processes that neither joined nor started one that did."""
+    def test_others_neither_joined_nor_started_a_process_that_did(self) -> None:
         command = ["sh", "-c", "sleep 600 & sleep 600 & echo; wait"]
         with subprocess.Popen(command, stdout=subprocess.PIPE, start_new_session=True) as shell:
             assert shell.stdout is not None

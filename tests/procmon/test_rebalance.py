@@ -88,7 +88,7 @@ class Simulation:
 class MovesTests(SynchronousTestCase):
     """A single decision."""
 
-    def test_pairs(self) -> None:
+    def test_busiest_process_gives_half_the_difference_to_the_least_busy(self) -> None:
         """The busiest process gives half the difference to the least busy, and so on in pairs."""
         loads = [Load(1000), Load(0), Load(600), Load(200)]
         self.assertEqual([Move(0, 1, 0.5), Move(2, 3, 1 / 3)], moves(loads))
@@ -98,7 +98,7 @@ class MovesTests(SynchronousTestCase):
         for requests in ([], [0, 0], [1000], [1000, 1200], [12, 2], [100, 60]):
             self.assertEqual([], moves([Load(one) for one in requests]), requests)
 
-    def test_slow(self) -> None:
+    def test_slow_process_is_skipped_as_a_target(self) -> None:
         """A process that serves less because it is slow is skipped as a target."""
         source = Load(1000, in_flight=20, busy=0.6)
         for slow in (Load(100, in_flight=20), Load(100, busy=0.6)):
@@ -125,7 +125,7 @@ class MovesTests(SynchronousTestCase):
 class RebalanceTests(SynchronousTestCase):
     """Sequences of decisions."""
 
-    def test_scaled(self) -> None:
+    def test_new_processes_get_their_share(self) -> None:
         """New processes get their share, in one round if there are as many new as old ones."""
         simulation = Simulation([[10.0] * 50, [10.0] * 50, [], []])
         simulation.run(FIRST_MOVE_SAMPLES)
@@ -134,7 +134,7 @@ class RebalanceTests(SynchronousTestCase):
         simulation.run(3 * FIRST_MOVE_SAMPLES)
         self.assertEqual([1] * 8, simulation.shares())
 
-    def test_changes_soon(self) -> None:
+    def test_history_of_even_load_does_not_delay_the_reaction(self) -> None:
         """A long history of even load doesn't delay the reaction to an imbalance."""
         simulation = Simulation([[10.0] * 50, [10.0] * 50])
         simulation.run(100)
@@ -143,7 +143,7 @@ class RebalanceTests(SynchronousTestCase):
         simulation.run(UNEVEN_SAMPLES)
         self.assertNotEqual([], simulation.moved)
 
-    def test_in_vain(self) -> None:
+    def test_process_that_cannot_give_clients_back_is_asked_less_often(self) -> None:
         """A process that can't give clients back, e.g. its only one, is asked less and less."""
         simulation = Simulation([[1000.0], []])
         simulation.run(1000)
@@ -151,7 +151,7 @@ class RebalanceTests(SynchronousTestCase):
         self.assertLess(len(simulation.asked), 10 + 1000 / PAUSE_SAMPLES_MAX)
 
     @given(st.lists(st.lists(st.floats(0.1, 1000), max_size=30), min_size=2, max_size=8))
-    def test_it_ends(self, processes: list[Clients]) -> None:
+    def test_rebalancing_ends_without_raising_the_peak_load(self, processes: list[Clients]) -> None:
         """Rebalancing ends for any clients, and the peak load is no higher than before."""
         simulation = Simulation(processes)
         if not any(processes):
@@ -243,7 +243,7 @@ class RebalancerTests(SynchronousTestCase):
         self.assertEqual([], self.clock.getDelayedCalls())
         return [process.heard() for process in self.processes]
 
-    def test_heir(self) -> None:
+    def test_connections_of_the_busy_process_go_to_the_idle_one(self) -> None:
         """The busy process is asked for connections, and they go to the idle one."""
         self.assertEqual([b'{"ood":"return","share":0.500}\n', b""], self.heard())
         busy, other = self.processes
@@ -251,7 +251,7 @@ class RebalancerTests(SynchronousTestCase):
         ((_, recipient),) = self.returned
         self.assertIs(other.endpoint.backend, recipient)
 
-    def test_drain(self) -> None:
+    def test_connections_of_a_draining_process_have_no_set_recipient(self) -> None:
         """Connections returned by a draining process have no designated recipient."""
         self.heard()
         busy = self.processes[0]
@@ -259,6 +259,5 @@ class RebalancerTests(SynchronousTestCase):
         busy.say({"ood": "back"}, socket.socket().detach())
         self.assertIsNone(self.returned[0][1])
 
-    def test_sticky(self) -> None:
-        """Clients of a sticky app are not moved."""
+    def test_clients_of_a_sticky_app_are_not_moved(self) -> None:
         self.assertEqual([b"", b""], self.heard("ip"))

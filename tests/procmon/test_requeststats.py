@@ -35,7 +35,7 @@ class ToldTests(SynchronousTestCase):
         self.traffic = AppTraffic("a")
         self.stats = ProcessRequestStats(Backend(app="a", instance=3), self.traffic)
 
-    def test_counts(self) -> None:
+    def test_only_increases_are_added(self) -> None:
         """Only increases are added: handed-off requests to the app, all requests to the process."""
         self.stats.count(join.Stats(handed=meter(2, 1), piped=meter(5, 0)), 1.0)
         self.stats.count(join.Stats(handed=meter(4, 1, bytes=70), piped=meter(5, 0)), 2.0)
@@ -44,21 +44,19 @@ class ToldTests(SynchronousTestCase):
         self.assertEqual(self.stats.tally.classes, [0, 0, 9, 0, 0, 1])
         self.assertEqual(recent_stats([self.stats.tally], 2.0).errors_per_second, 0.1)
 
-    def test_nonsense(self) -> None:
-        """A counter that decreases subtracts nothing."""
+    def test_counter_that_decreases_subtracts_nothing(self) -> None:
         self.stats.count(join.Stats(handed=meter(4, 1)), 1.0)
         self.stats.count(join.Stats(handed=meter(0, 2)), 2.0)
         self.assertEqual(self.traffic.tally(HANDED).classes, [0, 0, 4, 0, 0, 2])
 
-    def test_countless_answers(self) -> None:
+    def test_huge_counts_cannot_overflow_a_database_integer(self) -> None:
         """Repeated huge counts can't overflow a 64-bit database integer."""
         for number in range(2000):
             self.stats.count(join.Stats(handed=meter((1 << 53) - 1, 0)), number)
             self.stats.count(join.Stats(), number)
         self.assertLess(sum(self.traffic.tally(HANDED).buckets), 1 << 63)
 
-    def test_in_flight(self) -> None:
-        """A process's in-flight requests stop counting when it ends."""
+    def test_in_flight_requests_stop_counting_when_the_process_ends(self) -> None:
         self.stats.count(join.Stats(handed=meter(0, 0, in_flight=3)), 1.0)
         self.stats.count(join.Stats(handed=meter(0, 0, in_flight=2)), 2.0)
         self.assertEqual(self.traffic.tally(HANDED).in_flight, 2)
@@ -83,7 +81,7 @@ class ToldTests(SynchronousTestCase):
         self.lost = lambda: logs.of("a").lost
         return seen
 
-    def test_lines(self) -> None:
+    def test_line_gets_the_worker_number_and_escaped_newlines(self) -> None:
         """A log line gets the worker's number from ood, and its newlines are escaped."""
         seen = self.log()
         self.stats.write(self.access(LINE, lost=2), 0.0)
@@ -92,7 +90,7 @@ class ToldTests(SynchronousTestCase):
         self.assertIn('"GET /a\\x0Ab HTTP/1.1" 200 5', line.text)
         self.assertEqual(self.lost(), 2)
 
-    def test_too_many(self) -> None:
+    def test_lines_above_the_rate_limit_are_dropped_and_counted(self) -> None:
         """Lines above the rate limit are dropped and counted; logging resumes a second later."""
         self.patch(requeststats, "LINES_PER_SECOND_MAX", 5)
         seen = self.log()
@@ -100,7 +98,7 @@ class ToldTests(SynchronousTestCase):
             self.stats.write(self.access(*[LINE] * 4), now)
         self.assertEqual((len(seen), self.lost()), (9, 3))
 
-    def test_refused(self) -> None:
+    def test_malformed_access_lines_are_a_protocol_error(self) -> None:
         """Malformed access lines are a protocol error, but extra fields are allowed."""
         for index, value in ((5, 99), (5, 600), (0, -1), (0, 1e18), (6, -1), (1, 7)):
             line = [*LINE]

@@ -64,7 +64,7 @@ class ScenarioTests(SynchronousTestCase):
                 deaths += 1
         return deaths
 
-    def test_scenarios(self) -> None:
+    def test_each_death_leads_to_the_expected_state_and_delay(self) -> None:
         """Each death leads to the state and delay given on its line."""
         paths = sorted(SCENARIOS.glob("*.txt"))
         self.assertGreaterEqual(len(paths), 7)
@@ -73,7 +73,7 @@ class ScenarioTests(SynchronousTestCase):
 
 
 class AskedTests(SynchronousTestCase):
-    def test_ends(self) -> None:
+    def test_requested_exit_or_sigterm_is_a_clean_stop(self) -> None:
         """An exit that ood requested, or any SIGTERM, is a clean stop; crashes are not."""
         for code, number, sent, thrown, expected in (
             (0, None, set(), False, True),

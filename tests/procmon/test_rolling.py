@@ -47,7 +47,7 @@ class RollTests(RollTestCase):
         self.successResultOf(done)
         self.assertEqual([slot.restarts for slot in self.container.slots.values()], [0, 0])
 
-    def test_bad_release(self) -> None:
+    def test_old_workers_are_untouched_if_the_new_one_dies(self) -> None:
         """If the new worker dies, the restart fails and the old workers are untouched."""
         self.start(2)
         before = [slot.worker for slot in self.container.slots.values()]
@@ -61,7 +61,7 @@ class RollTests(RollTestCase):
         self.assertEqual(self.states(), ["online", "online"])
         self.assertEqual(len(self.machine.nodes), 3)
 
-    def test_dies_late(self) -> None:
+    def test_death_during_probation_fails_the_restart(self) -> None:
         """A new worker gets no requests during probation, and dying then fails the restart."""
         self.start()
         done = self.node_app.roll()
@@ -93,7 +93,7 @@ class RollTests(RollTestCase):
         self.clock.advance(0.1)
         self.assertEqual(len(self.container.launcher.leaving), 1)
 
-    def test_unchanged(self) -> None:
+    def test_unchanged_settings_and_files_skip_probation(self) -> None:
         """New workers skip probation if the settings and files are unchanged and known to work."""
         self.start(2)
         self.clock.advance(FIRST_PROBATION_SECONDS)
@@ -106,8 +106,7 @@ class RollTests(RollTestCase):
         self.machine.pump()
         self.assertEqual(len(self.container.launcher.leaving), 2)
 
-    def test_joined(self) -> None:
-        """A second restart request joins the one in progress."""
+    def test_second_restart_request_joins_the_one_in_progress(self) -> None:
         (old,) = self.start()
         done = [self.node_app.roll(), self.node_app.roll()]
         self.listen()
@@ -133,8 +132,7 @@ class RollTests(RollTestCase):
         self.successResultOf(second)
         self.assertEqual(self.machine.nodes[-1].env["RELEASE"], "2")
 
-    def test_stopped_meanwhile(self) -> None:
-        """Stopping the app fails a restart in progress."""
+    def test_stopping_the_app_fails_a_restart_in_progress(self) -> None:
         self.start()
         done = self.node_app.roll()
         self.converge(running=False)
@@ -162,7 +160,7 @@ class CandidateTests(RollTestCase):
         slots = self.container.slots.values()
         return [str(slot.worker and slot.worker.settings.env.get("R", "old")) for slot in slots]
 
-    def test_stands(self) -> None:
+    def test_all_workers_run_the_candidate_after_a_success(self) -> None:
         """After a success all workers run the candidate, and converging to it changes nothing."""
         old = self.start(2)
         done = self.roll(env={"R": "new"})
@@ -241,7 +239,7 @@ class CandidateTests(RollTestCase):
         self.assertEqual((self.releases(), self.states()), (["good"], ["online"]))
         self.assertEqual(len(self.machine.nodes), 3)
 
-    def test_way_back(self) -> None:
+    def test_rollback_skips_probation(self) -> None:
         """A rollback skips probation, because it has to be fast."""
         (old,) = self.start()
         there = self.roll(env={"R": "new"})
@@ -257,7 +255,7 @@ class CandidateTests(RollTestCase):
         self.clock.advance(0.1)
         self.successResultOf(back)
 
-    def test_scaled_meanwhile(self) -> None:
+    def test_changes_made_during_the_roll_are_kept(self) -> None:
         """Other changes made during the roll are kept, and added instances are rolled too."""
         (old,) = self.start()
         done = self.roll(env={"R": "new"})
@@ -369,7 +367,7 @@ class CandidateTests(RollTestCase):
         self.failureResultOf(done, WorkerError)
         self.assertEqual(self.releases(), ["old"])
 
-    def test_successor_dies(self) -> None:
+    def test_candidate_fails_if_a_crash_loop_brings_old_settings_back(self) -> None:
         """A candidate fails if a crash loop brings the old settings back during its trial."""
         self.converge(min_uptime=100)
         self.machine.nodes[-1].exit(1)

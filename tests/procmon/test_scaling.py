@@ -40,19 +40,18 @@ class ScalingTests(SynchronousTestCase):
             self.assertEqual(self.scaling.observe(loads, cores, free), [])
         return {one.name: one.workers for one in self.scaling.observe(loads, cores, free)}
 
-    def test_full(self) -> None:
+    def test_workers_of_a_busy_app_are_doubled(self) -> None:
         """A busy app's workers are doubled after two samples, and again if they stay busy."""
         self.assertEqual(self.after(FULL_SAMPLES, load(busy=0.95)), {"shop": 2})
         self.assertEqual(self.after(FULL_SAMPLES, load(workers=2, busy=0.95)), {"shop": 4})
         self.assertEqual(self.after(CALM_SAMPLES, load(workers=4, busy=0.6)), {})
 
-    def test_waiting(self) -> None:
+    def test_waiting_connections_scale_only_if_loops_are_the_bottleneck(self) -> None:
         """Waiting connections trigger scaling only if the event loops are the bottleneck."""
         self.assertEqual(self.after(FULL_SAMPLES, load(busy=0.6, waiting=9)), {"shop": 2})
         self.assertEqual(self.after(CALM_SAMPLES, load(busy=0.1, waiting=9)), {})
 
-    def test_cores(self) -> None:
-        """Apps share the free cores, the busiest app first."""
+    def test_apps_share_the_free_cores_busiest_first(self) -> None:
         both = load("blog", busy=0.85), load("shop", busy=1.0)
         self.assertEqual(self.after(FULL_SAMPLES, *both, cores=3), {"shop": 2})
         self.scaling = Scaling()
@@ -60,19 +59,18 @@ class ScalingTests(SynchronousTestCase):
         self.assertEqual(self.after(CALM_SAMPLES, *both, cores=2), {})
         self.assertEqual(self.after(CALM_SAMPLES, load(workers=2, busy=0.8), cores=2), {})
 
-    def test_memory(self) -> None:
+    def test_no_workers_are_added_when_memory_is_short(self) -> None:
         """When memory is short, no workers are added and idle ones are removed sooner."""
         idle = load("blog", workers=3, busy=0.01)
         loads = idle, load(busy=0.9)
         self.assertEqual(self.after(SCARCE_SAMPLES, *loads, free=0), {"blog": 2})
 
-    def test_calm(self) -> None:
-        """Workers are removed slowly, one at a time."""
+    def test_workers_are_removed_slowly_one_at_a_time(self) -> None:
         self.assertEqual(self.after(CALM_SAMPLES, load(workers=4, busy=0.1)), {"shop": 3})
         self.assertEqual(self.after(CALM_SAMPLES, load(workers=3, busy=0.1)), {"shop": 2})
         self.assertEqual(self.after(CALM_SAMPLES, load(workers=1, busy=0)), {})
 
-    def test_tenfold(self) -> None:
+    def test_tenfold_load_soon_has_enough_workers(self) -> None:
         """A load that grows tenfold within 10 s has enough workers 5 s later, and no backlog."""
         workers, backlog, seen = 1, 0.0, []
         for second in range(20):
@@ -95,7 +93,7 @@ class ScalingTests(SynchronousTestCase):
         st.integers(1, 8),
         st.integers(0, 1024),
     )
-    def test_limits(
+    def test_no_app_exceeds_its_range_or_the_machine(
         self, apps: list[tuple[int, float, int, int]], cores: int, free_mebibytes: int
     ) -> None:
         """Under any load, no app exceeds its range, and all apps together fit on the machine."""

@@ -38,7 +38,7 @@ class SleepTestCase(ContainerTestCase):
 
 
 class SleepTests(SleepTestCase):
-    def test_wakes(self) -> None:
+    def test_request_wakes_the_app_and_waits_for_its_worker(self) -> None:
         """A request wakes the app and waits for its worker, with a longer timeout than usual."""
         self.sleep()
         waiting = self.available()
@@ -52,7 +52,7 @@ class SleepTests(SleepTestCase):
         self.node_app.wake("a visitor came")
         self.assertEqual(len(self.machine.nodes), 2)
 
-    def test_broken(self) -> None:
+    def test_waiting_request_fails_once_the_app_cannot_start(self) -> None:
         """A waiting request fails with the reason once it is clear that the app can't start."""
         self.sleep()
         waiting = self.available()
@@ -63,7 +63,7 @@ class SleepTests(SleepTestCase):
         error = self.failureResultOf(waiting, UnavailableError).value
         self.assertIn("exited with status 1", error.message)
 
-    def test_sleeps_on(self) -> None:
+    def test_sleeping_app_stays_asleep_when_the_service_restarts(self) -> None:
         """A sleeping app stays asleep when the service restarts, but a manual start wakes it."""
         self.sleep()
         again = self.next_service()
@@ -88,7 +88,7 @@ class SleepTests(SleepTestCase):
         self.converge(instances="0-2")
         self.assertFalse(self.next_service().asleep)
 
-    def test_stopped_asleep(self) -> None:
+    def test_app_stopped_in_its_sleep_stays_awake_once_started(self) -> None:
         """An app that was stopped in its sleep stays awake once a later service starts it."""
         self.sleep()
         self.converge(running=False)
@@ -96,7 +96,7 @@ class SleepTests(SleepTestCase):
         self.converge(running=True)
         self.assertFalse(self.next_service().asleep)
 
-    def test_settings(self) -> None:
+    def test_changing_settings_does_not_wake_the_app(self) -> None:
         """Changing settings doesn't wake the app, unless the minimum of instances is raised."""
         self.sleep()
         self.converge(domains=("shop.example",))
@@ -106,7 +106,7 @@ class SleepTests(SleepTestCase):
         reasons = [one.reason for one in self.node_app.deaths().resizings]
         self.assertEqual(reasons, ["instances is 1-2", "nobody came"])
 
-    def test_proposed(self) -> None:
+    def test_sleep_is_advised_when_memory_is_short(self) -> None:
         """When memory is short, a new site is advised to sleep while idle."""
         self.converge(running=False)
         self.assertEqual(self.node_app.status().advice, ())
@@ -123,8 +123,7 @@ class DeploymentTests(SleepTestCase):
     def candidate(self) -> App:
         return msgspec.structs.replace(self.app, env={"RELEASE": "2"})
 
-    def test_tried(self) -> None:
-        """The candidate is tried without starting the old release."""
+    def test_candidate_is_tried_without_starting_the_old_release(self) -> None:
         self.sleep()
         done = self.node_app.restart(self.candidate())
         self.assertEqual(self.machine.nodes[-1].env["RELEASE"], "2")
@@ -134,8 +133,7 @@ class DeploymentTests(SleepTestCase):
         self.successResultOf(done)
         self.assertEqual((len(self.machine.nodes), self.states()), (2, ["online"]))
 
-    def test_fails(self) -> None:
-        """If the candidate fails to start, the old release is started."""
+    def test_old_release_is_started_if_the_candidate_fails(self) -> None:
         self.sleep()
         done = self.node_app.restart(self.candidate())
         self.machine.nodes[-1].exit(1)
@@ -169,15 +167,14 @@ class SleeperTests(MonitorTestCase):
         self.assertIn("a timer", advice.text)
         self.assertEqual((advice.key, advice.value), ("instances", "1"))
 
-    def test_sleeps(self) -> Deferred[None]:
-        """An idle site sleeps, unless it has background work."""
+    def test_idle_site_sleeps_unless_it_has_background_work(self) -> Deferred[None]:
         return Deferred.fromCoroutine(self._sleeps())
 
 
 class WorkTests(SynchronousTestCase):
     """Detecting a site's background work."""
 
-    def test_for_visitors(self) -> None:
+    def test_timer_started_by_a_request_is_not_background_work(self) -> None:
         """A timer that a visitor's request has started doesn't count as the site's own work."""
         clock = Clock()
         process = SimpleNamespace(

@@ -22,7 +22,7 @@ class SpareTests(ContainerTestCase):
         self.machine.pump()
         return node
 
-    def test_waits(self) -> None:
+    def test_spare_starts_after_the_workers_and_gets_no_requests(self) -> None:
         """The spare starts once the workers are online, and gets no requests."""
         self.begin()
         self.assertEqual(len(self.machine.nodes), 2)
@@ -30,7 +30,7 @@ class SpareTests(ContainerTestCase):
         self.assertEqual(len(self.container.pool.accepting), 1)
         self.assertTrue(self.container.is_online)
 
-    def test_takes_over(self) -> None:
+    def test_spare_takes_over_at_once_after_a_crash(self) -> None:
         """After a crash the spare serves in the same reactor turn, and a new spare is started."""
         first, second = self.begin()
         spare = self.container.spare.worker
@@ -66,7 +66,7 @@ class SpareTests(ContainerTestCase):
         self.converge(instances=2)
         self.assertEqual(self.numbers(), ["0", "1"])
 
-    def test_dies_itself(self) -> None:
+    def test_death_of_the_spare_does_not_affect_the_workers(self) -> None:
         """A spare's death doesn't affect the workers, and it is restarted after a delay."""
         _, spare = self.begin()
         spare.exit(1)
@@ -90,8 +90,7 @@ class SpareTests(ContainerTestCase):
         self.assertEqual(len(self.machine.nodes), 4)
         self.assertIsNotNone(self.container.spare.worker)
 
-    def test_not_wanted(self) -> None:
-        """Setting ``spare: 0`` stops the spare."""
+    def test_setting_spare_to_0_stops_it(self) -> None:
         self.begin()
         self.converge(spare=0)
         self.assertIsNone(self.container.spare.worker)

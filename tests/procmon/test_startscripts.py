@@ -18,7 +18,7 @@ LISTENER = "import socket\nwith socket.create_server(('127.0.0.1', {})) as it:\n
 
 
 class StartScriptTests(MonitorTestCase):
-    def test_notify(self) -> Deferred[None]:
+    def test_signal_goes_to_the_app_and_only_if_it_has_a_handler(self) -> Deferred[None]:
         """The signal goes to the app, not its shell, and isn't sent if the app has no handler."""
 
         async def scene() -> None:
@@ -37,9 +37,7 @@ class StartScriptTests(MonitorTestCase):
 
         return Deferred.fromCoroutine(scene())
 
-    def test_two_servers(self) -> Deferred[None]:
-        """The server on PORT gets the visitors, and the other server keeps its own port."""
-
+    def test_server_on_port_gets_the_visitors_and_the_other_keeps_its_own(self) -> Deferred[None]:
         async def scene() -> None:
             other = free_port()
             server = "require('http').createServer((_, r) => r.end('%s')).listen(%s)"
@@ -53,7 +51,7 @@ class StartScriptTests(MonitorTestCase):
 
         return Deferred.fromCoroutine(scene())
 
-    def test_elsewhere(self) -> Deferred[None]:
+    def test_error_names_the_port_of_a_program_that_ignores_port(self) -> Deferred[None]:
         """If a program ignores PORT, the error says which port it listens on."""
 
         async def scene() -> None:

@@ -54,14 +54,13 @@ class LingerTests(SynchronousTestCase):
     def pass_seconds(self, seconds: float) -> None:
         self.clock.pump([0.1] * int(seconds / 0.1))
 
-    def test_nobody(self) -> None:
-        """Without sticky clients, the worker doesn't linger."""
+    def test_worker_does_not_linger_without_sticky_clients(self) -> None:
         for sticky in ("off", "ip", "cookie"):
             self.successResultOf(self.begin(sticky))
         self.visit()
         self.successResultOf(self.begin("ip"))
 
-    def test_visits(self) -> None:
+    def test_worker_serves_its_clients_until_they_are_quiet(self) -> None:
         """The worker keeps serving its clients until they have been quiet for a while."""
         self.visit()
         waiting = self.begin()
@@ -84,7 +83,7 @@ class LingerTests(SynchronousTestCase):
         self.pass_seconds(0.2)
         self.successResultOf(waiting)
 
-    def test_no_end(self) -> None:
+    def test_lingering_ends_in_time_for_the_drain(self) -> None:
         """Lingering ends early enough to leave time for the drain, even if clients remain."""
         self.workers[0].busy = 1
         waiting = self.begin()
@@ -93,7 +92,7 @@ class LingerTests(SynchronousTestCase):
         self.pass_seconds(2)
         self.successResultOf(waiting)
 
-    def test_a_stop(self) -> None:
+    def test_stopped_app_does_not_linger(self) -> None:
         """A stopped app doesn't linger, and lingering ends when the process exits."""
         self.workers[0].busy = 1
         self.successResultOf(self.begin(running=False))

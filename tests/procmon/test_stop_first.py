@@ -25,7 +25,7 @@ class InTurnTests(RollTestCase):
         node.exit()
         self.pause()
 
-    def test_in_turn(self) -> None:
+    def test_requests_wait_during_the_gap_between_workers(self) -> None:
         """Requests wait during the gap between the old worker and the new one."""
         self.converge(overlap=False)
         (old,) = self.start()
@@ -40,7 +40,7 @@ class InTurnTests(RollTestCase):
         self.successResultOf(waiting)
         self.successResultOf(done)
 
-    def test_inspector(self) -> None:
+    def test_only_one_worker_can_have_a_fixed_debugger_port(self) -> None:
         """Only one worker can have the debugger's port; with port 0 each has its own."""
         self.converge(node_args=("--inspect=127.0.0.1:9229",))
         (old,) = self.start()
@@ -56,7 +56,7 @@ class InTurnTests(RollTestCase):
         self.pause()
         self.assertEqual(self.states(), ["online"])
 
-    def test_found_out(self) -> None:
+    def test_worker_that_fails_on_the_old_port_is_retried_after_the_stop(self) -> None:
         """A new worker that fails on the old one's port is retried once the old one stops."""
         (old,) = self.start()
         done = self.node_app.roll()
@@ -84,7 +84,7 @@ class InTurnTests(RollTestCase):
         self.failureResultOf(done, WorkerError)
         self.assertEqual((self.states(), self.found), (["online"], []))
 
-    def test_decided(self) -> None:
+    def test_old_worker_is_never_stopped_first_with_explicit_overlap(self) -> None:
         """With an explicit ``overlap: true``, the old worker is never stopped first."""
         self.converge(overlap=True)
         self.start()
@@ -94,7 +94,7 @@ class InTurnTests(RollTestCase):
         self.failureResultOf(done, WorkerError)
         self.assertEqual(self.states(), ["online"])
 
-    def test_dies_late(self) -> None:
+    def test_death_during_probation_rolls_the_app_back(self) -> None:
         """If the new worker dies during probation, the app is rolled back."""
         self.converge(overlap=False)
         (old,) = self.start()
@@ -112,8 +112,7 @@ class InTurnTests(RollTestCase):
         self.assertIn("exited with status 1 soon after it started", error.message)
         self.assertEqual(self.states(), ["online"])
 
-    def test_never_listens(self) -> None:
-        """The old release starts again only when the failed worker has ended."""
+    def test_old_release_starts_only_when_the_failed_worker_has_ended(self) -> None:
         self.converge(overlap=False, listen_timeout=1000)
         (old,) = self.start()
         done = self.node_app.roll(msgspec.structs.replace(self.app, env={"R": "new"}))
@@ -125,8 +124,7 @@ class InTurnTests(RollTestCase):
         self.assertNotIn("R", self.listen().env)
         self.failureResultOf(done, WorkerError)
 
-    def test_hung(self) -> None:
-        """The successor of a hung worker starts as soon as that has exited."""
+    def test_successor_of_a_hung_worker_starts_as_soon_as_it_exits(self) -> None:
         self.converge(overlap=False)
         (old,) = self.start()
         self.clock.advance(60)
@@ -137,7 +135,7 @@ class InTurnTests(RollTestCase):
         self.listen()
         self.assertEqual((len(self.machine.nodes), self.states()), (2, ["online"]))
 
-    def test_still_leaving(self) -> None:
+    def test_restart_waits_for_a_worker_that_is_still_leaving(self) -> None:
         """A restart waits for a worker that was stopped before it."""
         self.converge(overlap=False)
         (old,) = self.start()
@@ -153,7 +151,7 @@ class InTurnTests(RollTestCase):
 class SilentTests(RollTestCase):
     """A queue worker."""
 
-    def test_worker(self) -> None:
+    def test_queue_worker_stops_before_its_replacement_starts(self) -> None:
         """A queue worker is online after minUptime, and stops before its replacement starts."""
         self.converge(type="worker", port=0)
         (old,) = self.machine.nodes
@@ -171,7 +169,7 @@ class SilentTests(RollTestCase):
         self.successResultOf(done)
         self.assertEqual((len(self.machine.nodes), self.states()), (2, ["online"]))
 
-    def test_ready(self) -> None:
+    def test_queue_worker_with_wait_ready_is_online_once_ready(self) -> None:
         """With waitReady, a queue worker is online once it sends "ready"."""
         self.converge(type="worker", wait_ready=True)
         self.clock.advance(5)

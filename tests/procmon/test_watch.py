@@ -48,8 +48,7 @@ class WatchTests(ContainerTestCase):
         self.machine.nodes[number].exit()
         self.turn()
 
-    def test_debounced(self) -> None:
-        """A burst of changes causes a single restart."""
+    def test_burst_of_changes_causes_a_single_restart(self) -> None:
         for name in ("a.js", "b.js", "a.js"):
             self.save(name)
             self.clock.advance(QUIET_SECONDS / 2)
@@ -62,7 +61,7 @@ class WatchTests(ContainerTestCase):
         self.clock.advance(60)
         self.assertEqual(len(self.machine.nodes), 2)
 
-    def test_deployed(self) -> None:
+    def test_only_the_new_directory_is_watched_after_a_deployment(self) -> None:
         """After a deployment the new directory is watched, and the old one no longer."""
         release = self.context.run.with_name(f"{self.context.run.name}-release")
         self.addCleanup(rmtree, copytree(self.home, release))
@@ -76,8 +75,7 @@ class WatchTests(ContainerTestCase):
             self.rest()
             self.assertEqual(len(self.machine.nodes), processes)
 
-    def test_changed_meanwhile(self) -> None:
-        """Changes made during a restart cause exactly one more restart."""
+    def test_changes_during_a_restart_cause_exactly_one_more(self) -> None:
         self.save()
         self.rest()
         self.save()
@@ -107,7 +105,7 @@ class WatchTests(ContainerTestCase):
         self.listen()
         self.leave(1)
 
-    def test_bad_files(self) -> None:
+    def test_old_worker_keeps_serving_if_changed_files_crash_the_new_one(self) -> None:
         """If the changed files crash the new worker, the old one keeps serving and the log says
         why.
         """
@@ -132,7 +130,7 @@ class WatchTests(ContainerTestCase):
         self.listen()
         self.assertEqual(self.states(), ["online"])
 
-    def test_off(self) -> None:
+    def test_turning_watch_off_discards_a_pending_change(self) -> None:
         """Turning watch off stops watching and discards a pending change."""
         self.save()
         self.set_watch(False)
@@ -143,7 +141,7 @@ class WatchTests(ContainerTestCase):
         self.set_watch()
         self.assertEqual(len(self.machine.readers), readers + 1)
 
-    def test_own_files(self) -> None:
+    def test_own_directory_of_ood_is_ignored(self) -> None:
         """ood's own directory inside the app's is ignored, but others of the same name are not."""
         (self.home / "lib").mkdir()
         (self.home / "lib/run").mkdir()
@@ -159,8 +157,7 @@ class WatchTests(ContainerTestCase):
         self.rest()
         self.assertEqual(len(self.machine.nodes), 2)
 
-    def test_stopped(self) -> None:
-        """A stopped app is not watched."""
+    def test_stopped_app_is_not_watched(self) -> None:
         readers = len(self.machine.readers)
         self.converge(running=False)
         self.assertLess(len(self.machine.readers), readers)

@@ -20,7 +20,7 @@ NIGHT = datetime(2026, 3, 1, 3, 59, 30).astimezone()
 class ScheduleTests(SynchronousTestCase):
     """Cron schedules."""
 
-    def test_due(self) -> None:
+    def test_scheduled_time_is_due_once(self) -> None:
         """A scheduled time is due once: after the previous check, up to and including this one."""
         minute = timedelta(minutes=1)
         four = NIGHT.replace(hour=4, minute=0, second=0)
@@ -63,7 +63,7 @@ class WatchdogTests(ContainerTestCase):
         sock.sendall(b'{"ood":"stats","requests":1}\n')
         self.machine.pump()
 
-    def test_hangs(self) -> None:
+    def test_hung_worker_is_replaced_once_requests_wait_for_it(self) -> None:
         """A worker whose heartbeats stop is replaced once other requests are waiting for it."""
         self.start()
         sock = self.join()
@@ -84,8 +84,7 @@ class WatchdogTests(ContainerTestCase):
         self.assertEqual(len(self.machine.nodes), 2)
         self.assertIn("hangs: no response for 20 s", self.logs.texts[-1])
 
-    def test_never_spoke(self) -> None:
-        """A worker that never sent a heartbeat isn't considered hung."""
+    def test_worker_that_never_sent_a_heartbeat_is_not_considered_hung(self) -> None:
         self.start()
         self.join()
         self.watchdog.start()
@@ -104,7 +103,7 @@ class WatchdogTests(ContainerTestCase):
         self.looks(2)
         self.assertEqual(len(self.machine.nodes), 1)
 
-    def test_memory(self) -> None:
+    def test_oversized_workers_are_replaced_one_after_the_other(self) -> None:
         """Workers that grow beyond maxMemoryRestart together are replaced one after the other."""
         before = self.start(3)
         self.converge(max_memory_restart=1 << 20)
@@ -121,7 +120,7 @@ class WatchdogTests(ContainerTestCase):
         replaced = [text for text in self.logs.texts if "replacing it" in text]
         self.assertEqual([text.split()[1] for text in replaced], ["0", "1", "2"])
 
-    def test_leak(self) -> None:
+    def test_leaking_worker_is_replaced_as_often_as_needed(self) -> None:
         """A worker that leaks quickly is replaced as often as needed, not just once a minute."""
         self.start()
         self.converge(max_memory_restart=1 << 20)
@@ -135,8 +134,7 @@ class WatchdogTests(ContainerTestCase):
             self.machine.nodes[-2].exit()
         self.assertEqual(len(self.machine.nodes), 3)
 
-    def test_timezone(self) -> None:
-        """cronRestart uses the app's time zone, if it has one."""
+    def test_cron_restart_uses_the_time_zone_of_the_app(self) -> None:
         four = (NIGHT + timedelta(seconds=30)).astimezone(ZoneInfo("Asia/Kathmandu"))
         moment = f"{four.minute} {four.hour} * * *"
         self.converge(cron_restart=moment, timezone="Asia/Kathmandu")
@@ -146,7 +144,7 @@ class WatchdogTests(ContainerTestCase):
         self.looks(8)
         self.assertEqual(len(self.machine.nodes), 2)
 
-    def test_calendar_waits(self) -> None:
+    def test_cron_restart_waits_for_a_replacement_in_progress(self) -> None:
         """A cronRestart that is due while a worker is being replaced runs afterwards."""
         self.start(2)
         self.converge(max_memory_restart=1 << 20, cron_restart="0 4 * * *")
@@ -163,8 +161,7 @@ class WatchdogTests(ContainerTestCase):
             self.looks(2)
         self.assertEqual(len(self.machine.nodes), 5)
 
-    def test_calendar(self) -> None:
-        """Workers are replaced at the cronRestart time, and only then."""
+    def test_workers_are_replaced_only_at_the_cron_restart_time(self) -> None:
         self.converge(cron_restart="0 4 * * *")
         self.machine.nodes[-1].listen()
         self.machine.pump()

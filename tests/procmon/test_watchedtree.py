@@ -82,7 +82,7 @@ class TreeTests(SynchronousTestCase):
         self.changes.clear()
         return changes
 
-    def test_files(self) -> None:
+    def test_writing_is_a_change_but_reading_is_not(self) -> None:
         """Writing, replacing, removing or linking a file is a change; opening or reading is not."""
         self.watch()
         self.assertEqual(self.changed(), [])
@@ -103,8 +103,7 @@ class TreeTests(SynchronousTestCase):
             file.write("x")
         self.assertEqual(self.changed(), ["late.js"])
 
-    def test_ignored(self) -> None:
-        """Ignored directories are not watched at all."""
+    def test_ignored_directories_are_not_watched_at_all(self) -> None:
         one = self.watch(ignore=("uploads",))
         self.assertEqual(len(one), 3, "above, cwd, lib")
         self.write("node_modules/dep/index.js", "y")
@@ -143,7 +142,7 @@ class TreeTests(SynchronousTestCase):
         (outside / "x.js").write_text("x")
         self.assertEqual(self.changed(), [])
 
-    def test_named(self) -> None:
+    def test_only_the_named_files_and_directories_are_watched(self) -> None:
         """Only the named files and directories are watched, even ones ignored by default."""
         self.watch("server.js", "node_modules/dep")
         self.write("lib/a.js", "y")
@@ -155,7 +154,7 @@ class TreeTests(SynchronousTestCase):
         self.write("node_modules/dep/index.js", "z")
         self.assertEqual(self.changed(), ["server.js", "node_modules/dep/index.js"])
 
-    def test_current(self) -> None:
+    def test_symlinked_cwd_is_watched_at_its_current_target(self) -> None:
         """A cwd that is a symlink is watched at its target, also after the link is switched."""
         for release in ("1", "2"):
             (self.cwd / release).mkdir()
@@ -187,7 +186,7 @@ class TreeTests(SynchronousTestCase):
         (hidden / "secret.js").write_text("x")
         self.assertEqual(self.changed(), [])
 
-    def test_beside(self) -> None:
+    def test_writes_next_to_the_directory_are_no_changes(self) -> None:
         """Writes next to the app's directory produce no events and no changes."""
         self.watch()
         (self.cwd.parent / "beside").write_text("x")
@@ -197,14 +196,13 @@ class TreeTests(SynchronousTestCase):
         self.assertEqual(data.count(b"beside"), 1, "that it was created")
         self.assertEqual(self.changed(), [])
 
-    def test_missing(self) -> None:
-        """A missing path is reported, and watched once it exists."""
+    def test_missing_path_is_reported_and_watched_once_it_exists(self) -> None:
         self.watch("src")
         self.assertIn("doesn't exist", self.problems[0])
         self.write("src/x.js")
         self.assertEqual(self.changed(), ["src/x.js"])
 
-    def test_bounded(self) -> None:
+    def test_exceeding_the_directory_limit_is_reported_once(self) -> None:
         """Exceeding the directory limit is reported once, and the first directories are watched."""
         self.patch(watchedtree, "DIRECTORIES_MAX", 2)
         self.watch()
@@ -233,7 +231,7 @@ class TreeTests(SynchronousTestCase):
         self.assertIn("fs.inotify.max_user_watches", on_problem)
         self.assertIn("ignoreWatch", on_problem)
 
-    def test_unreadable(self) -> None:
+    def test_unreadable_directory_is_reported_and_the_rest_is_watched(self) -> None:
         """Each unreadable directory is reported by name, and the rest is still watched."""
         self.write("views/a.js")
         self.refuse(errno.EACCES, after=2)
@@ -244,7 +242,7 @@ class TreeTests(SynchronousTestCase):
         self.write("server.js", "y")
         self.assertEqual(self.changed(), ["server.js"])
 
-    def test_overflow(self) -> None:
+    def test_lost_events_count_as_a_change(self) -> None:
         """Lost events count as a change, even if all the others concern ignored files."""
         events = int(watchedtree.limit("max_queued_events"))
         if events > 100_000:
@@ -254,8 +252,7 @@ class TreeTests(SynchronousTestCase):
             (self.cwd / f"{number % 2}.log").open("a").close()
         self.assertEqual(self.changed(), ["(too many changes at once)"])
 
-    def test_stop(self) -> None:
-        """Stopping in the middle of a scan leaves no readers or timers."""
+    def test_stopping_during_a_scan_leaves_no_readers_or_timers(self) -> None:
         one = self.watch()
         self.write("new/x.js")
         self.reactor.pump()

@@ -44,7 +44,7 @@ NOT_MEANT = (
 
 
 class GlobTests(SynchronousTestCase):
-    def test_globs(self) -> None:
+    def test_name_matches_anywhere_and_path_matches_from_the_root(self) -> None:
         """A name matches anywhere, a path matches from the root, and both cover descendants."""
         for glob, path in MEANT:
             self.assertTrue(Globs([glob]).cover(path), (glob, path))
@@ -53,15 +53,14 @@ class GlobTests(SynchronousTestCase):
         self.assertFalse(Globs([]).cover("x"))
 
     @given(st.text(min_size=1, max_size=30), st.text(max_size=30))
-    def test_any_text(self, glob: str, path: str) -> None:
+    def test_any_text_is_a_valid_glob_or_is_refused(self, glob: str, path: str) -> None:
         """Any text is either a valid glob or refused as an invalid pattern."""
         try:
             Globs([glob]).cover(path)
         except ValueError as error:
             self.assertIn("isn't a valid pattern", str(error))
 
-    def test_settings(self) -> None:
-        """``watch`` takes a boolean or paths, and ``ignoreWatch`` takes globs."""
+    def test_watch_takes_a_boolean_or_paths_and_ignore_watch_globs(self) -> None:
         values = {"cwd": "/x", "port": 3001}
         self.assertIs(check_app("x", {**values, "watch": "yes"}).watch, True)
         self.assertIs(check_app("x", {**values, "watch": []}).watch, False)
@@ -74,7 +73,7 @@ class GlobTests(SynchronousTestCase):
 class IgnoredTests(SynchronousTestCase):
     """Paths that are ignored by default."""
 
-    def test_defaults(self) -> None:
+    def test_dependencies_data_and_hidden_files_are_ignored_by_default(self) -> None:
         """Dependencies, runtime data and hidden files are ignored unless watched by name."""
         ignored = Ignored(["sent"])
         for path in (
@@ -100,7 +99,7 @@ class IgnoredTests(SynchronousTestCase):
 class PaceTests(SynchronousTestCase):
     """When to restart."""
 
-    def test_quiet(self) -> None:
+    def test_restart_is_due_after_a_quiet_period_or_a_maximum_wait(self) -> None:
         """A restart is due after a quiet period, but at most WAIT_SECONDS_MAX after the first
         change.
         """
@@ -112,8 +111,7 @@ class PaceTests(SynchronousTestCase):
             pace.add("a", 10.0 + step * 0.1)
         self.assertEqual(pace.due(), 10.0 + WAIT_SECONDS_MAX)
 
-    def test_names(self) -> None:
-        """The first changed files are named."""
+    def test_first_changed_files_are_named(self) -> None:
         pace = Debounce()
         for name in ("a", "b", "a"):
             pace.add(name, 0.0)
