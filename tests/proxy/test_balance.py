@@ -30,7 +30,9 @@ def servers(*weights: int) -> list[Server]:
 
 class BalanceTests(SynchronousTestCase):
     @given(weights)
-    def test_round_robin(self, weights: list[int]) -> None:
+    def test_round_robin_chooses_each_server_as_often_as_its_weight(
+        self, weights: list[int]
+    ) -> None:
         """In one round each server is chosen exactly as often as its weight."""
         there = servers(*weights)
         counts = Counter(round_robin(there).name for _ in range(sum(weights)))
@@ -42,7 +44,7 @@ class BalanceTests(SynchronousTestCase):
         self.assertEqual("aabacaa", "".join(round_robin(there).name for _ in range(7)))
 
     @given(weights)
-    def test_least_busy(self, weights: list[int]) -> None:
+    def test_long_requests_are_distributed_by_weight(self, weights: list[int]) -> None:
         """Long-running requests are distributed by weight, to within one request."""
         there = servers(*weights)
         for _ in range(10 * sum(weights)):
@@ -62,14 +64,14 @@ class BalanceTests(SynchronousTestCase):
         counts = Counter(least_busy(there).name for _ in range(sum(weights)))
         self.assertEqual({one.name: one.weight for one in there}, dict(counts))
 
-    def test_at_random(self) -> None:
+    def test_random_share_is_proportional_to_the_weight(self) -> None:
         """Each server gets a share of the range from 0 to 1 proportional to its weight."""
         there = servers(1, 3)
         counts = Counter(at_random(there, number / 1000).name for number in range(1000))
         self.assertEqual({"a": 250, "b": 750}, dict(counts))
         self.assertEqual("b", at_random(there, 1.0).name)
 
-    def test_of_two(self) -> None:
+    def test_less_busy_of_two_servers_is_chosen(self) -> None:
         """The less busy of two servers is chosen; idle servers are chosen by weight."""
         there = servers(1, 3)
         counts = Counter(of_two(there, number / 1000, 0.5).name for number in range(1000))
@@ -90,7 +92,7 @@ class BalanceTests(SynchronousTestCase):
             self.assertFalse(alone and chosen.busy == most, [one.busy for one in there])
             chosen.busy += 1
 
-    def test_by_key(self) -> None:
+    def test_removing_a_server_moves_only_its_own_keys(self) -> None:
         """Keys are distributed by weight, and removing a server moves only its own keys."""
         there = servers(1, 1, 2)
         before = {number: by_key(there, b"%d" % number) for number in range(2000)}
@@ -101,7 +103,7 @@ class BalanceTests(SynchronousTestCase):
             if one is not there[0]:
                 self.assertIs(one, by_key(left, b"%d" % number))
 
-    def test_addresses(self) -> None:
+    def test_ipv6_clients_are_keyed_by_network(self) -> None:
         """IPv6 clients are keyed by network, and IPv4-mapped addresses by their IPv4 address."""
         same = client_key("2001:db8:1:2::3")
         self.assertEqual(same, client_key("2001:db8:1:2:ffff::4"))

@@ -36,8 +36,7 @@ class ClientBoundTests(ProxyTestCase):
         transport.write(request * (20_000_000 // len(request)))
         await self.settle()
 
-    async def test_pipelined_requests(self) -> None:
-        """Pipelined requests beyond the limit stay in the kernel's buffer."""
+    async def test_pipelined_requests_beyond_the_limit_stay_in_the_kernel(self) -> None:
         client = await self.client()
         await self.flood(client, GET)
         await self.backend.next()
@@ -112,14 +111,12 @@ class ManyUpstreamsTests(SynchronousTestCase):
         """Each visitor of a chat holds a connection to the app."""
         self.assertEqual(5000, self.opened(5000, open_files=65_536))
 
-    def test_few_descriptors(self) -> None:
-        """One app can't take all descriptors."""
+    def test_one_app_cannot_take_all_descriptors(self) -> None:
         self.assertEqual(512, self.opened(1000, open_files=1024))
 
 
 class RetiringTests(ProxyTestCase):
-    async def test_new_port(self) -> None:
-        """A proxy that retires leaves the ports of new apps to other edges."""
+    async def test_retiring_proxy_leaves_new_ports_to_other_edges(self) -> None:
         await self.proxy.retire()
         self.converge("site", "new")
         readers = self.proxy.context.reactor.getReaders()

@@ -38,7 +38,7 @@ class BufferedTests(RemoteTestCase):
         wire.send(OLD)
         await client.until(b"ok")
 
-    async def test_by_setting(self) -> None:
+    async def test_app_gets_nothing_until_the_whole_body_has_arrived(self) -> None:
         """With request buffering, the app gets nothing until the whole body has arrived."""
         server, address = self.server()
         self.upstreams(address, request_buffering=True)
@@ -53,7 +53,7 @@ class BufferedTests(RemoteTestCase):
             else:
                 await self.gets_length(await server.next(), client)
 
-    async def test_expect(self) -> None:
+    async def test_continue_comes_from_ood_and_not_again_from_the_app(self) -> None:
         """A client that waits for 100 Continue gets it from ood, and not again from the app."""
         server, address = self.server()
         self.upstreams(address, request_buffering=True)
@@ -64,14 +64,14 @@ class BufferedTests(RemoteTestCase):
         client.send(b"hi")
         self.assertNotIn(b"expect", await self.answered(server, client))
 
-    async def test_empty(self) -> None:
+    async def test_empty_chunked_body_gets_a_length_of_zero(self) -> None:
         server, address = self.server()
         self.upstreams(address, request_buffering=True)
         client = await self.client()
         client.send(CHUNKED + b"0\r\n\r\n")
         self.assertIn(b"\r\nContent-Length: 0\r\n", await self.answered(server, client))
 
-    async def test_too_long(self) -> None:
+    async def test_body_over_the_limit_is_refused_or_streamed(self) -> None:
         """Over the limit, a chunked body is refused and a body of known length is streamed."""
         server, address = self.server()
         self.upstreams(address, request_buffering=True)
@@ -84,7 +84,7 @@ class BufferedTests(RemoteTestCase):
         wire = await server.next()
         self.assertIn(b"Content-Length: 3", await wire.until(b"hi"))
 
-    async def test_all_together(self) -> None:
+    async def test_largest_body_is_refused_when_the_budget_is_exceeded(self) -> None:
         """When the total buffer budget is exceeded, the largest body is refused."""
         _, address = self.server()
         self.upstreams(address, request_buffering=True)

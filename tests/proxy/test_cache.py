@@ -72,7 +72,7 @@ class CacheTestCase(ProxyTestCase):
 
 
 class StoringTests(CacheTestCase):
-    async def test_hit(self) -> None:
+    async def test_second_client_gets_the_cached_page(self) -> None:
         """The second client gets the cached page, with an Age header."""
         found = await self.fetched(get(), answer("one", MINUTE))
         self.assertIn(b"Cache-Status: ood; fwd=uri-miss; stored\r\n", found)
@@ -110,13 +110,12 @@ class StoringTests(CacheTestCase):
                 b"yours", await self.fetched(get(), answer("yours", "Cache-Control: no-store"))
             )
 
-    async def test_rules_first(self) -> None:
-        """Access rules apply to cached pages too."""
+    async def test_access_rules_apply_to_cached_pages(self) -> None:
         await self.fetched(get(), answer("one", MINUTE))
         self.cached(deny=("127.0.0.0/8",))
         self.assertIn(b" 403 ", await self.shown(get()))
 
-    async def test_settings(self) -> None:
+    async def test_changed_settings_invalidate_cached_pages(self) -> None:
         """Changing ``headers`` invalidates cached pages, and disabling the cache empties it."""
         self.cached(headers={"X-A": "1"})
         self.assertIn(b"X-A: 1", await self.fetched(get(), answer("one", MINUTE)))
@@ -126,16 +125,14 @@ class StoringTests(CacheTestCase):
         self.cached(cache=False)
         self.assertEqual(0, self.proxy.context.cache.size)
 
-    async def test_a_time(self) -> None:
-        """With a default TTL, responses without caching headers are cached too."""
+    async def test_default_ttl_caches_responses_without_caching_headers(self) -> None:
         self.cached(cache=10_000)
         await self.fetched(get(), answer("one"))
         self.assertIn(b"ttl=10", await self.shown(get()))
         await self.fetched(get("/2"), answer("two", "Cache-Control: max-age=0"))
         await self.fetched(get("/2"), answer("two"))
 
-    async def test_invalidation(self) -> None:
-        """A successful POST invalidates its own URL and the URL in Location."""
+    async def test_successful_post_invalidates_its_url_and_location(self) -> None:
         targets = "/", "/list"
         for target in targets:
             await self.fetched(get(target), answer(target, MINUTE))
@@ -165,8 +162,7 @@ class StoringTests(CacheTestCase):
         found = await self.shown(get("/", "Accept-Encoding: gzip", "Range: bytes=100-199"))
         self.assertIn(b"HTTP/1.1 200 ", found)
 
-    async def test_cut_off(self) -> None:
-        """A truncated response is not cached."""
+    async def test_truncated_response_is_not_cached(self) -> None:
         client = await self.ask(get())
         await self.answered(answer("one", MINUTE)[:-1])
         await client.until(b"on")
@@ -225,7 +221,7 @@ class WaitingTests(CacheTestCase):
 
 
 class StaleTests(CacheTestCase):
-    async def test_confirmed(self) -> None:
+    async def test_304_revalidates_a_stale_page(self) -> None:
         """A 304 from the app revalidates a stale page and updates its headers."""
         await self.fetched(get(), answer("one", MINUTE, 'ETag: "1"'))
         self.advance(61)
@@ -238,7 +234,7 @@ class StaleTests(CacheTestCase):
         self.assertIn(b"Cache-Status: ood; fwd=stale; fwd-status=304", found)
         self.assertIn(b"X-New: 1", await self.shown(get()))
 
-    async def test_renewed_meanwhile(self) -> None:
+    async def test_stale_page_is_served_while_the_new_one_is_fetched(self) -> None:
         """With stale-while-revalidate, the stale page is served while the new one is fetched."""
         await self.fetched(get(), answer("one", f"{MINUTE}, stale-while-revalidate=60"))
         self.advance(61)
@@ -248,7 +244,7 @@ class StaleTests(CacheTestCase):
         await self.eventually(lambda: not self.proxy.context.cache.flights)
         self.assertIn(b"two", await self.shown(get()))
 
-    async def test_app_down(self) -> None:
+    async def test_stale_pages_are_served_while_the_app_is_down(self) -> None:
         """While an app is down, stale pages without must-revalidate are served for a while."""
         await self.fetched(get(), answer("one"))
         await self.fetched(get("/strict"), answer("two", f"{MINUTE}, must-revalidate"))
@@ -275,14 +271,14 @@ class StaleTests(CacheTestCase):
         self.advance(limits.RETRY_PAUSE_SECONDS + 1)
         self.assertIn(b"one", await client.response())
 
-    async def test_errors(self) -> None:
+    async def test_stale_if_error_replaces_the_error_of_the_app(self) -> None:
         """With stale-if-error, the stale page is served instead of the app's error."""
         await self.fetched(get(), answer("one", f"{MINUTE}, stale-if-error=60"))
         for seconds, body in ((61, b"one"), (61, b"broken")):
             self.advance(seconds)
             self.assertIn(body, await self.fetched(get(), answer("broken", status=500)))
 
-    async def test_app_hangs(self) -> None:
+    async def test_stale_page_is_served_if_the_app_is_slow(self) -> None:
         """If the app is slow, the stale page is served and the late response is cached."""
         await self.fetched(get(), answer("one"))
         client = await self.ask(get())
@@ -309,7 +305,7 @@ class RepeatedTests(CacheTestCase):
     def hits(self) -> int:
         return self.proxy.context.cache.use("site").hits
 
-    async def test_repeated(self) -> None:
+    async def test_replays_are_counted_and_not_used_when_outdated_or_personal(self) -> None:
         """Replays are counted later, and not used once outdated or for a request with a cookie."""
         await self.fetched(get(), answer("one", MINUTE))
         await self.repeated(get())
@@ -324,7 +320,7 @@ class RepeatedTests(CacheTestCase):
         self.assertIn(b"Age: 2\r\n", await self.repeated(get()))
         self.assertIn(b"two", await self.fetched(get("/", "Cookie: a=1"), answer("two")))
 
-    async def test_alike(self) -> None:
+    async def test_replay_is_used_only_for_an_equivalent_request(self) -> None:
         """A replay is only used if the request differs in nothing that affects the response."""
         await self.fetched(get(), answer("one", MINUTE, "Vary: Accept-Language"))
         await self.repeated(get())
@@ -343,7 +339,7 @@ class RepeatedTests(CacheTestCase):
         self.assertIn(b" 206 ", await self.shown(get("/", "Range: bytes=0-1")))
         self.assertIn(b"other", await self.fetched(get("/?a"), answer("other")))
 
-    async def test_changes(self) -> None:
+    async def test_replays_stop_after_an_invalidation_or_a_new_rule(self) -> None:
         """Replays stop when the page is invalidated or an access rule is added."""
         await self.fetched(get(), answer("one", MINUTE))
         await self.repeated(get())
@@ -356,7 +352,7 @@ class RepeatedTests(CacheTestCase):
 
 
 class Http2Tests(CacheTestCase, Http2TestCase):
-    async def test_repeated(self) -> None:
+    async def test_cached_responses_are_served_over_http2(self) -> None:
         """Cached responses are served over HTTP/2 too, including to many concurrent streams."""
         client = await self.h2()
         number = client.request(GET)
@@ -371,7 +367,7 @@ class Http2Tests(CacheTestCase, Http2TestCase):
         self.advance(1)
         self.assertEqual(100, self.proxy.context.cache.use("site").hits)
 
-    async def test_closed_window(self) -> None:
+    async def test_unread_cached_responses_do_not_pile_up(self) -> None:
         """Unread cached responses don't pile up, and their client is eventually cut off."""
         client = await self.h2()
         number = client.request(GET)

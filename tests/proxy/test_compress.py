@@ -49,7 +49,7 @@ class DecisionTests(SynchronousTestCase):
             self.assertTrue(changed.fields.startswith(given.fields))
         return coded
 
-    def test_coded(self) -> None:
+    def test_compression_drops_the_length_weakens_the_etag_and_varies(self) -> None:
         """Compression drops Content-Length, weakens a strong ETag and adds Vary."""
         given = response(HTML, 'ETag: "a"', "Accept-Ranges: bytes", "X: y")
         changed, body_filter = Compression(request()).change(given)
@@ -62,7 +62,7 @@ class DecisionTests(SynchronousTestCase):
         assert body_filter is not None
         self.assertEqual(gzip.decompress(body_filter.feed(TEXT) + body_filter.end()), TEXT)
 
-    def test_which(self) -> None:
+    def test_only_complete_unencoded_text_is_compressed(self) -> None:
         """Only complete, unencoded text of a minimum size without no-transform is compressed."""
         self.assertTrue(self.coded(response(HTML)))
         self.assertTrue(self.coded(response("Content-Type: application/json", length=None)))
@@ -81,14 +81,14 @@ class DecisionTests(SynchronousTestCase):
         ):
             self.assertFalse(self.coded(other), other)
 
-    def test_who(self) -> None:
+    def test_response_is_compressed_only_if_the_client_accepts_it(self) -> None:
         """A response is only compressed if the client accepts the coding, and never for HEAD."""
         self.assertTrue(self.coded(response(HTML), request("deflate, gzip;q=0.3")))
         for accept in ("", "identity", "gzip;q=0", "identity, gzip;q=0.9", "deflate"):
             self.assertFalse(self.coded(response(HTML), request(accept)), accept)
         self.assertFalse(self.coded(response(HTML), request(method="HEAD")))
 
-    def test_vary(self) -> None:
+    def test_compressible_response_varies_on_accept_encoding_once(self) -> None:
         """A compressible response varies on Accept-Encoding, which is listed only once."""
         for one, expected in (
             (response(HTML), 1),
@@ -102,8 +102,7 @@ class DecisionTests(SynchronousTestCase):
             self.assertEqual(changed.fields.lower().count(b"accept-encoding"), expected, one)
 
     @given(st.binary(max_size=200))
-    def test_anything(self, value: bytes) -> None:
-        """Arbitrary header values never produce a bare line feed."""
+    def test_arbitrary_values_never_produce_a_bare_line_feed(self, value: bytes) -> None:
         line = bytes(byte for byte in value if byte >= 32 and byte != 127)
         given = response(HTML)
         fields = b"ETag:%b\r\nVary: %b\r\nCache-Control: %b\r\n" % (line, line, line)
@@ -114,14 +113,14 @@ class DecisionTests(SynchronousTestCase):
 
 class BodyTests(SynchronousTestCase):
     @given(st.lists(st.binary(min_size=1, max_size=3000), max_size=6), st.booleans())
-    def test_whole(self, parts: list[bytes], at_once: bool) -> None:
+    def test_body_round_trips_through_every_coding(self, parts: list[bytes], at_once: bool) -> None:
         """A body in several parts round-trips through every available coding."""
         for coding, coder in coders().items():
             body = CompressedBody(coder(), at_once=at_once)
             out = b"".join(map(body.feed, parts)) + body.end()
             self.assertEqual(decoded(coding, out), b"".join(parts))
 
-    def test_at_once(self) -> None:
+    def test_each_streamed_part_can_be_decompressed_at_once(self) -> None:
         """In streaming mode, each part can be decompressed as soon as it arrives."""
         body = CompressedBody(coders()["gzip"](), at_once=True)
         reader = zlib.decompressobj(31)
@@ -155,7 +154,7 @@ class CompressedSiteTests(ProxyTestCase):
         app = App(cwd="/", port=free_port(), compress=True)
         self.proxy.converge(Document(apps={"site": app}))
 
-    async def test_whole(self) -> None:
+    async def test_response_of_known_length_is_compressed_and_chunked(self) -> None:
         """A response of known length is sent compressed and chunked."""
         client = await self.client()
         answer = b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n\r\n"
@@ -171,7 +170,7 @@ class CompressedSiteTests(ProxyTestCase):
         self.assertLess(len(chunks), len(TEXT) / 5)
         self.assertEqual(gzip.decompress(chunks.partition(b"\r\n")[2][:-7]), TEXT)
 
-    async def test_tags(self) -> None:
+    async def test_app_gets_its_original_etag_in_conditions(self) -> None:
         """The app gets its original ETag in conditions, and a 304 carries the client's ETag."""
         client = await self.client()
         asking = b"GET / HTTP/1.1\r\nHost: site\r\nAccept-Encoding: gzip\r\n%b\r\n"
@@ -193,7 +192,7 @@ class CompressedSiteTests(ProxyTestCase):
                     client.send(asking % (name + b": " + tag + b"\r\n"))
                     await wire.until(b"\r\n\r\n")
 
-    async def test_events(self) -> None:
+    async def test_each_event_can_be_decompressed_as_soon_as_it_arrives(self) -> None:
         """Each server-sent event can be decompressed as soon as it arrives."""
         client = await self.client()
         backend, _ = await self.exchange(
@@ -210,7 +209,7 @@ class CompressedSiteTests(ProxyTestCase):
             self.assertEqual(reader.decompress(await client.take(size)), event)
             await client.take(2)
 
-    async def test_old_clients(self) -> None:
+    async def test_closing_ends_the_compressed_body_for_an_http10_client(self) -> None:
         """For an HTTP/1.0 client, closing the connection ends the compressed body."""
         client = await self.client()
         answer = b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: %d\r\n\r\n"

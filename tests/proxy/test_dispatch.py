@@ -54,7 +54,7 @@ class HandOffTestCase(ProxyTestCase):
 
 
 class HandOffTests(HandOffTestCase):
-    async def test_unread(self) -> None:
+    async def test_worker_gets_the_socket_with_its_request_unread(self) -> None:
         """A worker gets the socket with its request unread, and the proxy forgets it."""
         client = await self.client()
         client.send(GET)
@@ -74,7 +74,7 @@ class HandOffTests(HandOffTestCase):
         self.assertEqual(GET, sock.recv(1000, socket.MSG_DONTWAIT))
         self.assertEqual(1, sock.getsockopt(socket.SOL_SOCKET, socket.SO_RCVLOWAT))
 
-    async def test_a_websocket(self) -> None:
+    async def test_websocket_is_handed_off(self) -> None:
         client = await self.client()
         client.send(
             GET.replace(b"\r\n\r\n", b"\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n")
@@ -124,8 +124,7 @@ class HandOffTests(HandOffTestCase):
         stranger.send(b"\x16\x03\x01")
         self.assertEqual(b"", await stranger.end())
 
-    async def test_refused_once(self) -> None:
-        """A socket that a worker refuses is offered again."""
+    async def test_refused_socket_is_offered_again(self) -> None:
         client = await self.client()
         client.send(GET)
         sock = await self.taken()
@@ -133,7 +132,7 @@ class HandOffTests(HandOffTestCase):
         refused("site", sock)
         self.assertIs(sock, await self.taken())
 
-    async def test_always_refused(self) -> None:
+    async def test_client_gets_503_after_too_many_refusals(self) -> None:
         """After a limited number of refusals, the client gets a 503 with the reason."""
         self.workers.willing = False
         client = await self.client()
@@ -155,7 +154,7 @@ class HandOffTests(HandOffTestCase):
         self.pool.wake("site")
         await self.taken()
 
-    async def test_adopted(self) -> None:
+    async def test_returned_connection_is_routed_afresh(self) -> None:
         """A connection that a worker returns has its next request routed afresh."""
         self.converge("site", "other")
         client = await self.client()
@@ -243,7 +242,7 @@ class HandedBackTests(HandOffTestCase):
             self.assertNotIn(b"10.9.9.9", head)
             self.assertEqual(OK, answer)
 
-    async def test_no_visitor(self) -> None:
+    async def test_descriptor_that_is_no_client_socket_is_closed_unread(self) -> None:
         """The stream is closed unread if the attached descriptor is not a client's socket."""
         stream = self.stream("other")
         socket.send_fds(stream, [b"\0"], [stream.fileno()])
@@ -322,7 +321,7 @@ class HandedBackTests(HandOffTestCase):
 
 
 class RouteTests(ProxyTestCase):
-    async def test_pages(self) -> None:
+    async def test_unknown_host_gets_404_and_stopped_app_503(self) -> None:
         """An unknown Host gets 404, and a stopped app 503.
 
         Only direct local clients see the reason; for other clients it is only logged.

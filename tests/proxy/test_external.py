@@ -12,7 +12,7 @@ from tests.proxy.external import GET, HOST, OK, POST, Backend, RemoteTestCase
 
 
 class RemoteTests(RemoteTestCase):
-    async def test_a_request(self) -> None:
+    async def test_server_gets_the_client_address_over_a_reused_connection(self) -> None:
         """The server gets the request with X-Forwarded-For, and its connection is reused."""
         server, address = self.server()
         self.upstreams(address)
@@ -32,8 +32,7 @@ class RemoteTests(RemoteTestCase):
         (status,) = self.external.status().upstreams
         self.assertEqual((2, 0, 0), (status.requests, status.failures, status.busy))
 
-    async def test_webdav(self) -> None:
-        """The Destination header is rewritten to the server's own scheme."""
+    async def test_destination_is_rewritten_to_the_scheme_of_the_server(self) -> None:
         server, address = self.server()
         self.upstreams(address)
         client = await self.client()
@@ -41,7 +40,7 @@ class RemoteTests(RemoteTestCase):
         client.send(b"MOVE /a HTTP/1.1\r\n" + HOST + target % b"https" + b"\r\n")
         self.assertIn(target % b"http", await self.answered(server, client))
 
-    async def test_max_forwards(self) -> None:
+    async def test_max_forwards_is_decremented_and_answered_at_zero(self) -> None:
         """Max-Forwards of OPTIONS is decremented; at 0 the proxy answers OPTIONS and TRACE."""
         server, address = self.server()
         self.upstreams(address)
@@ -96,7 +95,7 @@ class RemoteTests(RemoteTestCase):
             client.send(POST)
             await self.answered(server, client)
 
-    async def test_turns(self) -> None:
+    async def test_round_robin_alternates_even_on_keep_alive_connections(self) -> None:
         """With roundRobin the servers alternate, even on keep-alive connections."""
         (one, first), (two, second) = self.server(), self.server()
         self.upstreams(first, second, balance="roundRobin")
@@ -113,8 +112,7 @@ class RemoteTests(RemoteTestCase):
     def _statuses(self) -> Any:
         return self.external.status().upstreams
 
-    async def test_least_busy(self) -> None:
-        """A busy server gets no more requests while the other is idle."""
+    async def test_busy_server_gets_no_requests_while_the_other_is_idle(self) -> None:
         (one, first), (two, second) = self.server(), self.server()
         self.upstreams(first, second)
         slow = await self.client()
@@ -126,7 +124,7 @@ class RemoteTests(RemoteTestCase):
             client.send(GET)
             await self.answered(idle, client)
 
-    async def test_a_websocket(self) -> None:
+    async def test_open_websocket_keeps_its_server_busy(self) -> None:
         """A WebSocket is tunnelled to one server, which counts as busy while it is open."""
         server, address = self.server()
         self.upstreams(address)
@@ -146,7 +144,7 @@ class RemoteTests(RemoteTestCase):
         await wire.end()
         await self.eventually(lambda: not self.external.status().upstreams[0].busy)
 
-    async def test_stopped(self) -> None:
+    async def test_stopped_app_responds_with_503_until_started(self) -> None:
         """A stopped app responds with 503, and serves requests again once started."""
         server, address = self.server()
         self.upstreams(address, running=False)
@@ -184,7 +182,7 @@ class StayingTests(RemoteTestCase):
         wire.send(OK)
         return server, await client.until(b"\r\n\r\nok")
 
-    async def test_by_cookie(self) -> None:
+    async def test_cookie_pins_a_client_to_a_server(self) -> None:
         """A cookie pins a client to a server; if that is removed, the client gets a new cookie."""
         (one, first), (two, second) = self.server(), self.server()
         self.upstreams(first, second, balance="cookie")
@@ -203,7 +201,7 @@ class StayingTests(RemoteTestCase):
         self.upstreams(first, second, balance="cookie")
         self.assertIs(server, (await self.where(one, two, again))[0])
 
-    async def test_by_address(self) -> None:
+    async def test_address_maps_to_the_same_server_while_it_is_available(self) -> None:
         """A client address maps to the same server as long as that server is available."""
         (one, first), (two, second) = self.server(), self.server()
         self.upstreams(first, second, balance="ipHash")

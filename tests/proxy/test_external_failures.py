@@ -23,7 +23,7 @@ class FailureTests(RemoteTestCase):
             client.send(request)
             await self.answered(server, client)
 
-    async def test_nobody_there(self) -> None:
+    async def test_each_refusing_server_is_tried_once_before_502(self) -> None:
         """If all servers refuse, each is tried once and the client gets 502."""
         self.upstreams(self.nobody(), self.nobody(), max_fails=10)
         client = await self.client()
@@ -31,7 +31,7 @@ class FailureTests(RemoteTestCase):
         self.assertIn(b"502 Bad Gateway", await client.response())
         self.assertEqual([1, 1], [one.failures for one in self.external.status().upstreams])
 
-    async def test_a_loop(self) -> None:
+    async def test_upstream_that_is_ood_itself_causes_508(self) -> None:
         """An upstream that is ood itself causes 508 after one pass, and the loop is reported."""
         where = f"{LOOPBACK}:{self.port}"
         self.upstreams(where)
@@ -67,7 +67,7 @@ class FailureTests(RemoteTestCase):
         (status,) = self.external.status().upstreams
         self.assertEqual(("online", 1), (status.state, status.failures))
 
-    async def test_a_chain(self) -> None:
+    async def test_chain_of_different_instances_is_not_a_loop(self) -> None:
         """A chain of different ood instances is not a loop; each adds its own CDN-Loop entry."""
         server, address = self.server()
         self.upstreams(address)
@@ -82,7 +82,7 @@ class FailureTests(RemoteTestCase):
         self.assertIn(other, head)
         self.assertEqual(2, head.count(b"CDN-Loop"))
 
-    async def test_no_tunnels(self) -> None:
+    async def test_every_form_of_connect_is_refused(self) -> None:
         """The proxy refuses every form of CONNECT, because a server would close the connection."""
         server, address = self.server()
         self.upstreams(address, max_fails=1)
@@ -163,7 +163,7 @@ class FailureTests(RemoteTestCase):
         self.advance(10)
         self.assertEqual("online", self.states()[bad])
 
-    async def test_backups(self) -> None:
+    async def test_backup_gets_requests_only_without_a_primary(self) -> None:
         """A backup server only gets requests while no primary server is available."""
         (one, first), (two, second) = self.server(), self.server()
         self.upstreams(first, f"{second} backup")
@@ -176,7 +176,7 @@ class FailureTests(RemoteTestCase):
         client.send(GET)
         await self.answered(two, client)
 
-    async def test_late(self) -> None:
+    async def test_server_that_does_not_answer_in_time_counts_as_failing(self) -> None:
         """A server that accepts and does not answer by ``responseTimeout`` counts as failing."""
         server, address = self.server()
         self.upstreams(address, max_fails=1, response_timeout=60_000)
@@ -199,7 +199,7 @@ class CheckTests(RemoteTestCase):
         await self.settle()
         return head
 
-    async def test_by_path(self) -> None:
+    async def test_status_of_the_health_path_decides(self) -> None:
         """healthPath is requested at each interval, and its status decides a server's health."""
         server, address = self.server()
         self.upstreams(address, health_path="/well", health_interval=1000, max_fails=2)
@@ -226,7 +226,7 @@ class CheckTests(RemoteTestCase):
         self.assertEqual("online", self.external.status().state)
         self.assertEqual([f"upstream {address} gets requests again"], self.remarks[1:])
 
-    async def test_by_connecting(self) -> None:
+    async def test_check_only_connects_without_a_health_path(self) -> None:
         """Without healthPath a check only connects; a start fails if no server is listening."""
         address = f"{LOOPBACK}:{free_port()}"
         self.upstreams(address, health_interval=1000)
@@ -251,7 +251,7 @@ class CheckTests(RemoteTestCase):
         await self.settle()
         self.assertEqual("errored", self.external.status().state)
 
-    async def test_turned_off(self) -> None:
+    async def test_turning_checks_off_brings_back_a_failed_server(self) -> None:
         """Turning health checks off brings back a server that had failed them."""
         address = self.nobody()
         self.upstreams(address, health_interval=1000)
@@ -260,8 +260,7 @@ class CheckTests(RemoteTestCase):
         self.upstreams(address)
         self.assertEqual("online", self.external.status().state)
 
-    async def test_no_answer(self) -> None:
-        """A check fails after healthTimeout."""
+    async def test_check_fails_after_its_timeout(self) -> None:
         server, address = self.server()
         self.upstreams(address, health_path="/", health_interval=1000, health_timeout=2000)
         wire = await server.next()
@@ -270,7 +269,7 @@ class CheckTests(RemoteTestCase):
         await wire.end()
         self.assertIn("n't respond within 2 s", self.external.status().trouble[0])
 
-    async def test_no_connection(self) -> None:
+    async def test_check_times_out_if_the_connection_is_never_accepted(self) -> None:
         """A check also times out if the connection is never accepted, and checks continue."""
         full = socket.socket()
         self.addCleanup(full.close)
@@ -291,8 +290,7 @@ class CheckTests(RemoteTestCase):
         self.advance(1)
         await self.eventually(lambda: "refused" in self.external.status().trouble[0])
 
-    async def test_nonsense(self) -> None:
-        """A check fails if the response is not HTTP."""
+    async def test_check_fails_if_the_response_is_not_http(self) -> None:
         server, address = self.server()
         self.upstreams(address, health_path="/", health_interval=1000)
         await self.checked(server, b"SSH-2.0-OpenSSH\r\n\r\n")

@@ -69,7 +69,7 @@ class BriefCase(ProxyTestCase):
 
 
 class BriefTests(BriefCase):
-    async def test_served(self) -> None:
+    async def test_request_is_proxied_and_its_upstream_connection_reused(self) -> None:
         """A fast-path request is proxied like any other, and its upstream connection is reused."""
         wire = await self.warm()
         for number in range(2, 5):
@@ -89,7 +89,7 @@ class BriefTests(BriefCase):
         self.assertEqual(1, self.backend.count)
         self.assertEqual({200: 4}, self.proxy.context.counters.statuses)
 
-    async def test_no_body(self) -> None:
+    async def test_bodiless_responses_are_complete_after_the_head(self) -> None:
         """Responses to HEAD, and other bodiless responses, are complete after the head."""
         wire = await self.warm()
         client, _ = await self.asked(wire, CLOSE.replace(b"GET", b"HEAD"))
@@ -111,8 +111,7 @@ class BriefTests(BriefCase):
         await wire.end()
         self.check_books(2)
 
-    async def test_answered(self) -> None:
-        """A response clears the suspicion that the request crashes workers."""
+    async def test_response_clears_the_suspicion_of_crashing_workers(self) -> None:
         wire = await self.warm()
         request = parse_request(CLOSE)
         assert request is not None
@@ -125,7 +124,7 @@ class BriefTests(BriefCase):
         await client.end()
         self.assertTrue(retries.may_retry("site", request))
 
-    async def test_others(self) -> None:
+    async def test_complex_requests_do_not_use_the_fast_path(self) -> None:
         """Keep-alive, bodies, upgrades, absolute targets and pipelining rule out the fast path."""
         upgrade = b"Connection: upgrade, close\r\nUpgrade: websocket\r\n"
         for request in (
@@ -144,7 +143,7 @@ class BriefTests(BriefCase):
             wire.close()
             await self.settle()
 
-    async def test_rules(self) -> None:
+    async def test_apps_with_rules_do_not_use_the_fast_path(self) -> None:
         """Apps with a body limit, compression or sticky sessions don't use the fast path."""
         wire = await self.warm()
         for app in (
@@ -176,8 +175,7 @@ class GrownTests(BriefCase):
         self.assertEqual(CLOSING_OK, await client.end())
         self.check_books(2)
 
-    async def test_chunks(self) -> None:
-        """A chunked response is relayed."""
+    async def test_chunked_response_is_relayed(self) -> None:
         wire = await self.warm()
         client, _ = await self.asked(wire)
         wire.send(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n")
@@ -186,8 +184,7 @@ class GrownTests(BriefCase):
         self.assertEqual(b"0\r\n\r\n", await client.end())
         self.check_books(2)
 
-    async def test_interim_answers(self) -> None:
-        """An interim response reaches the client."""
+    async def test_interim_response_reaches_the_client(self) -> None:
         wire = await self.warm()
         client, _ = await self.asked(wire)
         wire.send(b"HTTP/1.1 103 Early Hints\r\nLink: </x>\r\n\r\n")
@@ -292,7 +289,7 @@ class GrownTests(BriefCase):
         self.assertEqual(CLOSING_OK, await client.end())
         self.check_books(3)
 
-    async def test_access_log(self) -> None:
+    async def test_request_is_logged_with_the_settings_at_its_response(self) -> None:
         """Each request is logged with the settings in effect when its response arrives."""
         wire = await self.warm()
         log = Lines()
@@ -315,7 +312,7 @@ class GrownTests(BriefCase):
         await client.end()
         self.check_books(4)
 
-    async def test_stop(self) -> None:
+    async def test_shutdown_waits_for_responses_up_to_the_drain_timeout(self) -> None:
         """Shutdown waits for fast-path responses, up to the usual drain timeout."""
         wire = await self.warm()
         answered, _ = await self.asked(wire)
@@ -373,7 +370,7 @@ class PlainUpstreamTests(BriefCase):
 
     pipe = False
 
-    async def test_served(self) -> None:
+    async def test_app_gets_the_client_address_and_the_request_is_counted(self) -> None:
         """The app gets X-Forwarded-For, and the request is counted for its worker."""
         wire = await self.warm()
         client, head = await self.asked(wire)

@@ -154,13 +154,12 @@ class AlikeTests(BriefCase):
         found = [await self.seen(request, answer, short=short) for short in (True, False)]
         self.assertEqual(found[1], found[0], (request, answer))
 
-    async def test_requests(self) -> None:
-        """Both paths treat every request alike."""
+    async def test_both_paths_treat_every_request_alike(self) -> None:
         for request in REQUESTS:
             await self.compare(request, [OK])
         self.assertEqual(22, self.short)
 
-    async def test_answers(self) -> None:
+    async def test_both_paths_treat_every_response_alike(self) -> None:
         """Both paths treat every response alike, whether it arrives in one part or two."""
         for answer in ANSWERS:
             for request in (REQUESTS[0], REQUESTS[0].replace(b"GET", b"HEAD")):

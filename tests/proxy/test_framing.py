@@ -40,15 +40,16 @@ CUTS = st.lists(st.integers(0, 150), max_size=6)
 
 class LengthTests(SynchronousTestCase):
     @given(st.binary(max_size=30), st.binary(max_size=10), CUTS)
-    def test_any_cut(self, payload: bytes, after: bytes, cuts: list[int]) -> None:
+    def test_body_has_the_given_length_however_the_input_is_split(
+        self, payload: bytes, after: bytes, cuts: list[int]
+    ) -> None:
         """However the input is split, the body is exactly the given number of bytes."""
         data = payload + after
         body = LengthBody(len(payload))
         self.assertEqual((payload, after), read(body, data, [min(c, len(data)) for c in cuts]))
         self.assertTrue(body.done)
 
-    def test_until_close(self) -> None:
-        """A close-delimited body consumes all input."""
+    def test_close_delimited_body_consumes_all_input(self) -> None:
         body = CloseBody()
         self.assertEqual((b"abc", b""), body.feed(b"abc"))
         self.assertFalse(body.done)
@@ -56,7 +57,7 @@ class LengthTests(SynchronousTestCase):
 
 class ChunkedTests(SynchronousTestCase):
     @given(BODIES, st.sampled_from([b"", b"X-Sum: 1\r\n"]), st.binary(max_size=10), CUTS)
-    def test_any_cut(
+    def test_chunks_are_decoded_however_the_input_is_split(
         self, parts: list[bytes], trailers: bytes, after: bytes, cuts: list[int]
     ) -> None:
         """However the input is split, payload and trailers are decoded and later bytes are left."""
@@ -70,7 +71,7 @@ class ChunkedTests(SynchronousTestCase):
     def test_extensions_are_dropped(self) -> None:
         self.assertEqual((b"abc", b""), read(ChunkedBody(), b"3 ;a=b\r\nabc\r\n0;c\r\n\r\n"))
 
-    def test_malformed(self) -> None:
+    def test_malformed_chunk_syntax_is_rejected_early(self) -> None:
         """Malformed chunk syntax is rejected as soon as it can be detected."""
         for data in (
             b"+3\r\n",
@@ -93,7 +94,7 @@ class ChunkedTests(SynchronousTestCase):
         ):
             self.assertRaises(MalformedError, ChunkedBody().feed, data)
 
-    def test_bounded(self) -> None:
+    def test_chunk_lines_trailers_and_extensions_are_limited(self) -> None:
         """Chunk lines, trailers and chunk extensions are all limited in size."""
         long_line = b"3;" + b"a" * CHUNK_LINE_BYTES_MAX
         self.assertRaises(MalformedError, ChunkedBody().feed, long_line)
@@ -106,7 +107,7 @@ class ChunkedTests(SynchronousTestCase):
     @given(
         st.binary(max_size=40), st.sampled_from([b"3\r\nabc\r\n", b"", b"A;x\r\n0123456789\r\n"])
     )
-    def test_as_h11(self, data: bytes, before: bytes) -> None:
+    def test_h11_decodes_the_same_payload(self, data: bytes, before: bytes) -> None:
         """h11 decodes the same payload from any body that ood accepts as complete."""
         stream = before + data + b"0\r\n\r\n"
         body = ChunkedBody()

@@ -13,7 +13,7 @@ from tests.proxy.support import Wire
 
 
 class RequestTests(Http2TestCase):
-    async def test_a_request(self) -> None:
+    async def test_request_reaches_the_app_as_http1_and_is_answered(self) -> None:
         """A request reaches the app as HTTP/1.1 with the client's address, and is answered."""
         client = await self.h2()
         number = client.request([*GET, (b"cookie", b"a=1"), (b"cookie", b"b=2")])
@@ -54,7 +54,7 @@ class RequestTests(Http2TestCase):
         self.assertEqual(answer.interim, [{b":status": b"103", b"link": b"</a>"}])
         self.assertEqual((answer.body, answer.trailers), (b"ab", {b"x-sum": b"7"}))
 
-    async def test_bodies_up(self) -> None:
+    async def test_body_keeps_its_length_or_is_chunked_with_its_trailers(self) -> None:
         """A request body keeps its Content-Length; without one it is chunked, with its trailers."""
         client = await self.h2()
         client.request([*POST, (b"content-length", b"4")], b"body")
@@ -152,7 +152,7 @@ class EndTests(Http2TestCase):
         await self.eventually(lambda: client.gone is not None)
         self.assertEqual(client.gone, 0)
 
-    async def test_rapid_reset(self) -> None:
+    async def test_rapid_reset_gets_the_client_cut_off(self) -> None:
         """A client that keeps opening and resetting streams is cut off (CVE-2023-44487)."""
         client = await self.h2()
         for _ in range(1_100):

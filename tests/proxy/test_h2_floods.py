@@ -38,7 +38,7 @@ class FramingTests(SynchronousTestCase):
         self.assertFalse(framing.flood(FRAMING_BYTES_MAX, 0))
         self.assertTrue(framing.flood(1, 0))
 
-    def test_time(self) -> None:
+    def test_low_rate_of_frames_is_allowed_indefinitely(self) -> None:
         """A low rate of frames, such as occasional pings, is allowed indefinitely."""
         framing = FrameFlood(0)
         for second in range(100_000):
@@ -101,7 +101,7 @@ class FloodTests(PaceTestCase):
         self.assertEqual(self.proxy.context.counters.in_flight, 0)
         self.assertEqual(self.proxy.context.buffers.total, 0)
 
-    async def test_floods(self) -> None:
+    async def test_each_flood_is_closed_and_leaves_nothing_behind(self) -> None:
         """Each flood gets its connection closed and leaves no requests or buffers behind."""
         for flood in h2frames.FLOODS:
             await self.cut_off(flood)
@@ -158,7 +158,7 @@ class KeptTests(PaceTestCase):
         wire.send(head + b"x" * size)
         await self.settle()
 
-    async def test_answers(self) -> None:
+    async def test_client_with_the_most_unread_data_is_cut_off_first(self) -> None:
         """Of the clients that don't read, the one with the most buffered data is cut off first."""
         buffers = self.limit(700_000)
         small = self.reader(window=0)
@@ -179,7 +179,7 @@ class KeptTests(PaceTestCase):
         first.close()
         self.assertEqual(buffers.total, 0)
 
-    async def test_bodies(self) -> None:
+    async def test_client_is_cut_off_when_unread_uploads_exceed_the_budget(self) -> None:
         """A client is cut off when uploads that no app reads exceed the budget."""
         buffers = self.limit(50_000)
         self.app.backends.clear()

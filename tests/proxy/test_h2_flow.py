@@ -19,7 +19,7 @@ from tests.support import h2frames
 class FlowTests(Http2TestCase):
     """Back-pressure."""
 
-    async def test_down(self) -> None:
+    async def test_backend_is_not_read_while_the_client_window_is_full(self) -> None:
         """The proxy stops reading from the backend while the client's window is full."""
         client = await self.h2()
         client.reads = False
@@ -38,8 +38,7 @@ class FlowTests(Http2TestCase):
         client.flush()
         self.assertEqual(len((await client.answer(number)).body), size)
 
-    async def test_up(self) -> None:
-        """The client's upload is throttled while the backend doesn't read."""
+    async def test_upload_is_throttled_while_the_backend_does_not_read(self) -> None:
         client = await self.h2()
         number = client.request(POST, None)
         wire = await self.asked()
@@ -60,7 +59,7 @@ class FlowTests(Http2TestCase):
         client.flush()
         await wire.until(b"0\r\n\r\n")
 
-    async def test_no_hurry(self) -> None:
+    async def test_app_may_take_an_hour_to_respond(self) -> None:
         """An app may take an hour to start its response, and pause as long in the middle."""
         client = await self.h2()
         number = client.request(GET)
@@ -153,7 +152,7 @@ class RawTests(Http2TestCase):
         client.send(h2frames.preface())
         return client
 
-    async def test_refused_uploads(self) -> None:
+    async def test_data_for_refused_uploads_is_not_a_flood(self) -> None:
         """DATA in flight for refused uploads is not a flood; a parallel download continues."""
         client = await self.raw()
         client.send(h2frames.asked("site.localhost", 1))
@@ -183,7 +182,7 @@ class RawTests(Http2TestCase):
             await self.settle()
         self.assertEqual(client.data[-4:], struct.pack(">I", ENHANCE_YOUR_CALM))
 
-    async def test_connection_errors(self) -> None:
+    async def test_invalid_stream_ids_are_fatal(self) -> None:
         """A decreasing stream ID, or PRIORITY on stream 0, is fatal (RFC 9113 5.1.1, 6.3)."""
         for frames in (
             h2frames.asked("site.localhost", 5) + h2frames.asked("site.localhost", 3),

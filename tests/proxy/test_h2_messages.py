@@ -49,7 +49,7 @@ class RequestTests(SynchronousTestCase):
             request.fields, b"host: example.com\r\naccept: */*\r\ncookie: a=1; b=2\r\n"
         )
 
-    def test_bodies(self) -> None:
+    def test_body_has_its_declared_length_or_is_chunked(self) -> None:
         """A body has its declared Content-Length, or else is chunked."""
         post = changed(b":method", b"POST")
         self.assertEqual(read_request(post, ended=False).length, CHUNKED)
@@ -116,7 +116,7 @@ class RequestTests(SynchronousTestCase):
             with self.assertRaises(StreamError, msg=what):
                 read_request(fields, ended=True)
 
-    def test_too_much(self) -> None:
+    def test_head_over_the_limits_gets_431(self) -> None:
         """A head over the limits gets 431, as in HTTP/1.1."""
         for fields in (
             [*GET, (b"x", b"y" * HEAD_BYTES_CEILING)],
@@ -162,7 +162,7 @@ class RequestTests(SynchronousTestCase):
 class ResponseTests(SynchronousTestCase):
     """Translating responses and trailers."""
 
-    def test_a_head(self) -> None:
+    def test_names_are_lowercased_and_values_stripped(self) -> None:
         """Field names are lowercased and values are stripped of whitespace."""
         fields = field_list(404, b"Content-Type: text/html\r\nSet-Cookie:a=1:2 \r\n")
         self.assertEqual(
@@ -170,7 +170,7 @@ class ResponseTests(SynchronousTestCase):
             [(b":status", b"404"), (b"content-type", b"text/html"), (b"set-cookie", b"a=1:2")],
         )
 
-    def test_trailers(self) -> None:
+    def test_trailers_are_translated_and_cannot_inject_a_line(self) -> None:
         """Trailers are translated in both directions, and those that could inject a line fail."""
         self.assertEqual(trailer_list(b"X-Sum: 1\r\n"), [(b"x-sum", b"1")])
         self.assertEqual(trailer_lines([(b"x-sum", b"1")]), b"x-sum: 1\r\n")

@@ -27,8 +27,7 @@ WINDOW_MAX = 2**31 - 1
 
 
 class AppetiteTests(SynchronousTestCase):
-    def test_a_drip(self) -> None:
-        """An occasional byte barely extends the deadline."""
+    def test_occasional_byte_barely_extends_the_deadline(self) -> None:
         read_rate = ReadDeadline(0)
         for second in range(int(WINDOW_SECONDS)):
             read_rate.took(1, second)
@@ -164,7 +163,7 @@ class NetworkTests(PaceTestCase):
         self.assertFalse(self.connection.closed)
         self.assertFalse(any(wire.over for wire in wires))
 
-    async def test_a_drip(self) -> None:
+    async def test_client_that_reads_too_slowly_is_reset(self) -> None:
         """A client that reads too slowly is reset, and its backend connection is closed."""
         client = self.reader()
         client.ask()
@@ -194,7 +193,7 @@ class NetworkTests(PaceTestCase):
         self.assertTrue(client.gone)
         self.assertTrue(self.connection.closed)
 
-    async def test_drained(self) -> None:
+    async def test_shutdown_waits_for_a_client_that_is_still_reading(self) -> None:
         """A graceful shutdown waits for a client that is still reading its response."""
         client = self.reader()
         number = client.ask()
@@ -239,7 +238,7 @@ class WindowTests(PaceTestCase):
         await client.read(SIZE)
         self.assertEqual((client.got[number], client.over), (60_000, {number}))
 
-    async def test_shut(self) -> None:
+    async def test_stream_whose_window_never_opens_is_reset(self) -> None:
         """A stream whose window never opens is reset, and its backend connection is closed."""
         client = self.reader(window=0)
         number = client.ask()
@@ -249,7 +248,7 @@ class WindowTests(PaceTestCase):
         self.assertEqual(client.cut, {number})
         await wire.end()
 
-    async def test_a_drip(self) -> None:
+    async def test_stream_whose_window_opens_bytewise_is_reset(self) -> None:
         """A stream whose window opens a byte at a time is reset, while other streams continue."""
         client = self.reader(window=1)
         slow, well = client.ask(), client.ask()

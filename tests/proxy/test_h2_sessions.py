@@ -224,8 +224,7 @@ class SessionTests:
                 if any(isinstance(one, Ended) for one in self.heard):
                     raise Http2Error
 
-    def test_the_end(self) -> None:
-        """``finish`` sends GOAWAY to the client."""
+    def test_finish_sends_goaway(self) -> None:
         stream = self.request(GET)
         self.pump()
         self.server.respond(stream, OK, ended=True)

@@ -105,7 +105,7 @@ class GrpcTests(Http2TestCase):
         await self.eventually(lambda: any(app.heads for app in self.server.apps[count - 1 :]))
         return client, number, self.server.apps[-1]
 
-    async def test_both_ways(self) -> None:
+    async def test_messages_stream_both_ways_and_trailers_end_the_call(self) -> None:
         """Messages stream in both directions, even hours apart, and trailers end the call."""
         client, number, app = await self.call()
         self.assertEqual(b"trailers", app.heads[1][b"te"])
@@ -163,7 +163,7 @@ class GrpcTests(Http2TestCase):
             answer = await client.answer(number)
             self.assertEqual((502, None) if not said else (200, 2), (answer.status, answer.error))
 
-    async def test_much(self) -> None:
+    async def test_bodies_larger_than_any_window_are_relayed(self) -> None:
         """Bodies larger than any window are relayed in both directions."""
         client, number, app = await self.call()
         size = 3_000_000
@@ -182,7 +182,7 @@ class GrpcTests(Http2TestCase):
         app.finish(1, DONE)
         self.assertEqual(size, len((await client.answer(number)).body))
 
-    async def test_without_tls(self) -> None:
+    async def test_http2_with_prior_knowledge_works_on_the_plain_port(self) -> None:
         """Clients can use HTTP/2 with prior knowledge on the plain HTTP port."""
         endpoint = TCP4ClientEndpoint(reactor, LOOPBACK, self.port)
         client = await connectProtocol(endpoint, Client())
@@ -209,7 +209,7 @@ class GrpcTests(Http2TestCase):
         wire.send(b"HTTP/1.1 415 Unsupported Media Type\r\nContent-Length: 0\r\n\r\n")
         self.assertEqual(415, (await client.answer(number)).status)
 
-    async def test_plain_requests(self) -> None:
+    async def test_http2_only_app_gets_all_requests_over_http2(self) -> None:
         """An HTTP/2-only Node app gets all requests over HTTP/2, even from HTTP/1.1 clients."""
         self.app.backends[0].worker.http2 = True
         client, number, app = await self.call(GET)
@@ -271,7 +271,7 @@ class ExternalTests(RemoteTestCase):
 
 
 class SecureTests(OutgoingTestCase):
-    async def test_a_call(self) -> None:
+    async def test_only_h2_is_offered_for_a_call_over_tls(self) -> None:
         """For a gRPC call over TLS, the proxy offers only h2 in ALPN."""
         server = Server2()
         settings = Settings(GOOD)

@@ -111,14 +111,15 @@ class HeadsTests(SynchronousTestCase):
     """Cached results equal those of parsing afresh."""
 
     @given(st.lists(st.sampled_from(REQUESTS), max_size=30))
-    def test_requests(self, sent: list[bytes]) -> None:
-        """A request head parses the same whatever was parsed before."""
+    def test_request_parses_the_same_whatever_came_before(self, sent: list[bytes]) -> None:
         heads = HeadCache()
         for data in sent:
             self.assertEqual(request_of(None, data), request_of(heads, data))
 
     @given(st.lists(st.tuples(st.sampled_from(RESPONSES), st.booleans()), max_size=30))
-    def test_responses(self, sent: list[tuple[bytes, bool]]) -> None:
+    def test_response_parses_the_same_whatever_came_before(
+        self, sent: list[tuple[bytes, bool]]
+    ) -> None:
         """A response head parses the same whatever was parsed before, for both GET and HEAD."""
         heads = HeadCache()
         for data, to_head in sent:
@@ -126,14 +127,16 @@ class HeadsTests(SynchronousTestCase):
             self.assertEqual(expected, response_of(heads, data, to_head=to_head))
 
     @given(st.lists(st.tuples(st.sampled_from(STREAMS), st.booleans()), max_size=30))
-    def test_streams(self, sent: list[tuple[Sequence[Field], bool]]) -> None:
+    def test_http2_head_parses_the_same_whatever_came_before(
+        self, sent: list[tuple[Sequence[Field], bool]]
+    ) -> None:
         """An HTTP/2 head parses the same whatever was parsed before, with or without a body."""
         heads = HeadCache()
         for fields, ended in sent:
             expected = stream_request_of(None, fields, ended=ended)
             self.assertEqual(expected, stream_request_of(heads, fields, ended=ended))
 
-    def test_keys(self) -> None:
+    def test_two_websockets_do_not_share_a_key(self) -> None:
         """Two WebSockets don't share a key."""
         heads = HeadCache()
         keys = [b"b25l", b"dHdv"]
@@ -142,7 +145,7 @@ class HeadsTests(SynchronousTestCase):
             self.assertIn(key, request.fields)
 
     @given(st.lists(st.sampled_from(RESPONSES[:8]), max_size=30))
-    def test_listed(self, sent: list[bytes]) -> None:
+    def test_cached_field_list_equals_a_fresh_one(self, sent: list[bytes]) -> None:
         """The cached HTTP/2 field list of a response equals a freshly built one."""
         heads = HeadCache()
         for data in sent:
@@ -151,7 +154,7 @@ class HeadsTests(SynchronousTestCase):
             expected = field_list(found.status, forward.response_fields(found))
             self.assertEqual(expected, heads.field_list(found))
 
-    def test_known(self) -> None:
+    def test_identical_bytes_are_parsed_only_once(self) -> None:
         """Identical bytes are parsed only once until the cache is cleared."""
         heads = HeadCache()
         first = heads.request(REQUESTS[0])
@@ -165,7 +168,7 @@ class HeadsTests(SynchronousTestCase):
         self.assertIsNot(first, heads.request(REQUESTS[0]))
         self.assertIsNot(reply, heads.response(RESPONSES[0], to_head=False))
 
-    def test_bounds(self) -> None:
+    def test_cache_stays_bounded(self) -> None:
         """The cache stays bounded when heads are all different or very long."""
         heads = HeadCache()
         for number in range(3 * CACHED_MAX):
@@ -191,7 +194,7 @@ class HeadsTests(SynchronousTestCase):
             self.assertLessEqual(len(one), CACHED_MAX)
             self.assertLessEqual(max(map(size, one)), CACHED_BYTES_MAX)
 
-    def test_a_moment(self) -> None:
+    def test_every_tick_clears_the_cache(self) -> None:
         """Every tick clears the cache, including the last one before the proxy goes idle."""
         clock, heads = Clock(), HeadCache()
         live = ConnectionRegistry(clock, heads.forget)
@@ -203,7 +206,7 @@ class HeadsTests(SynchronousTestCase):
         self.assertEqual([], clock.getDelayedCalls())
         self.assertIsNot(first, heads.request(REQUESTS[0]))
 
-    def test_without_members(self) -> None:
+    def test_cache_is_cleared_after_an_immediate_handoff(self) -> None:
         """The cache is also cleared after a connection that was handed off at once."""
         clock, heads = Clock(), HeadCache()
         live = ConnectionRegistry(clock, heads.forget)

@@ -49,7 +49,7 @@ class RequestHeadTests(SynchronousTestCase):
         self.assertEqual(len(pairs), len(dict(pairs)), "a field is set twice")
         return dict(pairs)
 
-    def test_pretended_proxies_are_not_believed(self) -> None:
+    def test_forwarding_headers_from_the_client_are_replaced(self) -> None:
         """Forwarding headers from the client are replaced with what the proxy observes."""
         found = self.forwarded(
             request(
@@ -175,7 +175,7 @@ class RequestHeadTests(SynchronousTestCase):
         head = forward.request_head(request("Accept: x"), local, pipe=False)
         self.assertEqual("127.0.0.1", dict(fields_of(head))["x-forwarded-for"])
 
-    def test_destination(self) -> None:
+    def test_destination_is_rewritten_for_the_upstream(self) -> None:
         """WebDAV's Destination is rewritten to the upstream's scheme and path."""
         peer = Peer("192.0.2.7", 4711, b"https", 443, prefix=b"/dav")
         for sent, known in (
@@ -189,7 +189,7 @@ class RequestHeadTests(SynchronousTestCase):
             found = forward.with_destination(fields % sent.encode(), b"a.example", peer, b"http")
             self.assertEqual(fields % known.encode(), found)
 
-    def test_ipv6(self) -> None:
+    def test_ipv6_client_is_bracketed_and_quoted_in_forwarded(self) -> None:
         head = forward.request_head(request(), Peer("::1", 1, b"https", 443), pipe=False)
         self.assertIn(b'Forwarded: for="[::1]";proto=https;', head)
 
@@ -211,7 +211,7 @@ class RequestHeadTests(SynchronousTestCase):
 
 
 class ResponseTests(SynchronousTestCase):
-    def test_framing(self) -> None:
+    def test_body_length_follows_rfc_9112(self) -> None:
         """The body length is determined as in RFC 9112 6.3."""
         self.assertEqual(5, response("Content-Length: 5").length)
         self.assertEqual(CHUNKED, response("transfer-encoding: chunked").length)
@@ -234,14 +234,14 @@ class ResponseTests(SynchronousTestCase):
         hints = response("Content-Length: 5", line="HTTP/1.1 103 Early Hints")
         self.assertEqual(b"", forward.response_fields(hints))
 
-    def test_keep_alive(self) -> None:
+    def test_keep_alive_depends_on_version_fields_and_framing(self) -> None:
         self.assertTrue(response("Content-Length: 0").keep_alive)
         self.assertFalse(response("Content-Length: 0", "Connection: Close").keep_alive)
         self.assertFalse(response("Content-Length: 0", line="HTTP/1.0 200 OK").keep_alive)
         self.assertFalse(response().keep_alive)
         self.assertEqual(5, response("Keep-Alive: timeout=5, max=3").idle_timeout)
 
-    def test_malformed(self) -> None:
+    def test_ambiguous_response_is_rejected(self) -> None:
         """A response that parsers could interpret differently is rejected."""
         for data in (
             b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n",
@@ -267,13 +267,12 @@ class ResponseTests(SynchronousTestCase):
         ):
             self.assertRaises(MalformedError, parse_response, data, to_head=False)
 
-    def test_incomplete(self) -> None:
-        """Every prefix of a head counts as incomplete."""
+    def test_every_prefix_of_a_head_is_incomplete(self) -> None:
         head = b"HTTP/1.1 200 OK\r\nA: b\r\n\r\n"
         for end in range(len(head)):
             self.assertIsNone(parse_response(head[:end], to_head=False), head[:end])
 
-    def test_forwarded(self) -> None:
+    def test_hop_by_hop_fields_are_replaced_and_others_keep_their_order(self) -> None:
         """Hop-by-hop fields are replaced by the proxy's own, and the others keep their order."""
         found = response(
             "Set-Cookie: a",
@@ -295,7 +294,7 @@ class ResponseTests(SynchronousTestCase):
         head = forward.response_head(found, chunked=False, close=False)
         self.assertEqual(b"HTTP/1.1 204 No Content\r\n\r\n", head)
 
-    def test_trailers(self) -> None:
+    def test_trailers_are_forwarded_except_sensitive_ones(self) -> None:
         """Trailers are forwarded, except those used for framing, routing or authentication."""
         trailers = b"X-Sum: 1\r\nContent-Length: 3\r\nhost: b\r\nX_Ood_Y: 1\r\nX-Ood-Peer: 1\r\n"
         trailers += b"Set_Cookie: a=b\r\nX_Real_IP: 1.1.1.1\r\nX_Y: 1\r\n"
@@ -303,7 +302,7 @@ class ResponseTests(SynchronousTestCase):
 
 
 class PageTests(SynchronousTestCase):
-    def test_kinds(self) -> None:
+    def test_accept_selects_html_json_or_text(self) -> None:
         """Accept selects HTML, JSON or text, and each is a complete, valid response."""
         page = localreply.unknown_host(b"<script>.example")
         for accept, kind in (
@@ -331,7 +330,7 @@ class PageTests(SynchronousTestCase):
         head = localreply.render(page, date=DATE, accept=b"", to_head=True, close=True)
         self.assertTrue(full.startswith(head) and head.endswith(b"\r\n\r\n"))
 
-    def test_json(self) -> None:
+    def test_json_page_has_the_error_as_an_object(self) -> None:
         page = localreply.unavailable("the app a is stopped", "ood start a")
         data = localreply.render(
             page, date=DATE, accept=b"application/json", to_head=False, close=False
@@ -358,6 +357,6 @@ class PageTests(SynchronousTestCase):
                 self.assertIs(shown, b"a is stopped." in body)
                 self.assertIs(shown, b"ood start a" in body)
 
-    def test_accept(self) -> None:
+    def test_accept_field_is_found_in_any_case(self) -> None:
         self.assertEqual(b"text/html", localreply.accepted(request("aCCept:  Text/HTML").fields))
         self.assertEqual(b"", localreply.accepted(request("Accept-Encoding: gzip").fields))

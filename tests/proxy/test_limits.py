@@ -65,7 +65,7 @@ class DeadlineTests(ProxyTestCase):
         self.advance(2)
         self.assertEqual(b"", await client.end())
 
-    async def test_no_hurry(self) -> None:
+    async def test_app_may_take_an_hour_to_respond(self) -> None:
         """An app may take an hour to start its response, and pause as long in the middle."""
         client = await self.client()
         client.send(GET)
@@ -168,7 +168,7 @@ class HalfOpenTests(ProxyTestCase):
             await self.settle()
         return wires
 
-    async def test_too_many_of_one_client(self) -> None:
+    async def test_half_open_connections_are_limited_per_client(self) -> None:
         """Over the per-client limit, half-open connections are closed but requests are served."""
         self.patch(limits, "HALF_OPEN_PER_CLIENT_MAX", 3)
         wires = await self.opened(3)
@@ -320,7 +320,7 @@ class TunnelTests(ProxyTestCase):
         self.assertEqual(b"first", await client.take(5))
         return client, wire
 
-    async def test_both_ways(self) -> None:
+    async def test_data_flows_both_ways_from_the_handshake_on(self) -> None:
         """Data flows both ways, including bytes sent together with the handshake."""
         client, wire = await self.tunnel(b"early")
         self.assertEqual(b"early", await wire.take(5))
@@ -329,14 +329,14 @@ class TunnelTests(ProxyTestCase):
         wire.send(b"pong")
         self.assertEqual(b"pong", await client.take(4))
 
-    async def test_idle(self) -> None:
+    async def test_idle_websocket_stays_open(self) -> None:
         """An idle WebSocket stays open."""
         client, wire = await self.tunnel()
         self.advance(7200)
         client.send(b"ping")
         self.assertEqual(b"ping", await wire.take(4))
 
-    async def test_half_close(self) -> None:
+    async def test_half_close_by_the_app_delivers_the_last_data(self) -> None:
         """When the app half-closes, the client gets the last data and both connections end."""
         client, wire = await self.tunnel()
         assert wire.transport is not None
@@ -354,18 +354,18 @@ class TunnelTests(ProxyTestCase):
         await wire.end()
         await client.end()
 
-    async def test_a_reset(self) -> None:
+    async def test_client_reset_ends_the_upstream_connection(self) -> None:
         client, wire = await self.tunnel()
         client.abort()
         await wire.end()
 
-    async def test_refused(self) -> None:
+    async def test_declined_upgrade_is_relayed_as_usual(self) -> None:
         """If the app declines the upgrade, its response is relayed as usual."""
         client = await self.client()
         await self.exchange(client, UPGRADE, OK)
         self.assertEqual(OK, await client.take(len(OK)))
 
-    async def test_another_protocol(self) -> None:
+    async def test_other_protocols_are_tunnelled_too(self) -> None:
         """Upgrades to protocols other than WebSocket are tunnelled too."""
         client = await self.client()
         switch = SWITCH.replace(b"websocket", b"SPDY/3.1")
@@ -376,7 +376,7 @@ class TunnelTests(ProxyTestCase):
         client.send(b"ping")
         self.assertEqual(b"ping", await wire.take(4))
 
-    async def test_never_h2c(self) -> None:
+    async def test_h2c_upgrade_is_never_forwarded(self) -> None:
         client = await self.client()
         request = UPGRADE.replace(b"websocket", b"h2c")
         _, head = await self.exchange(client, request, OK)
@@ -448,7 +448,7 @@ class DrainTests(ProxyTestCase):
         await self.proxy.stopService()
         self.assertEqual(b"", await client.end())
 
-    async def test_the_limit(self) -> None:
+    async def test_shutdown_closes_remaining_connections_at_the_limit(self) -> None:
         """Shutdown closes the remaining connections after 30 s."""
         client = await self.client()
         client.send(GET)
@@ -491,7 +491,7 @@ class Connection:
 
 
 class PendingLimiterTests(SynchronousTestCase):
-    def test_ipv6_network(self) -> None:
+    def test_client_cannot_evade_the_limit_within_its_ipv6_network(self) -> None:
         """A client can't evade the limit by using more addresses from its /64."""
 
         self.patch(limits, "HALF_OPEN_PER_CLIENT_MAX", 2)
@@ -502,7 +502,7 @@ class PendingLimiterTests(SynchronousTestCase):
         limiter.discard(first)
         self.assertTrue(limiter.add(Connection("2001:db8::3")))
 
-    def test_added_twice(self) -> None:
+    def test_connection_added_twice_counts_once(self) -> None:
         """A connection that is added again when its first bytes arrive counts only once."""
         self.patch(limits, "HALF_OPEN_PER_CLIENT_MAX", 2)
         limiter = PendingLimiter()

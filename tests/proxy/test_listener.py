@@ -61,7 +61,7 @@ class ListenerTests(SynchronousTestCase):
         address: Any = client.getsockname()
         return address[0], address[1]
 
-    def test_ipv6(self) -> None:
+    def test_ipv6_address_is_reduced_to_host_and_port(self) -> None:
         """An IPv6 client's address is reduced to host and port."""
         if not has_ipv6():
             raise SkipTest("this machine has no IPv6")

@@ -24,7 +24,7 @@ class LoginTests(Http2TestCase):
         wire.send(answer)
         await client.until(b"ok")
 
-    async def test_a_client_keeps_its_connection(self) -> None:
+    async def test_pinned_connection_carries_only_requests_of_its_client(self) -> None:
         """A pinned connection carries only its client's requests and closes with that client."""
         for scheme in (b"NTLM", b"negotiate"):
             before = self.backend.count
@@ -80,7 +80,7 @@ class LoginTests(Http2TestCase):
         self.assertEqual((await client.answer(number)).body, b"ok")
         await wire.end()
 
-    def test_credentials(self) -> None:
+    def test_ntlm_and_negotiate_are_recognised_in_any_spelling(self) -> None:
         """NTLM and Negotiate are recognised in any spelling and next to other credentials."""
         for value, binds in (
             (b"NTLM\tTlRM", True),
@@ -126,7 +126,7 @@ class LoginTests(Http2TestCase):
         await self.asks(client, wire, once, OFFER % b"NTLM")
         await wire.end()
 
-    async def test_other_schemes(self) -> None:
+    async def test_basic_and_bearer_leave_the_connection_shared(self) -> None:
         """Basic and Bearer apply to a single request, so the connection stays shared."""
         client, other = await self.client(), await self.client()
         client.send(LOGIN % b"Bearer")

@@ -39,7 +39,7 @@ class LongHeadTests(Http2TestCase):
             client.send(asking(LONG + 1))
             self.assertIn(b"431 Request Header Fields Too Large", await client.end())
 
-    async def test_another_app(self) -> None:
+    async def test_higher_limit_of_one_app_does_not_apply_to_others(self) -> None:
         """One app's higher limit doesn't apply to other apps, and is capped by the ceiling."""
         self.converge("site", "other")
         self.pool.add("other", self.app.backends[0].address)
@@ -50,7 +50,7 @@ class LongHeadTests(Http2TestCase):
             self.assertIn(b"431 Request Header Fields Too Large", await client.response())
         self.assertEqual(0, self.backend.count)
 
-    async def test_http2(self) -> None:
+    async def test_oversized_http2_head_gets_431_and_keeps_the_connection(self) -> None:
         """Over HTTP/2 an oversized head gets 431 and the connection stays usable."""
         client = await self.h2()
         long = [*GET, *((b"x-%d" % number, b"#" * 5_000) for number in range(6))]

@@ -19,7 +19,9 @@ SMALL_BUFFER_BYTES = 2048
 
 class PaceTests(SynchronousTestCase):
     @given(st.lists(st.floats(0.1, 59), max_size=50), st.floats(1, 50))
-    def test_fast_enough(self, pauses: list[float], factor: float) -> None:
+    def test_sender_at_the_minimum_rate_is_never_slow(
+        self, pauses: list[float], factor: float
+    ) -> None:
         """A sender that meets the minimum rate is never slow, however long its pauses."""
         now, pace = 0.0, MinRate(0)
         for pause in pauses:
@@ -27,7 +29,7 @@ class PaceTests(SynchronousTestCase):
             self.assertFalse(pace.slow(int(pause * BYTES_PER_SECOND_MIN * factor) + 1, now))
 
     @given(st.floats(0.1, 59))
-    def test_too_slow(self, pause: float) -> None:
+    def test_trickle_is_detected_after_the_window(self, pause: float) -> None:
         """A trickle is detected by the first byte after the window."""
         now, pace, slow = 0.0, MinRate(0), False
         while now < WINDOW_SECONDS + pause:
@@ -119,7 +121,7 @@ class ReaderTests(ProxyTestCase):
 
         return deferToThread(work)
 
-    async def test_too_slow(self) -> None:
+    async def test_client_that_reads_too_slowly_is_reset(self) -> None:
         """A client that reads too slowly is reset, and its backend connection is closed."""
         client = self.reader()
         wire = await self.answer()
@@ -130,7 +132,7 @@ class ReaderTests(ProxyTestCase):
                 self.advance(40)
         await wire.end()
 
-    async def test_fast_enough(self) -> None:
+    async def test_client_at_the_minimum_rate_may_take_any_time(self) -> None:
         """A client that sustains the minimum rate may take as long as it needs."""
         client = self.reader()
         wire = await self.answer()

@@ -98,11 +98,11 @@ class PollerTests(SynchronousTestCase):
         told, self.watched.told = self.watched.told, []
         return told
 
-    def test_interface(self) -> None:
+    def test_poller_provides_the_reactor_interface(self) -> None:
         """The poller provides ``IReactorFDSet``."""
         verifyObject(IReactorFDSet, self.poller)
 
-    def test_reading(self) -> None:
+    def test_polling_is_level_triggered(self) -> None:
         """Polling is level-triggered: ``doRead`` repeats while data is waiting, until removal."""
         self.poller.addReader(self.watched)
         self.assertEqual(self.turn(), [])
@@ -111,8 +111,7 @@ class PollerTests(SynchronousTestCase):
         self.poller.removeReader(self.watched)
         self.assertEqual(self.turn(), [])
 
-    def test_both(self) -> None:
-        """Readers and writers are registered independently."""
+    def test_readers_and_writers_are_registered_independently(self) -> None:
         self.poller.addWriter(self.watched)
         self.poller.addReader(self.watched)
         self.poller.addReader(self.watched)
@@ -125,13 +124,13 @@ class PollerTests(SynchronousTestCase):
         self.poller.removeWriter(self.watched)
         self.assertEqual(self.turn(), [])
 
-    def test_peer_gone(self) -> None:
+    def test_hang_up_is_delivered_to_a_writer(self) -> None:
         """A hang-up is delivered to a descriptor that is only registered for writing."""
         self.poller.addWriter(self.watched)
         self.theirs.close()
         self.assertIn("write", self.turn())
 
-    def test_error(self) -> None:
+    def test_error_disconnects_only_its_descriptor(self) -> None:
         """An error in one descriptor is logged and disconnects only that descriptor."""
         other_ours, other_theirs = socket.socketpair()
         self.addCleanup(other_ours.close)
@@ -174,7 +173,7 @@ class PollerTests(SynchronousTestCase):
         self.addCleanup(fresh_ours.close)
         self.assertEqual(fresh.told, [])
 
-    def test_soon(self) -> None:
+    def test_scheduled_write_runs_after_the_current_batch(self) -> None:
         """A write scheduled with ``soon`` runs after the current batch of events."""
         self.assertFalse(self.poller.soon(self.watched))
         other = Asking(self.theirs, self.poller, self.watched)
@@ -189,8 +188,7 @@ class PollerTests(SynchronousTestCase):
         self.theirs.recv(1)
         self.assertEqual([], self.turn())
 
-    def test_soon_fails(self) -> None:
-        """An error in a scheduled write disconnects only that descriptor."""
+    def test_error_in_a_scheduled_write_disconnects_only_its_descriptor(self) -> None:
         broken = Broken(self.theirs)
         self.poller.addReader(Asking(self.theirs, self.poller, broken, self.watched))
         self.ours.send(b"x")
@@ -210,20 +208,20 @@ class PollerTests(SynchronousTestCase):
             theirs.send(b"x")
         return crowd
 
-    def test_busy(self) -> None:
+    def test_busy_poller_polls_again_in_the_same_turn(self) -> None:
         """Under load, the poller polls again in the same turn, up to a limit."""
         crowd = self.crowd(BUSY_EVENTS)
         self.poller.doRead()
         for one in crowd:
             self.assertEqual(["read"] * ROUNDS_PER_TURN, one.told)
 
-    def test_very_busy(self) -> None:
+    def test_events_per_turn_are_limited(self) -> None:
         """Events per turn are limited, so the reactor's other descriptors aren't starved."""
         crowd = self.crowd(EVENTS_PER_TURN // 2 - 1)
         self.poller.doRead()
         self.assertEqual(EVENTS_PER_TURN, sum(len(one.told) for one in crowd))
 
-    def test_not_busy(self) -> None:
+    def test_idle_poller_returns_after_one_round(self) -> None:
         """Under light load, the poller returns to the reactor after one round."""
         crowd = self.crowd(BUSY_EVENTS - 1)
         self.poller.doRead()
@@ -237,7 +235,7 @@ class PollerTests(SynchronousTestCase):
         self.poller.doRead()
         self.assertEqual([], self.poller.getReaders())
 
-    def test_stop(self) -> None:
+    def test_stopping_leaves_the_reactor_and_drops_all_descriptors(self) -> None:
         """Stopping removes the poller from the reactor and drops all descriptors."""
         self.poller.addReader(self.watched)
         self.poller.stop()
@@ -247,8 +245,7 @@ class PollerTests(SynchronousTestCase):
 
 
 class RegistryTests(SynchronousTestCase):
-    def test_one_timer(self) -> None:
-        """A member that is added during a tick doesn't start a second chain of ticks."""
+    def test_member_added_during_a_tick_starts_no_second_timer(self) -> None:
         clock = Clock()
         registry = ConnectionRegistry(clock)
 

@@ -116,7 +116,7 @@ class PoolTestCase(SynchronousTestCase):
 class HandOffTests(PoolTestCase):
     """Hand-offs to workers that are dead, refusing or blocked."""
 
-    def test_fewest_unacknowledged(self) -> None:
+    def test_worker_with_the_fewest_connections_is_preferred(self) -> None:
         """The worker with the fewest unacknowledged and open connections is preferred."""
         busy, other = self.start(1, 2)
         self.hand_off()
@@ -141,7 +141,7 @@ class HandOffTests(PoolTestCase):
         self.machine.pump()
         self.assertEqual(ours.fileno(), -1)
 
-    def test_death(self) -> None:
+    def test_unacknowledged_connections_of_a_dead_worker_go_elsewhere(self) -> None:
         """A dead worker's unacknowledged connections go to other workers, or back to the caller."""
         one, other = self.start(1, 2)
         for _ in range(6):
@@ -153,7 +153,7 @@ class HandOffTests(PoolTestCase):
         self.forget(2)
         self.assertEqual(len(self.returned), 6)
 
-    def test_death_unnoticed(self) -> None:
+    def test_worker_whose_socket_fails_counts_as_gone(self) -> None:
         """A worker whose socket fails counts as gone before its exit is seen, and clients wait."""
         for process in self.start(1, 2):
             process.close()
@@ -166,7 +166,7 @@ class HandOffTests(PoolTestCase):
         waiting.addErrback(lambda _: None)
         waiting.cancel()
 
-    def test_begun_request(self) -> None:
+    def test_partly_read_connection_is_closed_when_its_worker_dies(self) -> None:
         """A connection that a dead worker had partly read is closed, not handed off again."""
         owner, other = self.start(1, 2)
         self.hand_off()
@@ -177,7 +177,7 @@ class HandOffTests(PoolTestCase):
         self.machine.pump()
         self.assertEqual((other.hear(), self.returned), (0, []))
 
-    def test_refusal(self) -> None:
+    def test_refused_connection_goes_to_another_worker_or_the_caller(self) -> None:
         """A refused connection goes to another worker, or back to the caller if all refuse."""
         processes = self.start(1, 2)
         self.hand_off()
@@ -193,7 +193,7 @@ class HandOffTests(PoolTestCase):
                 self.machine.pump()
         self.assertEqual(len(self.returned), 1)
 
-    def test_no_descriptors(self) -> None:
+    def test_worker_out_of_descriptors_is_skipped_for_a_while(self) -> None:
         """A worker that is out of descriptors is reported and skipped for a while."""
         full, other = self.start(1, 2)
         self.hand_off()
@@ -206,7 +206,7 @@ class HandOffTests(PoolTestCase):
         self.hand_off()
         self.assertEqual((full.hear(), other.hear()), (1, 0))
 
-    def test_misbehaviour(self) -> None:
+    def test_worker_that_violates_the_protocol_gets_no_more_connections(self) -> None:
         """A worker that violates the protocol gets no more connections and is reported."""
         (process,) = self.start(1)
         process.say("ack", 7)
@@ -216,7 +216,7 @@ class HandOffTests(PoolTestCase):
         )
         self.assertIsNone(self.pool.connect())
 
-    def test_blocked(self) -> None:
+    def test_worker_that_stops_reading_is_bypassed(self) -> None:
         """When one worker stops reading, new connections go to the others."""
         self.start(1)
         sock = self.connection()
@@ -228,7 +228,7 @@ class HandOffTests(PoolTestCase):
             self.hand_off(sock)
         self.assertEqual(other.hear(), 20)
 
-    def test_heir(self) -> None:
+    def test_returned_connection_goes_to_its_preferred_worker(self) -> None:
         """A returned connection goes to its preferred worker, however busy, if that one accepts."""
         busy, heir = self.start(1, 2)
         self.update(loads={2: 100})
@@ -243,7 +243,7 @@ class HandOffTests(PoolTestCase):
         self.hand_off(sock)
         self.assertEqual((busy.hear(), heir.hear()), (1, 0))
 
-    def test_key(self) -> None:
+    def test_key_always_maps_to_one_worker(self) -> None:
         """A key always maps to one worker, and removing a worker moves only its own keys."""
         processes = self.start(1, 2, 3)
 
@@ -266,7 +266,7 @@ class HandOffTests(PoolTestCase):
 class AvailabilityTests(PoolTestCase):
     """How an app can be reached, and waiting for it to become available."""
 
-    def test_coming(self) -> None:
+    def test_connection_waits_for_the_channel_to_a_new_worker(self) -> None:
         """A connection waits while the channel to a new worker is still being opened."""
         self.assertFalse(self.pool.takes_sockets())
         self.set(3)
@@ -280,15 +280,14 @@ class AvailabilityTests(PoolTestCase):
         self.forget(3)
         self.assertFalse(self.pool.takes_sockets())
 
-    def test_http2_alone(self) -> None:
+    def test_http2_only_worker_gets_no_handoffs(self) -> None:
         """An HTTP/2-only worker gets no hand-offs, since most connections start with HTTP/1.1."""
         self.start(1)
         self.set(1, http2=True)
         self.assertFalse(self.pool.takes_sockets())
         self.successResultOf(self.pool.when_available())
 
-    def test_obstacle(self) -> None:
-        """Requests wait for an app until the service reports it as unavailable."""
+    def test_requests_wait_until_the_app_is_reported_unavailable(self) -> None:
         self.update(availability={"site": Availability("", 10.0)})
         late, waiting = self.pool.when_available(), self.pool.when_available()
         late.addErrback(lambda _: None)
@@ -298,14 +297,13 @@ class AvailabilityTests(PoolTestCase):
         self.assertEqual((refused.message, refused.retry_seconds), ("it fails", 7))
         self.failureResultOf(self.pool.when_available(), UnavailableError)
 
-    def test_patience(self) -> None:
-        """Waiting for an app times out."""
+    def test_waiting_for_an_app_times_out(self) -> None:
         self.update(availability={"site": Availability("", 3.0)})
         waiting = self.pool.when_available()
         self.clock.advance(3)
         self.failureResultOf(waiting, UnavailableError)
 
-    def test_found_asleep(self) -> None:
+    def test_earlier_request_wakes_an_app_found_asleep(self) -> None:
         """A request that came before the app was known to sleep wakes it."""
         asleep = {"site": Availability("", 30.0, asleep=True)}
         waiting = self.pool.when_available()
@@ -333,7 +331,7 @@ class AvailabilityTests(PoolTestCase):
         self.set(1, accepting=False)
         self.assertEqual(self.told, [m.Drained(1)])
 
-    def test_port(self) -> None:
+    def test_worker_whose_port_refuses_is_skipped_until_it_accepts(self) -> None:
         """A worker whose port refuses connections is skipped until it accepts again."""
         port = self.listener.getsockname()[1]
         self.set(1, port=port)
@@ -349,7 +347,7 @@ class AvailabilityTests(PoolTestCase):
         self.clock.advance(REFUSED_RETRY_SECONDS)
         self.successResultOf(waiting)
 
-    def test_fewest_pipes(self) -> None:
+    def test_upstream_goes_to_the_requested_worker_or_the_fewest_pipes(self) -> None:
         """Upstream connections go to the requested worker, or the one with the fewest pipes."""
         self.start(1, 2)
         seen = []
@@ -363,7 +361,7 @@ class AvailabilityTests(PoolTestCase):
         self.addCleanup(wanted.sock.close)
         self.assertIs(wanted.worker, self.worker(2))
 
-    def test_drain(self) -> None:
+    def test_draining_worker_keeps_sticky_clients(self) -> None:
         """A draining worker keeps sticky clients, and is drained once all hand-offs are acked."""
         process, _ = self.start(1, 2)
         self.set(1, accepting=False, lingers=True)
@@ -377,7 +375,7 @@ class AvailabilityTests(PoolTestCase):
         self.machine.pump()
         self.assertEqual(self.told[-1], m.Drained(1))
 
-    def test_end(self) -> None:
+    def test_sent_connection_is_not_sent_again_when_the_edge_exits(self) -> None:
         """When the edge exits, a connection already sent to one worker is not sent to another."""
         processes = self.start(1, 2)
         self.hand_off()
@@ -389,7 +387,7 @@ class AvailabilityTests(PoolTestCase):
             reader.connectionLost(Failure(ConnectionDone()))
         self.assertEqual([one.hear() for one in processes], [0, 0])
 
-    def test_interface(self) -> None:
+    def test_unknown_app_reports_that_it_has_no_program(self) -> None:
         """An unknown app has an ``IBackends`` too, which reports that it has no program."""
         for name in ("site", "gone"):
             self.assertTrue(IBackends.providedBy(self.pools.backends(name)))

@@ -31,7 +31,7 @@ class ExchangeTests(ProxyTestCase):
             self.assertFalse(client.reset)
         self.assertEqual(1, self.backend.count)
 
-    async def test_pipelining(self) -> None:
+    async def test_pipelined_requests_are_answered_in_order(self) -> None:
         """Pipelined requests are answered in order, over one upstream connection."""
         client = await self.client()
         client.send(b"".join(GET.replace(b"/ ", b"/%d " % n, 1) for n in range(5)))
@@ -44,7 +44,7 @@ class ExchangeTests(ProxyTestCase):
             self.assertEqual(OK, await client.take(len(OK)))
         self.assertEqual(1, self.backend.count)
 
-    async def test_asleep(self) -> None:
+    async def test_proxy_answers_the_health_check_of_a_sleeping_app(self) -> None:
         """The proxy answers a sleeping app's health check itself, and forwards other requests."""
         self.proxy.context.asleep = {"site": "/up"}
         client = await self.client()
@@ -138,7 +138,7 @@ class ExchangeTests(ProxyTestCase):
         await self.exchange(client, GET, OK)
         self.assertEqual(OK, await client.take(len(OK)))
 
-    async def test_no_body(self) -> None:
+    async def test_head_204_and_304_have_no_body(self) -> None:
         """Responses to HEAD, 204 and 304 have no body, whatever their fields say."""
         client = await self.client()
         wire: Wire | None = None
@@ -154,7 +154,7 @@ class ExchangeTests(ProxyTestCase):
             wire.send(answer)
             self.assertEqual(answer, await client.until(b"\r\n\r\n"))
 
-    async def test_interim_answers(self) -> None:
+    async def test_interim_responses_are_relayed_at_once(self) -> None:
         """103 and 100 responses are relayed at once, before the client sends its body."""
         client = await self.client()
         client.send(POST + b"Expect: 100-continue\r\nContent-Length: 1\r\n\r\n")
@@ -190,7 +190,7 @@ class UpstreamTests(ProxyTestCase):
         wire.close()
         return await client.end()
 
-    async def test_malformed_answers(self) -> None:
+    async def test_malformed_response_becomes_502(self) -> None:
         """An ambiguous or malformed response becomes a 502."""
         for answer in (
             b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n",
@@ -334,7 +334,7 @@ class UpstreamTests(ProxyTestCase):
         again.send(OK)
         self.assertEqual(OK, await client.take(len(OK)))
 
-    async def test_idle_connections(self) -> None:
+    async def test_idle_upstream_connection_is_closed_in_time(self) -> None:
         """An idle upstream connection is closed after 4 s, or sooner if Keep-Alive says so."""
         client = await self.client()
         for field, seconds in ((b"", 4.0), (b"Keep-Alive: timeout=3\r\n", 2.0)):
@@ -428,13 +428,13 @@ class PlainUpstreamTests(ProxyTestCase):
 
     pipe = False
 
-    async def test_tcp(self) -> None:
+    async def test_request_over_tcp_has_no_internal_headers(self) -> None:
         client = await self.client()
         _, head = await self.exchange(client, POST + b"Content-Length: 3\r\n\r\nabc", OK)
         self.assertNotIn(b"X-Ood", head)
         self.assertEqual(OK, await client.take(len(OK)))
 
-    async def test_nobody_listens(self) -> None:
+    async def test_refused_connection_is_retried_before_502(self) -> None:
         """A refused connection is retried before the client gets 502."""
         self.app.backends[0].address = ("127.0.0.1", 1)
         client = await self.client()

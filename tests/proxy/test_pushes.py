@@ -35,7 +35,7 @@ class PushTests(Http2TestCase):
         self.hooks = Hooks()
         self.proxy.context.pushes = self.hooks
 
-    async def test_taken(self) -> None:
+    async def test_hook_gets_the_whole_body_and_the_app_nothing(self) -> None:
         """The hook gets the whole body with any framing, and the app never sees the request."""
         chunked = b"Transfer-Encoding: chunked\r\n\r\n2\r\nhe\r\n3\r\nllo\r\n0\r\n\r\n"
         for framed in (b"Content-Length: 5\r\n\r\nhello", chunked):
@@ -52,7 +52,7 @@ class PushTests(Http2TestCase):
         self.assertEqual(self.hooks.taken.pop()[2], b"hello")
         self.assertEqual(self.backend.count, 0)
 
-    async def test_refused(self) -> None:
+    async def test_get_and_oversized_bodies_are_refused(self) -> None:
         """A GET gets 405, and an oversized body 413."""
         client = await self.client()
         client.send(HEAD % (b"GET", KNOWN) + b"\r\n")
@@ -62,8 +62,7 @@ class PushTests(Http2TestCase):
         self.assertTrue((await client.response()).startswith(b"HTTP/1.1 413 "))
         self.assertEqual(self.hooks.taken, [])
 
-    async def test_unknown(self) -> None:
-        """Requests for any other path go to the app."""
+    async def test_other_paths_go_to_the_app(self) -> None:
         client = await self.client()
         client.send(HEAD % (b"GET", KNOWN + b"x") + b"\r\n")
         wire = await self.backend.next()

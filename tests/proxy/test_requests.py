@@ -113,7 +113,7 @@ class LimitTests(SynchronousTestCase):
         assert isinstance(error, MalformedError)
         self.assertEqual(431, error.status)
 
-    def test_empty_lines(self) -> None:
+    def test_leading_empty_lines_are_skipped_in_one_step(self) -> None:
         """Leading empty lines are skipped in one step, not with one call each."""
         count = (HEAD_BYTES_MAX - len(head())) // 2
         request = look(b"\r\n" * count + head())
@@ -223,18 +223,20 @@ class OracleTests(SynchronousTestCase):
         self.assertEqual(ours(found, head), by_llhttp(head), head)
         self.assertEqual(ours(found, head), by_h11(head), head)
 
-    def test_corpus(self) -> None:
+    def test_corpus_is_parsed_as_other_parsers_do(self) -> None:
         for case in read_corpus():
             self.compare(case.data)
 
     @settings(max_examples=1000, deadline=None)
     @given(requests())
-    def test_generated(self, data: bytes) -> None:
+    def test_generated_requests_are_parsed_as_other_parsers_do(self, data: bytes) -> None:
         self.compare(data)
 
     @settings(max_examples=1000, deadline=None)
     @given(st.sampled_from(read_corpus()), st.data())
-    def test_mutated(self, case: Case, data: st.DataObject) -> None:
+    def test_mutated_requests_are_parsed_as_other_parsers_do(
+        self, case: Case, data: st.DataObject
+    ) -> None:
         at = data.draw(st.integers(0, len(case.data)))
         put = data.draw(st.binary(max_size=2))
         cut = data.draw(st.integers(0, 2))
@@ -276,7 +278,7 @@ class ParseTests(SynchronousTestCase):
             for wrong in (b"Content-Length: x", b"Transfer-Encoding: chunked"):
                 self.assertRaises(MalformedError, parse_request, line + wrong + b"\r\n\r\n")
 
-    def test_chunked(self) -> None:
+    def test_chunked_body_is_recognised(self) -> None:
         request = parse_request(head(b"Transfer-Encoding: chunked"))
         assert request is not None
         self.assertEqual(CHUNKED, request.length)

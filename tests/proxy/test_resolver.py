@@ -41,7 +41,7 @@ class NameTests(RemoteTestCase):
         host, _, port = address.rpartition(":")
         return (Address(socket.AF_INET, (host, int(port))),)
 
-    async def test_a_name(self) -> None:
+    async def test_requests_follow_lookups_and_ignore_failed_ones(self) -> None:
         """Requests wait for the first lookup, follow later ones, and ignore failed ones."""
         (one, first), (two, second) = self.server(), self.server()
         self.upstreams("api.example:80")
@@ -92,7 +92,7 @@ class NameTests(RemoteTestCase):
         self.assertEqual(b"", client.data)
         await self.answered(server, client)
 
-    def test_next_address(self) -> None:
+    def test_requests_that_fail_together_move_on_by_one_address(self) -> None:
         """Requests that fail together move on to the next address, and no further."""
         (_, first), (_, second) = self.server(), self.server()
         self.upstreams("api.example:80")
@@ -115,7 +115,6 @@ class NameTests(RemoteTestCase):
 
 
 class ResolvingTests(TestCase):
-    async def test_localhost(self) -> None:
-        """Names are resolved by the system resolver, in a thread."""
+    async def test_names_are_resolved_by_the_system_in_a_thread(self) -> None:
         found = await resolve_name(reactor, parse_address("localhost:80"))
         self.assertIn(("127.0.0.1", 80), [one.where for one in found])

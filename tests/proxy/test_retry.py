@@ -22,13 +22,13 @@ class RetryPolicyTests(SynchronousTestCase):
     def may_retry(self, *arguments: str) -> bool:
         return self.retries.may_retry("shop", request(*arguments))
 
-    def test_harmless(self) -> None:
+    def test_only_idempotent_requests_without_a_body_are_retried(self) -> None:
         """Only idempotent requests without a body, which would be gone, are retried."""
         self.assertTrue(self.may_retry("/", "HEAD"))
         self.assertFalse(self.may_retry("/", "POST"))
         self.assertFalse(self.may_retry("/", "PUT", "Content-Length: 1\r\n"))
 
-    def test_deadly(self) -> None:
+    def test_request_that_killed_two_workers_is_not_retried(self) -> None:
         """A request that killed two workers is not retried until answered; others still are."""
         self.retries.mark_poisoned("shop", request("/a?1"))
         self.assertFalse(self.may_retry("/a?1"))
@@ -40,7 +40,7 @@ class RetryPolicyTests(SynchronousTestCase):
         self.retries.answered("shop", request("/a?1"))
         self.assertTrue(self.may_retry("/a?1"))
 
-    def test_bounded(self) -> None:
+    def test_oldest_marked_request_is_forgotten_when_the_table_is_full(self) -> None:
         """The least recently marked request is forgotten when the table is full."""
         for number in range(POISONED_MAX):
             self.retries.mark_poisoned("shop", request(f"/{number}"))

@@ -13,18 +13,16 @@ def app(*domains: str, default: bool = False) -> App:
 
 
 class NormaliseTests(SynchronousTestCase):
-    def test_spellings(self) -> None:
-        """Case, port and a trailing dot are ignored."""
+    def test_case_port_and_trailing_dot_are_ignored(self) -> None:
         for host in (b"example.com", b"EXAMPLE.com:8080", b"example.com.", b"Example.Com.:80"):
             self.assertEqual("example.com", normalise(host))
 
-    def test_ipv6(self) -> None:
+    def test_ipv6_address_keeps_its_brackets(self) -> None:
         self.assertEqual("[::1]", normalise(b"[::1]:80"))
         self.assertEqual("[::1]", normalise(b"[::1]"))
 
     @given(st.binary(max_size=300))
-    def test_anything(self, host: bytes) -> None:
-        """Arbitrary bytes never raise an exception."""
+    def test_arbitrary_bytes_never_raise(self, host: bytes) -> None:
         normalise(host)
         Table({"a": app(), "b": app()})[host]
 
@@ -44,12 +42,11 @@ class TableTests(SynchronousTestCase):
         self.assertEqual(name, self.table[host])
         self.assertEqual(name, self.table[host], "remembered")
 
-    def test_exact(self) -> None:
-        """An app named like a host gets that host as well as its domains."""
+    def test_app_named_like_a_host_gets_that_host_and_its_domains(self) -> None:
         self.check(b"example.com", "example.com")
         self.check(b"WWW.example.com:81", "example.com")
 
-    def test_wildcards(self) -> None:
+    def test_longest_wildcard_wins_and_an_exact_name_beats_it(self) -> None:
         """Wildcards match one or more labels; the longest wins, and an exact name beats both."""
         self.check(b"a.example.com", "wild")
         self.check(b"a.b.example.com", "wild")
@@ -57,17 +54,17 @@ class TableTests(SynchronousTestCase):
         self.check(b"deep.example.com", "wild")
         self.check(b"x.deep.example.com", "exact")
 
-    def test_localhost_names(self) -> None:
+    def test_every_app_has_a_localhost_name(self) -> None:
         self.check(b"wild.localhost", "wild")
         self.check(b"example.com.localhost:8080", "example.com")
 
-    def test_nobody(self) -> None:
+    def test_unknown_host_matches_no_app_without_a_default(self) -> None:
         """Without a default app, an unknown or missing Host matches no app."""
         self.check(b"other.org", None)
         self.check(b"notexample.com", None)
         self.assertIsNone(self.table[None])
 
-    def test_default(self) -> None:
+    def test_default_app_gets_unknown_and_missing_hosts(self) -> None:
         table = Table({"a": app(), "b": app(default=True)})
         self.assertEqual("b", table[b"other.org"])
         self.assertEqual("b", table[None])
@@ -77,7 +74,7 @@ class TableTests(SynchronousTestCase):
         """A single app is the default implicitly."""
         self.assertEqual("a", Table({"a": app()})[b"203.0.113.9"])
 
-    def test_no_app(self) -> None:
+    def test_empty_table_matches_nothing(self) -> None:
         self.assertIsNone(Table({})[b"a"])
 
     def test_memory_is_bounded(self) -> None:

@@ -66,7 +66,7 @@ class RoutedTestCase(ProxyTestCase):
 
 
 class ChangeTests(RoutedTestCase):
-    async def test_a_field(self) -> None:
+    async def test_header_change_leaves_the_body_unchanged(self) -> None:
         """A header change reaches the client and leaves the body unchanged."""
         self.rule(AddField())
         client = await self.client()
@@ -74,7 +74,7 @@ class ChangeTests(RoutedTestCase):
         answer = await client.until(b"hello")
         self.assertEqual(b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\nX-New: 2\r\n\r\nhello", answer)
 
-    async def test_a_filter(self) -> None:
+    async def test_body_is_filtered_as_it_streams(self) -> None:
         """A body is filtered as it streams, and the connection stays usable."""
         self.rule(Doubled(), AddField())
         client = await self.client()
@@ -95,8 +95,7 @@ class ChangeTests(RoutedTestCase):
         await self.exchange(client, b"GET / HTTP/1.0\r\n" + HOST + b"\r\n", OK)
         self.assertTrue((await client.end()).endswith(b"close\r\n\r\nhheelllloo=5"))
 
-    async def test_no_body(self) -> None:
-        """A response to HEAD is not filtered."""
+    async def test_response_to_head_is_not_filtered(self) -> None:
         self.rule(Doubled())
         client = await self.client()
         await self.exchange(client, GET.replace(b"GET", b"HEAD"), OK[:-5])
@@ -104,7 +103,7 @@ class ChangeTests(RoutedTestCase):
         await self.settle()
         self.assertEqual(b"", client.data)
 
-    async def test_a_page(self) -> None:
+    async def test_connection_stays_usable_after_a_local_answer(self) -> None:
         """The connection stays usable after a rule answers a request itself."""
         self.rule(page=LocalReply(404, "No."))
         client = await self.client()
@@ -116,7 +115,7 @@ class ChangeTests(RoutedTestCase):
 
 
 class LargeBodyTests(RoutedTestCase):
-    async def test_a_length(self) -> None:
+    async def test_length_over_the_limit_gets_a_readable_413(self) -> None:
         """A Content-Length over the limit gets a 413 that the client can read without a reset."""
         self.rule(body_bytes_max=10)
         client = await self.client()
@@ -136,7 +135,7 @@ class LargeBodyTests(RoutedTestCase):
         await self.exchange(client, request, OK)
         await client.until(b"hello")
 
-    async def test_chunks(self) -> None:
+    async def test_chunked_body_gets_413_as_soon_as_it_exceeds_the_limit(self) -> None:
         """A chunked body gets 413, and the upstream is closed, as soon as it exceeds the limit."""
         self.rule(body_bytes_max=10)
         client = await self.client()

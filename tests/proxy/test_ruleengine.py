@@ -57,7 +57,7 @@ class SitesTestCase(ProxyTestCase):
 class HoldTests(SitesTestCase):
     hold = Maintenance(hold=20_000)
 
-    async def test_held(self) -> None:
+    async def test_held_request_is_forwarded_after_maintenance(self) -> None:
         """A held request is forwarded with its body after maintenance, and keep-alive works."""
         self.rules(maintenance=self.hold)
         client = await self.client()
@@ -72,7 +72,7 @@ class HoldTests(SitesTestCase):
         client.send(GET)
         await wire.until(b"\r\n\r\n")
 
-    async def test_too_long(self) -> None:
+    async def test_held_request_gets_503_when_its_time_expires(self) -> None:
         """A held request gets 503 when the hold time expires, and is never forwarded."""
         self.rules(maintenance=self.hold)
         client = await self.client()
@@ -87,7 +87,7 @@ class HoldTests(SitesTestCase):
         await self.answered(client)
         self.assertEqual(1, self.backend.count)
 
-    async def test_gone(self) -> None:
+    async def test_disconnected_client_frees_its_place(self) -> None:
         """A client that disconnects while it waits is forgotten, and frees its place."""
         self.patch(limits, "HELD_PER_APP_MAX", 1)
         self.rules(maintenance=self.hold)
@@ -103,7 +103,7 @@ class HoldTests(SitesTestCase):
         await self.settle()
         self.assertEqual(1, self.backend.count)
 
-    async def test_bounded(self) -> None:
+    async def test_request_over_the_limit_gets_503_at_once(self) -> None:
         """A request over the limit of held requests gets 503 at once."""
         self.patch(limits, "HELD_PER_APP_MAX", 1)
         self.rules(maintenance=self.hold)
@@ -137,7 +137,7 @@ class HoldTests(SitesTestCase):
 
 
 class RequestHeaderTests(SitesTestCase):
-    async def test_compression(self) -> None:
+    async def test_compression_follows_the_accept_encoding_of_the_client(self) -> None:
         """Compression follows the client's Accept-Encoding, not the one sent to the app."""
         body = b"x" * 4000
         answer = b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 4000\r\n\r\n"
@@ -153,7 +153,7 @@ class RequestHeaderTests(SitesTestCase):
             wire.close()
             await self.settle()
 
-    async def test_the_log(self) -> None:
+    async def test_access_log_shows_the_original_headers(self) -> None:
         """The access log shows the client's User-Agent and Referer, not the rewritten ones."""
         changes = {"User-Agent": "ood", "Referer": "", "X-Request-Id": "7"}
         self.rules(request_headers=changes)
@@ -197,7 +197,7 @@ class PasswordTests(SitesTestCase):
         field = b"Authorization: Basic %b\r\n\r\n" % b64encode(text.encode())
         return GET[:-2] + field
 
-    async def test_once(self) -> None:
+    async def test_password_is_verified_once_and_hidden_from_the_app(self) -> None:
         """A password is verified once for many requests, and the app never sees it."""
         client = await self.client()
         client.send(GET)
@@ -210,7 +210,7 @@ class PasswordTests(SitesTestCase):
         await self.answered(await self.client(), self.request("ann:secret"))
         self.assertEqual(1, self.calls)
 
-    async def test_two_doors(self) -> None:
+    async def test_passwords_of_both_apps_are_checked_along_a_route(self) -> None:
         """If a route leads to an app with its own passwords, both apps' passwords are checked."""
         users = {"ann": make_hash(b"secret", b"0123456789abcdef")}
         basic_auth = App(cwd="/", port=self.ports["site"], basic_auth=users)
@@ -273,7 +273,7 @@ class PasswordTests(SitesTestCase):
 
 
 class HandOffTests(SitesTestCase):
-    async def test_a_rule(self) -> None:
+    async def test_rule_that_must_see_requests_prevents_handoff(self) -> None:
         """Connections are not handed off while a rule needs to see the app's requests."""
         handed: list[Any] = []
         self.app.sockets = lambda sock, _: not handed.append(sock)
@@ -308,7 +308,7 @@ class GreetingTests(SitesTestCase):
     def greet(self, **keys: Any) -> None:
         self.rules(Settings(proxy_protocol=("127.0.0.0/8",)), **keys)
 
-    async def test_the_address(self) -> None:
+    async def test_app_and_rules_get_the_address_from_the_proxy_header(self) -> None:
         """The app and the rules get the client address from the PROXY header."""
         self.greet(deny=("127.0.0.0/8",))
         head = await self.answered(await self.client(), self.LINE + GET)
@@ -324,7 +324,7 @@ class GreetingTests(SitesTestCase):
         await self.settle()
         self.assertIn(b"203.0.113.7", await self.answered(client))
 
-    async def test_late(self) -> None:
+    async def test_incomplete_proxy_header_times_out(self) -> None:
         """A connection that doesn't complete its PROXY header in time is closed."""
         self.greet()
         client = await self.client()
@@ -333,7 +333,7 @@ class GreetingTests(SitesTestCase):
         self.advance(11)
         self.assertEqual(b"", await client.end())
 
-    async def test_none(self) -> None:
+    async def test_connection_without_a_proxy_header_is_closed(self) -> None:
         self.greet()
         client = await self.client()
         client.send(GET)
@@ -373,7 +373,7 @@ class CommonPageTests(SitesTestCase):
 
 
 class UnusableRulesTests(SynchronousTestCase):
-    def test_only_that_site_is_closed(self) -> None:
+    def test_only_the_site_with_unusable_rules_is_closed(self) -> None:
         broken = App(port=1, rules={"/a": PathRule(basic_auth=("nobody",))})
         rules = RuleEngine(Clock(), Background(), maybeDeferred)
         rules.converge(Document(apps={"broken": broken, "other": App(port=2, deny=("0.0.0.0/0",))}))
@@ -405,7 +405,7 @@ class RedirectsFileTests(SitesTestCase):
         assert isinstance(page, LocalReply)
         self.assertEqual(b"Location: /new\r\n", page.fields)
 
-    async def test_a_file(self) -> None:
+    async def test_file_is_reloaded_when_it_changes(self) -> None:
         """The redirects file is reloaded when it changes, and its problems are reported."""
         directory = Path(tempfile.mkdtemp())
         self.addCleanup(shutil.rmtree, directory)
@@ -441,15 +441,14 @@ class ErrorPageTests(SynchronousTestCase):
         (self.directory / name).write_text(text)
         (self.directory / name).chmod(mode)
 
-    def test_read(self) -> None:
-        """Pages are read from relative or absolute paths."""
+    def test_pages_are_read_from_relative_or_absolute_paths(self) -> None:
         self.write("a.html")
         paths = {"502": "a.html", "503": str(self.directory / "a.html")}
         self.assertEqual(
             ({"502": b"<h1>", "503": b"<h1>"}, []), read_pages(str(self.directory), paths)
         )
 
-    def test_led_astray(self) -> None:
+    def test_symlink_cannot_expose_a_private_directory(self) -> None:
         """A symlink, which the app's user may own, can't expose a private directory."""
         if os.geteuid() != 0:
             raise SkipTest("only root gets into the directories of others")
@@ -461,7 +460,7 @@ class ErrorPageTests(SynchronousTestCase):
         self.assertEqual({}, pages)
         self.assertIn("a symbolic link leads", troubles[0])
 
-    def test_trouble(self) -> None:
+    def test_unusable_page_is_reported_and_the_others_are_used(self) -> None:
         """Each unusable page is reported with its reason, and the others are still used."""
         self.patch(sitefiles, "ERROR_PAGE_BYTES_MAX", 1024)
         self.write("a.html")

@@ -16,8 +16,7 @@ GET = b"GET / HTTP/1.1\r\nHost: site.localhost\r\n\r\n"
 
 
 class SelfProbeTests(ProxyTestCase):
-    async def test_served(self) -> None:
-        """A probe is not counted and never reaches an app."""
+    async def test_probe_is_not_counted_and_never_reaches_an_app(self) -> None:
         await self.proxy.probe()
         self.assertEqual(self.proxy.context.counters.connections, 0)
         self.assertEqual(self.proxy.context.counters.statuses, {})
@@ -37,14 +36,13 @@ class SelfProbeTests(ProxyTestCase):
         client.sendall(GET)
         await self.backend.next()
 
-    async def test_trusted_proxies(self) -> None:
+    async def test_probe_needs_no_proxy_header(self) -> None:
         """The probe needs no PROXY header even where local clients must send one."""
         settings = Settings(proxy_protocol=("127.0.0.0/8", "::1/128"))
         self.proxy.converge(Document(settings=settings))
         await self.proxy.probe()
 
-    async def test_silent(self) -> None:
-        """The error names a port that doesn't accept connections."""
+    async def test_error_names_a_port_that_does_not_accept(self) -> None:
         listener = self.listener()
         self.proxy.context.reactor.removeReader(listener)
         probed = self.assertFailure(Deferred.fromCoroutine(self.proxy.probe()), UnavailableError)
@@ -52,13 +50,12 @@ class SelfProbeTests(ProxyTestCase):
         error = await probed
         self.assertIn(f"port {self.port} (IPv4)", error.message)
 
-    async def test_few_descriptors(self) -> None:
-        """A port that is paused for lack of descriptors doesn't fail the probe."""
+    async def test_pause_for_lack_of_descriptors_does_not_fail_the_probe(self) -> None:
         listener = self.listener()
         listener.pause(1)
         await self.proxy.probe()
 
-    async def test_resting(self) -> None:
+    async def test_clients_wait_while_the_proxy_is_paused(self) -> None:
         """Clients wait while the proxy is paused, until it resumes or the pause times out."""
         for wake in (self.proxy.resume, lambda: self.advance(limits.PROBE_PAUSE_SECONDS)):
             self.proxy.pause()

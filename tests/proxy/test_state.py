@@ -37,8 +37,7 @@ def sent(update: Update) -> Any:
 
 class UpdateTests(SynchronousTestCase):
     @given(st.lists(STATES, min_size=1, max_size=4))
-    def test_all(self, states: list[EdgeState]) -> None:
-        """Applying successive differences reproduces each state."""
+    def test_successive_differences_reproduce_each_state(self, states: list[EdgeState]) -> None:
         known, before = EdgeState(), EdgeState()
         for state in states:
             known.apply(sent(difference(before, state)))

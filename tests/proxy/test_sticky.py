@@ -35,7 +35,7 @@ class CookieTests(SynchronousTestCase):
         assert request is not None
         return cookie.sent(request.fields)
 
-    def test_sent(self) -> None:
+    def test_cookie_is_found_in_any_position(self) -> None:
         """The cookie is found in any position, and lookalikes are ignored."""
         value = "A" * 24
         for line in (
@@ -56,11 +56,11 @@ class CookieTests(SynchronousTestCase):
             self.assertEqual(b"", self.sent(line), line)
 
     @given(st.text(alphabet="ood-workerA=; ,\t", max_size=200))
-    def test_anything(self, text: str) -> None:
+    def test_result_is_empty_or_has_the_right_length(self, text: str) -> None:
         """The result is always empty or a value of the right length."""
         self.assertIn(len(self.sent(f"Cookie: {text}")), (0, 24))
 
-    def test_find(self) -> None:
+    def test_cookie_maps_to_its_worker_or_the_successor(self) -> None:
         """A cookie maps to its worker, then to that worker's successor, never to another app."""
         old, new, other = Backend("site", 0), Backend("site", 0), Backend("site", 1)
         value = cookie.value(SECRET, old)
@@ -144,7 +144,7 @@ class ByCookieTests(StickyTestCase):
         self.assertIsNone(match[2])
         return number, match[1]
 
-    async def test_a_session(self) -> None:
+    async def test_cookie_sends_later_requests_to_the_same_worker(self) -> None:
         """The first response sets a cookie that sends later requests to the same worker."""
         client = await self.client()
         number, value = await self.first(client)
@@ -152,7 +152,7 @@ class ByCookieTests(StickyTestCase):
             head = await self.ask(self.server(number), client, self.with_cookie(value))
             self.assertNotIn(b"Set-Cookie", head)
 
-    async def test_kept_connections(self) -> None:
+    async def test_cookie_applies_to_reused_upstream_connections(self) -> None:
         """The cookie also applies when keep-alive upstream connections are reused."""
         client = await self.client()
         number, value = await self.first(client)
@@ -192,7 +192,7 @@ class ByCookieTests(StickyTestCase):
         head = await self.ask(self.server(1 - number), client, self.with_cookie(value))
         self.assertIsNotNone(SET.search(head))
 
-    async def test_nonsense(self) -> None:
+    async def test_foreign_cookie_is_replaced(self) -> None:
         """A cookie that ood didn't issue is replaced."""
         client = await self.client()
         client.send(self.with_cookie(b"x" * 24))
@@ -231,7 +231,7 @@ class ByCookieTests(StickyTestCase):
 class ByAddressTests(StickyTestCase):
     sticky = "ip"
 
-    async def test_requests(self) -> None:
+    async def test_requests_of_a_client_go_to_one_worker_without_a_cookie(self) -> None:
         """A client's requests go to one worker, whatever the load; no cookie is set."""
         client = await self.client()
         client.send(GET)
@@ -243,7 +243,7 @@ class ByAddressTests(StickyTestCase):
             another = await self.client()
             self.assertNotIn(b"Set-Cookie", await self.ask(server, another))
 
-    async def test_hand_off(self) -> None:
+    async def test_handoffs_are_keyed_by_the_client_address(self) -> None:
         """Hand-offs are keyed by the client address too."""
         taken = []
 

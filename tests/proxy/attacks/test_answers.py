@@ -280,7 +280,7 @@ def mutated(draw: st.DrawFn) -> bytes:
 class FuzzTests(AnswersTestCase):
     """Whatever an app sends, its client gets exactly one response or a clear failure."""
 
-    def test_mutated(self) -> Deferred[None]:
+    def test_complete_response_matches_what_h11_reads_from_the_app(self) -> Deferred[None]:
         """A response that is complete for the client matches h11's reading of the app's bytes."""
 
         @settings(

@@ -35,7 +35,7 @@ class RequestRules(SmugglingTestCase):
         self.assertEqual("/next", told[1].url)
         return told[0]
 
-    async def test_lengths(self) -> None:
+    async def test_only_one_numeric_content_length_is_accepted(self) -> None:
         """Only one all-digit Content-Length, never with Transfer-Encoding (9112 6.1, 6.3)."""
         both = [b"Content-Length: 3\r\n", b"Transfer-Encoding: chunked\r\n"]
         await self.refused(
@@ -47,7 +47,7 @@ class RequestRules(SmugglingTestCase):
             await self.refused(LINE + HOST + b"Content-Length: %b\r\n\r\n" % wrong)
         await self.taken(LINE + HOST + b"Content-Length: 010\r\n\r\n0123456789")
 
-    async def test_transfer_encodings(self) -> None:
+    async def test_transfer_encoding_must_be_chunked(self) -> None:
         """Transfer-Encoding must be ``chunked``, in any case, and needs HTTP/1.1 (9112 6.1)."""
         for wrong in (
             b"gzip, chunked",
@@ -60,7 +60,7 @@ class RequestRules(SmugglingTestCase):
         await self.refused(CHUNKS.replace(b"/1.1", b"/1.0") + b"0\r\n\r\n")
         await self.taken(CHUNKS.replace(b"chunked", b"Chunked") + b"3\r\nabc\r\n0\r\n\r\n")
 
-    async def test_chunks(self) -> None:
+    async def test_chunk_size_lines_are_strictly_parsed(self) -> None:
         """Chunk sizes have up to 16 hex digits and few extensions, and end in CRLF (9112 7.1)."""
         for wrong in (b"0x3", b"+3", b"-3", b" 3", b"3 ", b"g", b"", b"1" * 17, b"3\n", b"3;a\rb"):
             await self.refused(CHUNKS + wrong + b"\r\nabc\r\n0\r\n\r\n")
@@ -69,7 +69,7 @@ class RequestRules(SmugglingTestCase):
         await self.refused(CHUNKS + many * (CHUNK_EXTENSION_BYTES_MAX // 200 + 2) + b"0\r\n\r\n")
         await self.taken(CHUNKS + b"03;a=b\r\nabc\r\n0\r\n\r\n")
 
-    async def test_fields(self) -> None:
+    async def test_field_is_a_token_and_a_one_line_value(self) -> None:
         """A field is a token, a colon, and a one-line value without control characters (9112 5)."""
         for wrong in (
             b"X : a", b" X: a", b"X: a\r\n b", b"X: a\r\n\tb", b"X: a\x00", b"X: a\rb", b"X: a\nb",
@@ -78,7 +78,7 @@ class RequestRules(SmugglingTestCase):
             await self.refused(LINE + HOST + wrong + b"\r\n\r\n")
         await self.taken(LINE + HOST + b"X:\t a\tb \r\n\r\n")
 
-    async def test_hosts(self) -> None:
+    async def test_exactly_one_valid_host_is_required(self) -> None:
         """Exactly one valid Host is required, and an absolute target overrides it (9112 3.2)."""
         await self.refused(LINE + b"\r\n", LINE + HOST + HOST + b"\r\n")
         for wrong in (
@@ -108,7 +108,7 @@ class RequestRules(SmugglingTestCase):
         names = [name for name, _ in told[0].headers]
         self.assertEqual({"host", "x-stays", "content-length", "x-ood-peer"}, set(names))
 
-    async def test_upgrades(self) -> None:
+    async def test_unsafe_upgrades_are_dropped_and_only_101_switches(self) -> None:
         """Upgrades to h2c or with a body are dropped, and only a 101 switches (9110 7.8)."""
         ask = b"GET / HTTP/1.1\r\n" + HOST + b"Connection: Upgrade\r\nUpgrade: %b\r\n%b\r\n"
         for protocol in (b"h2c", b"websocket, h2c"):
@@ -132,7 +132,7 @@ class RequestRules(SmugglingTestCase):
 
 
 class ExpectRule(AnswersTestCase):
-    async def test_expect(self) -> None:
+    async def test_continue_and_refusal_come_from_the_app_itself(self) -> None:
         """Both 100 Continue and a refusal come from the app itself (9110 10.1.1)."""
         self.scripted.answer = b"HTTP/1.1 100 Continue\r\n\r\n"
         client = await self.connected()
@@ -151,7 +151,7 @@ class ExpectRule(AnswersTestCase):
 class AnswerRules(AnswersTestCase):
     """Rules for responses: a violation causes a 502, and the connection is not reused."""
 
-    def test_answers(self) -> Deferred[None]:
+    def test_ambiguous_response_causes_502(self) -> Deferred[None]:
         """Ambiguous framing or control characters cause 502, and trailing bytes are discarded."""
         return Deferred.fromCoroutine(self.check_all())
 
@@ -192,7 +192,7 @@ class AnswerRules(AnswersTestCase):
 
 
 class Http2Rules(Http2OracleTestCase):
-    async def test_streams(self) -> None:
+    async def test_anything_ambiguous_in_http1_is_a_stream_error(self) -> None:
         """Anything that would change meaning in HTTP/1.1 is a stream error (9113 8.2, 8.3)."""
         for fields in (
             [*GET, *SITE, (b"x", b"a\r\nb: c")],

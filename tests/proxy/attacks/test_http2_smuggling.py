@@ -110,12 +110,12 @@ class TableTests(Http2OracleTestCase):
         fields = [*POST, *SITE, (b"content-length", b"50")]
         await self.refused(fields, [b"abc"], [(b"x-sum", b"1")])
 
-    async def test_transfer_encoding(self) -> None:
+    async def test_connection_specific_fields_are_refused(self) -> None:
         """Transfer-Encoding and other connection-specific fields are refused (H2.TE)."""
         for name in (b"transfer-encoding", b"Transfer-Encoding", b"connection", b"keep-alive"):
             await self.refused([*POST, *SITE, (name, b"chunked")], [b"0\r\n\r\n" + INNER])
 
-    async def test_line_ends(self) -> None:
+    async def test_line_breaks_and_nul_are_refused_everywhere(self) -> None:
         """Line breaks and NUL, which could inject a field or a request, are refused everywhere."""
         for bad in (b"a\r\ntransfer-encoding: chunked", b"a\r\n\r\n" + INNER, b"a\nx: b", b"a\x00"):
             await self.refused([*GET, *SITE, (b"x", bad)])
@@ -131,8 +131,7 @@ class TableTests(Http2OracleTestCase):
         for name in (b"transfer-encoding: chunked\r\nx", b"x:y", b":x", b"", b" x", b"x "):
             await self.refused([*GET, *SITE, (name, b"1")])
 
-    async def test_another_host(self) -> None:
-        """Host must not contradict ``:authority``."""
+    async def test_host_must_not_contradict_the_authority(self) -> None:
         await self.refused([*GET, *SITE, (b"host", b"other")])
         told, status = await self.reached([*GET, *SITE, (b"host", b"site.localhost")])
         self.assertEqual((1, 200), (len(told), status))
@@ -221,9 +220,7 @@ HEADS = st.tuples(
 class FuzzTests(Http2OracleTestCase):
     """Whatever a stream contains, h11 and Node agree on what reaches the app."""
 
-    def test_streams(self) -> Deferred[None]:
-        """A nearly valid stream produces at most one request."""
-
+    def test_nearly_valid_stream_produces_at_most_one_request(self) -> Deferred[None]:
         @settings(
             max_examples=EXAMPLES,
             deadline=None,

@@ -29,7 +29,7 @@ def messages(directory: Path) -> Iterator[bytes]:
 
 
 class LlhttpTests(SmugglingTestCase):
-    async def test_requests(self) -> None:
+    async def test_app_parses_each_forwarded_request_as_ood_did(self) -> None:
         """The app parses each forwarded request as ood did, and other clients are unaffected."""
         place = os.environ.get("OOD_TEST_LLHTTP")
         if not place:

@@ -101,7 +101,7 @@ class TcpCorpusTests(SmugglingTestCase):
 
     pipe = False
 
-    async def test_all(self) -> None:
+    async def test_no_corpus_case_smuggles_a_request(self) -> None:
         for case in CASES:
             await self.check(case)
 
@@ -212,11 +212,11 @@ class FuzzTests(SmugglingTestCase):
 
         return deferToThread(test)
 
-    def test_mutated(self) -> Deferred[None]:
+    def test_no_mutated_case_smuggles_a_request(self) -> Deferred[None]:
         """Fuzz with mutated corpus cases."""
         return self.fuzzed(mutated())
 
-    def test_built(self) -> Deferred[None]:
+    def test_no_generated_case_smuggles_a_request(self) -> Deferred[None]:
         """Fuzz with generated, nearly valid requests."""
         return self.fuzzed(built())
 

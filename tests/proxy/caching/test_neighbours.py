@@ -42,7 +42,7 @@ class NeighbourTests(TestCase):
         while not true():
             await deferLater(reactor, 0.001, lambda: None)
 
-    async def test_shared(self) -> None:
+    async def test_additions_and_removals_are_replicated(self) -> None:
         """Additions and removals are replicated, and the edges split the size limit."""
         one, two, _ = self.caches
         self.assertEqual([one.size_max, two.size_max], [SIZE // 2] * 2)
@@ -52,7 +52,7 @@ class NeighbourTests(TestCase):
         await self.until(lambda: not one.find(b"/", b"/", {}))
         self.assertFalse(one.put(page("/"), 2))
 
-    async def test_newcomer(self) -> None:
+    async def test_new_edge_gets_all_entries(self) -> None:
         """A new edge gets all entries, and the others wait for its in-flight requests."""
         one, two, three = self.caches
         one.add(page("/"), 1)
@@ -74,7 +74,7 @@ class NeighbourTests(TestCase):
         self.assertTrue(one.is_uncacheable(b"/answered", 1))
         self.assertEqual(one.size_max, SIZE // 2)
 
-    async def test_for_outages(self) -> None:
+    async def test_outage_pages_are_not_replicated_on_every_update(self) -> None:
         """Pages that are only kept for outages are not replicated on every update."""
         one, two, _ = self.caches
         for requested_at in (1, 2, 2 + UNUSED_SECONDS):

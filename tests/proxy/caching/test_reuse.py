@@ -32,7 +32,7 @@ class SelectionTests(SynchronousTestCase):
         freshness = Freshness(0, 60, personal=False)
         return reuse.matches(stored(selecting=found, freshness=freshness), other)
 
-    def test_vary(self) -> None:
+    def test_fields_named_by_vary_must_match(self) -> None:
         for told, first, second, fits in (
             ("Vary: A", "A: 1", "a:  1", True),
             ("Vary: A", "A: 1", "A: 2", False),
@@ -63,7 +63,7 @@ class SelectionTests(SynchronousTestCase):
             self.assertEqual(fits, self.fits("", first, second, implicit=True), (first, second))
             self.assertTrue(self.fits("", first, second))
 
-    def test_visitors(self) -> None:
+    def test_request_with_unusual_fields_gets_only_public_or_own_pages(self) -> None:
         """A request with any field that browsers don't send only gets public or its own pages."""
         everybody = stored(freshness=Freshness(0, 60, personal=False))
         for field in (b"cookie", b"authorization", b"x-api-key", b"hx-request", b"anything"):
@@ -75,7 +75,7 @@ class SelectionTests(SynchronousTestCase):
 
 
 class StateTests(SynchronousTestCase):
-    def test_states(self) -> None:
+    def test_state_follows_the_age_of_the_response(self) -> None:
         one = stored(freshness=Freshness(0, 60, while_revalidate=10, if_error=20, outage=30))
         for now, state, answered, silent in (
             (159, State.FRESH, True, True),
@@ -97,18 +97,18 @@ class AnswerTests(SynchronousTestCase):
         self.assertEqual(end - begin, head.length)
         return head.status, b"hello"[begin:end], named(head.fields)
 
-    def test_whole(self) -> None:
+    def test_whole_response_has_age_and_cache_status(self) -> None:
         status, body, told = self.ask("A: b")
         self.assertEqual((200, b"hello"), (status, body))
         self.assertEqual((b"7", b"ood; hit; ttl=53"), (told[b"age"], told[b"cache-status"]))
         self.assertEqual(b"Sun, 06 Nov 1994 08:49:37 GMT", told[b"date"])
 
-    def test_head(self) -> None:
+    def test_head_has_the_full_length_and_no_body(self) -> None:
         """A response to HEAD has the full Content-Length and no body."""
         status, body, told = self.ask("Range: bytes=1-2", get=False)
         self.assertEqual((200, b"", b"5"), (status, body, told[b"content-length"]))
 
-    def test_conditions(self) -> None:
+    def test_conditions_are_evaluated_against_the_stored_response(self) -> None:
         for fields, status in (
             ('If-None-Match: "b", W/"a"', 304),
             ('If-None-Match: "b"\r\nIf-Modified-Since: Sun, 06 Nov 1994 08:00:00 GMT', 200),
@@ -122,7 +122,7 @@ class AnswerTests(SynchronousTestCase):
             self.assertEqual(status == 200, b"content-length" in told, fields)
             self.assertEqual(b'W/"a"', told[b"etag"])
 
-    def test_ranges(self) -> None:
+    def test_ranges_are_served_from_the_stored_response(self) -> None:
         for value, status, body, where in (
             ("bytes=1-2", 206, b"el", b"bytes 1-2/5"),
             ("bytes=-2", 206, b"lo", b"bytes 3-4/5"),
@@ -137,7 +137,7 @@ class AnswerTests(SynchronousTestCase):
 
 
 class ValidationTests(SynchronousTestCase):
-    def test_conditions(self) -> None:
+    def test_revalidation_sends_all_etags_and_drops_range(self) -> None:
         """Revalidation sends both the stored and the client's ETags, and drops Range."""
         asked = {b"if-none-match": b'"c"'}
         found = reuse.conditions(stored(), asked)
@@ -152,7 +152,7 @@ class ValidationTests(SynchronousTestCase):
             self.assertEqual(confirms, reuse.confirms(stored(), {b"etag": tag}, asked))
         self.assertTrue(reuse.confirms(stored(), {b"etag": b'"c"'}, {}))
 
-    def test_update(self) -> None:
+    def test_update_replaces_fields_except_those_of_the_body(self) -> None:
         """Updated fields replace the stored ones, except those that describe the body."""
         old = b"A: 1\r\nB: 1\r\nb: 2\r\nContent-Length: 5\r\n"
         found = reuse.updated(old, b"B: 3\r\nC: 4\r\nContent-Length: 0\r\n")

@@ -21,7 +21,7 @@ class CacheStoreTests(SynchronousTestCase):
     def has(self, key: str) -> bool:
         return self.cache.find(key.encode(), key.encode(), {}) is not None
 
-    def test_limit(self) -> None:
+    def test_unused_entries_are_evicted_first(self) -> None:
         """Unused entries are evicted first, and an oversized one is not stored."""
         self.assertFalse(self.cache.put(page("/huge", 20_000), 1))
         size = page("/0", 3_000).size
@@ -38,7 +38,7 @@ class CacheStoreTests(SynchronousTestCase):
         self.cache.resize(0)
         self.assertEqual((0, 0, 0), (self.cache.size, use.size, use.entries))
 
-    def test_variants(self) -> None:
+    def test_variants_per_url_are_limited(self) -> None:
         """Variants per URL are limited, and a new response replaces the matching variant."""
         for number in range(VARIANTS_MAX + 5):
             self.cache.put(page("/", selecting=((b"a", b"%d" % number),)), 1)
@@ -49,8 +49,7 @@ class CacheStoreTests(SynchronousTestCase):
         self.assertEqual(7, len(found.stored.body))
         self.assertIsNone(self.cache.find(b"/", b"/", {b"a": b"0"}))
 
-    def test_changes(self) -> None:
-        """A response that was requested before an invalidation is not stored after it."""
+    def test_response_requested_before_an_invalidation_is_not_stored(self) -> None:
         self.cache.put(page("/"), 1)
         self.cache.drop(b"/", 5)
         self.assertFalse(self.has("/"))
@@ -61,7 +60,7 @@ class CacheStoreTests(SynchronousTestCase):
             self.cache.drop(b"%d" % number, 7)
         self.assertFalse(self.cache.put(page("/"), 4), "when it was dropped is forgotten")
 
-    def test_clear(self) -> None:
+    def test_clearing_a_path_removes_everything_below_it(self) -> None:
         """Clearing a path removes it and everything below it, but not other apps' entries."""
         keys = ("/news", "/news/1", "/newspaper", "/")
         for key in keys:

@@ -49,7 +49,7 @@ class LifetimeTests(SynchronousTestCase):
         ("ETag: 1", 0),
     )
 
-    def test_table(self) -> None:
+    def test_lifetime_is_derived_from_the_response_fields(self) -> None:
         for told, lifetime in self.TABLE:
             found = judged(told + "\r\n")
             assert isinstance(found, Freshness), (told, found)
@@ -68,7 +68,7 @@ class LifetimeTests(SynchronousTestCase):
             self.assertEqual(OUTAGE_SECONDS if not told else 0, found.if_error)
         self.assertEqual("status-302", judged("", status=302, default_lifetime=10))
 
-    def test_age(self) -> None:
+    def test_age_is_derived_from_age_and_date(self) -> None:
         """The age is derived from the Age and Date fields (RFC 9111 4.2.3)."""
         for told, delay, age in (
             ("", 2, 2),
@@ -125,13 +125,12 @@ class RefusalTests(SynchronousTestCase):
         ("A: b", "", 404, ""),
     )
 
-    def test_table(self) -> None:
+    def test_unstorable_responses_are_refused_with_the_reason(self) -> None:
         for told, asked, status, why in self.TABLE:
             found = judged(told + "\r\n", asked + "\r\n", status)
             self.assertEqual(why, found if isinstance(found, str) else "", (told, asked, status))
 
-    def test_personal(self) -> None:
-        """Only explicitly shared responses are served to requests with cookies."""
+    def test_requests_with_cookies_get_only_explicitly_shared_responses(self) -> None:
         for value, personal in (("public", False), ("s-maxage=1", True), ("max-age=1", True)):
             found = judged(f"Cache-Control: {value}\r\n")
             assert isinstance(found, Freshness)
@@ -151,7 +150,7 @@ class StaleTests(SynchronousTestCase):
         ("no-cache, stale-if-error=9", 0, 0, 0),
     )
 
-    def test_table(self) -> None:
+    def test_stale_periods_are_derived_from_cache_control(self) -> None:
         for value, *times in self.TABLE:
             found = judged(f"Cache-Control: {value}\r\n")
             assert isinstance(found, Freshness)
@@ -160,7 +159,7 @@ class StaleTests(SynchronousTestCase):
 
 
 class FieldTests(SynchronousTestCase):
-    def test_dates(self) -> None:
+    def test_all_three_date_formats_are_parsed(self) -> None:
         """All three date formats are parsed (RFC 9110 5.6.7), and lookalikes are rejected."""
         for text in (
             "Sun, 06 Nov 1994 08:49:37 GMT",
@@ -185,7 +184,7 @@ class FieldTests(SynchronousTestCase):
             short = http_time(b"Sunday, 06-Nov-%b 08:49:37 GMT" % year, NOW)
             self.assertEqual(http_time(b"Sun, 06 Nov %d 08:49:37 GMT" % full, NOW), short)
 
-    def test_lists(self) -> None:
+    def test_directive_lists_tolerate_quotes_and_garbage(self) -> None:
         """Directive lists may contain quoted values, empty items and garbage."""
         found = directives(b'a="b, c=1" ,,C = 2, max-age=5, "x", d')
         self.assertEqual({b"a": b"b, c=1", b"max-age": b"5", b"d": b""}, found)

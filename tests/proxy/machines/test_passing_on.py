@@ -37,7 +37,7 @@ UPGRADE = (
 class PassingOnTests(MachinesTestCase):
     """The first machine has no workers."""
 
-    async def test_a_request(self) -> None:
+    async def test_worker_on_another_machine_answers_and_sees_the_client(self) -> None:
         """A worker on another machine answers the request and gets the client's address."""
         client = await self.one.client()
         client.send(GET)
@@ -58,7 +58,7 @@ class PassingOnTests(MachinesTestCase):
         self.assertIn(b"X-Forwarded-For: 127.0.0.1\r\n", head)
         self.assertNotIn(b"10.9.9.9", head)
 
-    async def test_uploads(self) -> None:
+    async def test_body_is_passed_on_with_either_framing(self) -> None:
         """A body is passed on with either Content-Length or chunked framing."""
         client = await self.one.client()
         for request, body in ((POST, b"hello"), (CHUNKED, b"5\r\nhello\r\n0\r\n\r\n")):
@@ -112,7 +112,7 @@ class PassingOnTests(MachinesTestCase):
         wire.send(OK)
         self.assertEqual(await client.response(), OK)
 
-    async def test_a_websocket(self) -> None:
+    async def test_websocket_carries_data_both_ways(self) -> None:
         """A WebSocket carries data both ways, and the client's close reaches the worker."""
         client = await self.one.client()
         client.send(UPGRADE)
@@ -149,7 +149,7 @@ class PassingOnTests(MachinesTestCase):
         self.assertEqual((record.via, record.target, record.worker), ("machine", "/a?b", None))
         self.assertEqual(self.two.log.records, [])
 
-    async def test_rules(self) -> None:
+    async def test_rules_are_applied_only_on_the_first_machine(self) -> None:
         """Rules are applied on the machine that the client connected to, and only there."""
         self.converge(rate_limit="1/m")
         client = await self.one.client()
@@ -159,7 +159,7 @@ class PassingOnTests(MachinesTestCase):
         client.send(GET)
         self.assertIn(b"429 Too Many Requests", await client.response())
 
-    async def test_nobody_anywhere(self) -> None:
+    async def test_client_gets_503_if_no_machine_has_a_worker(self) -> None:
         """If no machine has a worker, the client gets 503 without any internal headers."""
         self.two.lose_workers()
         client = await self.one.client()
@@ -184,8 +184,7 @@ class PassingOnTests(MachinesTestCase):
         _, answer = await self.answer(self.two.servers[0], client)
         self.assertEqual(answer, OK)
 
-    async def test_another_certificate(self) -> None:
-        """A machine with the wrong cluster certificate can't pass requests on."""
+    async def test_machine_with_the_wrong_certificate_cannot_pass_requests_on(self) -> None:
         client = await self.one.client()
         stranger = new_certificate(wall_time())
         states = {one.name: one.state for one in self.machines}
@@ -211,8 +210,7 @@ class FilesTests(MachinesTestCase):
 
     workers = (0, 0)
 
-    async def test_a_file(self) -> None:
-        """The file is served by the machine that has it."""
+    async def test_file_is_served_by_the_machine_that_has_it(self) -> None:
         directory = Path(tempfile.mkdtemp())
         self.addCleanup(shutil.rmtree, directory)
         (directory / "a.txt").write_text("hello")
@@ -272,8 +270,7 @@ class ThreeTests(MachinesTestCase):
             _, answer = await self.answer(three.servers[0], client)
             self.assertEqual(answer, OK)
 
-    async def test_load(self) -> None:
-        """Concurrent requests go to different machines."""
+    async def test_concurrent_requests_go_to_different_machines(self) -> None:
         clients = [await self.one.client() for _ in range(2)]
         for client in clients:
             client.send(GET)
@@ -284,7 +281,7 @@ class ThreeTests(MachinesTestCase):
         for client in clients:
             self.assertEqual(await client.response(), OK)
 
-    async def test_never_twice(self) -> None:
+    async def test_request_is_never_passed_on_twice(self) -> None:
         """A request that was already passed on is never passed on again."""
         two, three = self.machines[1:]
         three.lose_workers()

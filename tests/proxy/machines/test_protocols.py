@@ -25,7 +25,7 @@ class Http2Tests(MachinesTestCase):
         self.addCleanup(client.abort)
         return client
 
-    async def test_requests(self) -> None:
+    async def test_concurrent_requests_are_answered(self) -> None:
         """Concurrent requests, with and without a body, are answered."""
         client = await self.h2()
         numbers = [client.request(GET), client.request(POST, b"hello")]
@@ -40,7 +40,7 @@ class Http2Tests(MachinesTestCase):
             answer = await client.answer(number)
             self.assertEqual((answer.status, answer.body), (200, b"ok"))
 
-    async def test_a_websocket(self) -> None:
+    async def test_websocket_over_http2_carries_data_both_ways(self) -> None:
         """A WebSocket over HTTP/2 carries data both ways."""
         client = await self.h2()
         number = client.request(CONNECT, None)
@@ -53,7 +53,7 @@ class Http2Tests(MachinesTestCase):
         client.flush()
         await wire.until(b"there")
 
-    async def test_grpc(self) -> None:
+    async def test_grpc_call_streams_both_ways_and_ends_with_trailers(self) -> None:
         """A gRPC call streams in both directions to an HTTP/2 app and ends with trailers."""
         server = Server2()
         port: Any = reactor.listenTCP(0, server, interface=LOOPBACK)

@@ -30,7 +30,7 @@ class StickyTestCase(MachinesTestCase):
 class ByCookieTests(StickyTestCase):
     site = App(cwd="/", sticky="cookie")
 
-    async def test_another_machine(self) -> None:
+    async def test_every_machine_routes_a_cookie_to_the_same_worker(self) -> None:
         """Every machine routes a cookie to the same worker and leaves the cookie unchanged."""
         for machine in self.machines:
             server, cookie = await self.ask(machine)
@@ -67,7 +67,7 @@ class ByCookieTests(StickyTestCase):
 class ByAddressTests(StickyTestCase):
     site = App(cwd="/", sticky="ip")
 
-    async def test_every_machine(self) -> None:
+    async def test_all_machines_route_a_client_to_the_same_worker(self) -> None:
         """All machines route a client to the same worker, also after a machine is lost."""
         servers = {(await self.ask(machine))[0] for machine in self.machines}
         (server,) = servers

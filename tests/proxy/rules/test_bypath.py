@@ -23,7 +23,7 @@ class PathRuleTests(SiteTestCase):
             for user in ("ann", "bob")
         }
 
-    def test_addresses(self) -> None:
+    def test_path_rule_overrides_the_address_lists_of_the_site(self) -> None:
         """A path rule overrides the site's address lists, for every spelling of the path."""
         self.set("site", {"deny": "192.0.2.0/24", "rules./open": "allow=all",
                           "rules./open/deep": "deny=all", "rules./page.html": "deny=all",
@@ -60,7 +60,7 @@ class PathRuleTests(SiteTestCase):
     def is_open(self, target: str) -> bool:
         return not hasattr(self.decide(target), "status")
 
-    def test_passwords(self) -> None:
+    def test_path_can_be_exempt_or_restricted_to_certain_users(self) -> None:
         """A path can be exempt from the password, or restricted to certain users."""
         self.set(
             "site", {**self.users, "rules./hook": "basicAuth=off", "rules./a": "basicAuth=bob"}
@@ -90,7 +90,7 @@ class PathRuleTests(SiteTestCase):
             verdict = self.decide(target, fields)
         return getattr(verdict, "user", "")
 
-    def test_rates(self) -> None:
+    def test_path_has_its_own_rate_limit_or_shares_that_of_the_site(self) -> None:
         """A path has its own rate limit or shares the site's, and listed clients are exempt."""
         rules = {"rules./login": "rateLimit=1/m", "rules./health": "rateLimit=off",
                  "rules./shared": "bodyLimit=1K", "rateLimitAllow": "10.0.0.0/8"}  # fmt: skip
@@ -106,7 +106,7 @@ class PathRuleTests(SiteTestCase):
             self.routed("/health")
             self.routed("/login", peer=INSIDE)
 
-    def test_counted_once(self) -> None:
+    def test_request_counts_once_for_a_shared_limit(self) -> None:
         """A request that falls under several rules counts once for a limit that they share."""
         self.set("site", {"rateLimit": "2/m", "rewrites./shop/*": "/store/*",
                           "rules./store": "bodyLimit=1K"})  # fmt: skip
@@ -114,7 +114,7 @@ class PathRuleTests(SiteTestCase):
         self.routed("/STORE/a")
         self.assertEqual(429, self.page("/shop/a").status)
 
-    def test_equal_rates(self) -> None:
+    def test_equal_limit_of_a_path_counts_separately(self) -> None:
         """A path's own limit counts separately even if the site has the same one."""
         self.set("site", {"rateLimit": "1/m", "rules./api": "bodyLimit=1K"})
         self.routed("/")
@@ -140,7 +140,7 @@ class PathRuleTests(SiteTestCase):
         self.assertEqual(403, self.page("/api/internal").status)
         self.assertEqual(1 << 10, self.routed("/api/up").body_bytes_max)
 
-    def test_headers(self) -> None:
+    def test_headers_by_path_and_extension_override_those_of_the_site(self) -> None:
         """Headers by path override the site's, those by extension both; errors aren't cached."""
         cached = "Cache-Control: max-age=9"
         self.set("site", {"headers": {"A": "1", "B": "1"}, "rules./assets": "headers.a=2",

@@ -30,7 +30,7 @@ V2 = b"\r\n\r\n\0\r\nQUIT\n"
 
 
 class NetworkTests(SynchronousTestCase):
-    def test_longest(self) -> None:
+    def test_longest_matching_prefix_decides(self) -> None:
         """The longest matching prefix decides, in any order, and deny wins a tie."""
         access = AccessRules(
             ["10.0.0.0/8", "10.1.2.0/24", "10.9.0.0/16"], ["10.1.0.0/16", "10.9.0.0/16"]
@@ -41,7 +41,7 @@ class NetworkTests(SynchronousTestCase):
         ):  # fmt: skip
             self.assertEqual(enters, access.allows(address), address)
 
-    def test_deny_only(self) -> None:
+    def test_everything_not_denied_is_allowed_without_an_allow_list(self) -> None:
         """Without an allow list, every address that isn't denied is allowed."""
         access = AccessRules([], ["2001:db8::/32"])
         self.assertFalse(access.allows("2001:db8::1"))
@@ -50,7 +50,9 @@ class NetworkTests(SynchronousTestCase):
 
     @given(st.lists(st.tuples(st.integers(0, 2**32 - 1), st.integers(0, 32)), max_size=8),
            st.integers(0, 2**32 - 1))  # fmt: skip
-    def test_as_ipaddress(self, networks: list[tuple[int, int]], number: int) -> None:
+    def test_lookups_agree_with_a_linear_search(
+        self, networks: list[tuple[int, int]], number: int
+    ) -> None:
         """Lookups agree with a linear search using ``ipaddress``."""
         texts = [str(ipaddress.ip_network((base, size), strict=False)) for base, size in networks]
         address = ipaddress.ip_address(number)
@@ -78,7 +80,7 @@ class RateTests(SynchronousTestCase):
             limit.take("a", number / 101)
         self.assertEqual(0, limit.take("a", 1))
 
-    def test_clients(self) -> None:
+    def test_ipv6_clients_are_limited_per_network(self) -> None:
         """IPv6 clients are limited per /64, and IPv4-mapped ones by their IPv4 address."""
         for first, same, other in (
             ("2001:db8::1", "2001:db8::2:3", "2001:db8:0:1::1"),
@@ -88,7 +90,7 @@ class RateTests(SynchronousTestCase):
             waits = [limit.take(one, 0) > 0 for one in (first, same, other)]
             self.assertEqual([False, True, False], waits)
 
-    def test_bounded(self) -> None:
+    def test_table_is_bounded_and_keeps_active_clients(self) -> None:
         """The table of clients is bounded, and active clients stay in it."""
         self.patch(networks, "CLIENTS_MAX", 10)
         limit = RateLimit(1, 1, 2)
@@ -108,7 +110,7 @@ class FieldChangeTests(SynchronousTestCase):
         change = FieldChange({"X-A": "new", "server": ""})
         self.assertEqual(b"X_A: 3\r\nX-AB: 4\r\nX-A: new\r\n", change.apply(self.FIELDS))
 
-    def test_kin(self) -> None:
+    def test_underscore_in_a_request_field_is_treated_as_a_dash(self) -> None:
         """In requests to an app, X_A is treated as X-A."""
         change = FieldChange({"X-A": "new"}, underscores=True)
         self.assertEqual(b"Server: x\r\nX-AB: 4\r\nX-A: new\r\n", change.apply(self.FIELDS))
@@ -135,7 +137,7 @@ class AuthTests(SynchronousTestCase):
         self.assertEqual(verdict, basic_auth.check(given, self.verdicts), "remembered")
         return verdict
 
-    def test_verdicts(self) -> None:
+    def test_only_the_exact_user_and_password_are_accepted(self) -> None:
         """Only the exact user and password are accepted, and each verdict is cached."""
         for text, right in (
             ("ann:secret", True),
@@ -159,7 +161,7 @@ class AuthTests(SynchronousTestCase):
         assert isinstance(check, PasswordCheck)
         self.assertTrue(check.stored.startswith("$scrypt$ln=10,r=8,p=1$"))
 
-    def test_fields(self) -> None:
+    def test_only_a_single_well_formed_field_yields_credentials(self) -> None:
         """Only a single, well-formed Basic field yields credentials."""
         self.assertEqual(Credentials("ann", b"a:b"), credentials(b"X: y\r\n" + basic("ann:a:b")))
         self.assertEqual(Credentials("jürgen", b"x"), credentials(basic("jürgen:x")))
@@ -170,13 +172,12 @@ class AuthTests(SynchronousTestCase):
         ):  # fmt: skip
             self.assertIsNone(credentials(fields), fields)
 
-    def test_removed(self) -> None:
+    def test_credentials_are_removed_from_the_fields(self) -> None:
         fields = b"A: 1\r\n" + basic("a:b") + b"B: 2\r\n"
         self.assertEqual(b"A: 1\r\nB: 2\r\n", basicauth.without_credentials(fields))
         self.assertEqual(b"", basicauth.without_credentials(basic("a:b")))
 
-    def test_bounded(self) -> None:
-        """The least recently used verdict is evicted."""
+    def test_least_recently_used_verdict_is_evicted(self) -> None:
         self.patch(basicauth, "VERDICTS_MAX", 3)
         for number in range(4):
             self.verdicts.remember(b"%d" % number, verdict=False)
@@ -184,7 +185,7 @@ class AuthTests(SynchronousTestCase):
         self.assertEqual([False, None, False, False],
                          [self.verdicts.find(b"%d" % number) for number in range(4)])  # fmt: skip
 
-    def test_paths(self) -> None:
+    def test_only_the_configured_paths_are_guarded(self) -> None:
         basic_auth = BasicAuth(self.users, ["/admin"])
         self.assertTrue(basic_auth.guards([read_target(b"/x"), read_target(b"/admin/x")]))
         self.assertFalse(basic_auth.guards([read_target(b"/administration")]))
@@ -223,7 +224,7 @@ class ForwardedTests(SynchronousTestCase):
         ):
             self.assertEqual(address, self.read(f"X-Forwarded-For: {value}").address, value)
 
-    def test_two_lines(self) -> None:
+    def test_last_of_two_lines_names_the_client(self) -> None:
         peer = self.read("X-Forwarded-For: 6.6.6.6", "A: b", "x-forwarded-for: 192.0.2.1")
         self.assertEqual("192.0.2.1", peer.address)
 
@@ -242,7 +243,7 @@ class ForwardedTests(SynchronousTestCase):
         peer = self.read("X-Forwarded-For: 192.0.2.1, 10.1.1.1", "X-Forwarded-Proto: https, http")
         self.assertEqual(b"https", peer.scheme)
 
-    def test_forwarded(self) -> None:
+    def test_forwarded_is_used_without_x_forwarded_for(self) -> None:
         """Forwarded (RFC 7239) is used if there is no X-Forwarded-For."""
         peer = self.read(
             'Forwarded: for=6.6.6.6, for="[2001:db9::1]:4711";proto=https;host=a.example',
@@ -274,7 +275,7 @@ class ForwardedTests(SynchronousTestCase):
             max_size=12,
         )
     )
-    def test_anything(self, parts: list[str]) -> None:
+    def test_any_value_yields_a_valid_address(self, parts: list[str]) -> None:
         """Any header value yields a valid address and raises no exception."""
         for name in ("X-Forwarded-For", "Forwarded"):
             ipaddress.ip_address(self.read(f"{name}: {''.join(parts)}").address)
@@ -284,7 +285,7 @@ class ProxyProtocolTests(SynchronousTestCase):
     V4 = V2 + b"\x21\x11\x00\x0c" + bytes((192, 0, 2, 1, 10, 0, 0, 1, 0x12, 0x34, 0, 80))
     V6 = V2 + b"\x21\x21\x00\x24" + ipaddress.ip_address("2001:db8::1").packed * 2 + b"\1\2\0\x50"
 
-    def test_version_1(self) -> None:
+    def test_version_1_header_is_parsed(self) -> None:
         line = b"PROXY TCP4 192.0.2.1 10.0.0.1 4660 80\r\n"
         self.assertEqual(
             ProxyHeader(len(line), "192.0.2.1", 4660), read_proxy_header(line + b"GET /")
@@ -294,7 +295,7 @@ class ProxyProtocolTests(SynchronousTestCase):
         line = b"PROXY UNKNOWN whatever\r\n"
         self.assertEqual(ProxyHeader(len(line)), read_proxy_header(line + b"x"))
 
-    def test_version_2(self) -> None:
+    def test_version_2_header_is_parsed(self) -> None:
         self.assertEqual(ProxyHeader(28, "192.0.2.1", 0x1234), read_proxy_header(self.V4 + b"GET"))
         self.assertEqual(ProxyHeader(52, "2001:db8::1", 0x0102), read_proxy_header(self.V6))
         more = V2 + b"\x21\x11\x00\x10" + self.V4[16:] + b"\x04\x00\x01x"
@@ -302,14 +303,13 @@ class ProxyProtocolTests(SynchronousTestCase):
         self.assertEqual(ProxyHeader(16), read_proxy_header(V2 + b"\x20\0\0\0"), "LOCAL")
         self.assertEqual(ProxyHeader(18), read_proxy_header(V2 + b"\x21\0\0\2xx"), "UNSPEC")
 
-    def test_in_pieces(self) -> None:
-        """Every prefix of a header counts as incomplete."""
+    def test_every_prefix_of_a_header_is_incomplete(self) -> None:
         for whole in (b"PROXY TCP4 192.0.2.1 10.0.0.1 4660 80\r\n", self.V4, self.V6):
             for size in range(1, len(whole)):
                 self.assertIsNone(read_proxy_header(whole[:size]), whole[:size])
             self.assertIsNotNone(read_proxy_header(whole))
 
-    def test_refused(self) -> None:
+    def test_malformed_headers_are_refused(self) -> None:
         for data in (
             b"GET / HTTP/1.1\r\n",
             b"PROXY TCP4 192.0.2.1 10.0.0.1 80\r\n",
@@ -328,7 +328,7 @@ class ProxyProtocolTests(SynchronousTestCase):
             self.assertRaises(ValueError, read_proxy_header, data)
 
     @given(st.binary(max_size=60))
-    def test_anything(self, tail: bytes) -> None:
+    def test_arbitrary_bytes_raise_only_value_error(self, tail: bytes) -> None:
         for head in (V2 + b"\x21", V2, b"PROXY ", b""):
             try:
                 greeting = read_proxy_header(head + tail) if head + tail else None
@@ -343,14 +343,14 @@ class TraceTests(SynchronousTestCase):
     def with_request_id(self, fields: bytes, *, trusted: bool = False) -> bytes:
         return with_request_id(fields, trusted=trusted, fresh=lambda count: "1" * 2 * count)
 
-    def test_fresh(self) -> None:
+    def test_request_gets_a_new_id_and_trace(self) -> None:
         self.assertEqual(
             b"A: b\r\nX-Request-Id: %b\r\ntraceparent: 00-%b-%b-01\r\n"
             % (b"1" * 32, b"1" * 32, b"1" * 16),
             self.with_request_id(b"A: b\r\n"),
         )
 
-    def test_ids(self) -> None:
+    def test_only_a_trusted_proxy_can_set_the_request_id(self) -> None:
         """Only a trusted proxy can set the request ID, and only to a valid value."""
         given = b"x-request-id: abc-1\r\n"
         self.assertNotIn(b"abc-1", self.with_request_id(given))
@@ -360,7 +360,7 @@ class TraceTests(SynchronousTestCase):
                 1, self.with_request_id(line, trusted=True).count(b"X-Request-Id: 1111")
             )
 
-    def test_parents(self) -> None:
+    def test_valid_trace_continues_and_invalid_one_restarts(self) -> None:
         """A valid trace continues with its tracestate; an invalid one restarts without it."""
         fields = self.PARENT + b"tracestate: a=b\r\n"
         self.assertTrue(self.with_request_id(fields).startswith(fields))

@@ -26,15 +26,14 @@ SAME = {
 
 
 class ReadTests(SynchronousTestCase):
-    def test_forms(self) -> None:
-        """All supported formats yield the same redirects."""
+    def test_all_supported_formats_yield_the_same_redirects(self) -> None:
         for form, text in SAME.items():
             found, troubles = read_redirects(text)
             plain = {source: (one.to, one.status) for source, one in found.items()}
             expected = {"/old": ("/new", 301), "/gone": ("https://b.example/x", 302)}
             self.assertEqual((expected, []), (plain, troubles), form)
 
-    def test_below(self) -> None:
+    def test_splat_and_apache_redirect_match_everything_below_a_path(self) -> None:
         """Netlify's splat and Apache's Redirect both match everything below a path."""
         for line in (
             "/a/* /b/:splat 302",
@@ -52,7 +51,7 @@ class ReadTests(SynchronousTestCase):
         found, troubles = read_redirects(text)
         return {source: (one.to, one.status) for source, one in found.items()}, troubles
 
-    def test_columns(self) -> None:
+    def test_column_titles_determine_their_meaning(self) -> None:
         """Column titles determine the columns' meaning, and disabled or empty rows are skipped."""
         plugin = "source,target,regex,code,type,hits,title,status\n"
         for text, expected in (
@@ -67,7 +66,7 @@ class ReadTests(SynchronousTestCase):
         ):  # fmt: skip
             self.assertEqual(self.read(text), (expected, []), text)
 
-    def test_not_guessed(self) -> None:
+    def test_unsupported_features_are_reported(self) -> None:
         """Unsupported features are reported, not silently ignored."""
         for text, words in (
             ("Old;New;Type\nold-page;new-page;301\n/a;/b;302", "line 2: old-page is not a path"),
@@ -82,7 +81,7 @@ class ReadTests(SynchronousTestCase):
             self.assertEqual(len(troubles), 1, text)
             self.assertIn(words, troubles[0])
 
-    def test_originals(self) -> None:
+    def test_apache_and_nginx_syntax_keeps_its_meaning(self) -> None:
         """Apache and nginx syntax keeps its original meaning."""
         for text, expected in (
             ("Redirect 301 /old.php /index.php?page=5\nRedirect /faq /help#faq\nRedirect gone /x",
@@ -92,8 +91,7 @@ class ReadTests(SynchronousTestCase):
         ):  # fmt: skip
             self.assertEqual(self.read(text), (expected, []), text)
 
-    def test_letters(self) -> None:
-        """Non-ASCII characters are encoded as browsers encode them."""
+    def test_non_ascii_characters_are_encoded_as_browsers_do(self) -> None:
         found, _ = read_redirects("/Grüße,/größe XL")
         self.assertEqual(["/Gr%C3%BC%C3%9Fe"], list(found))
         self.assertEqual("/gr%C3%B6%C3%9Fe%20XL", found["/Gr%C3%BC%C3%9Fe"].to)
@@ -113,7 +111,7 @@ class ReadTests(SynchronousTestCase):
         _, troubles = read_redirects("/a\n" * 10)
         self.assertEqual("and 5 more lines", troubles[-1])
 
-    def test_too_many(self) -> None:
+    def test_lines_beyond_the_limit_are_reported_and_unused(self) -> None:
         self.patch(redirectfile, "REDIRECTS_FILE_LINES_MAX", 2)
         found, troubles = read_redirects("/a /b\n/c /d\n/e /f\n")
         self.assertEqual(
@@ -130,7 +128,7 @@ class FindTests(SynchronousTestCase):
         location = ListedRedirects(found).find(b"a.example", b"https", path)
         return None if location is None else location[1]
 
-    def test_find(self) -> None:
+    def test_longest_prefix_wins_and_an_unmatched_query_is_kept(self) -> None:
         """A matched query is dropped, any other query is kept, and the longest prefix wins."""
         text = "/p?id=7 /seven\n/p /all\n/a/* /x/:splat\n/a/b/* /y/:splat\n/a/b/c /z\n"
         for asked, expected in (
@@ -147,7 +145,7 @@ class FindTests(SynchronousTestCase):
         ):
             self.assertEqual(expected, self.location(text, asked), asked)
 
-    def test_hosts(self) -> None:
+    def test_each_line_applies_to_its_own_host(self) -> None:
         """If a file names several hosts, or a whole host, each line applies to its own host."""
         text = "Old;New\nhttps://a.example/x;/of-a\nhttps://www.b.example/x;/of-b\n/y;/all\n"
         self.assertEqual(b"/of-a", self.location(text, "/x"))
@@ -158,7 +156,7 @@ class FindTests(SynchronousTestCase):
         moved = found.find(b"blog.example", b"https", read_target(b"/x/y"))
         self.assertEqual(moved, (301, b"https://a.example/blog/x/y"))
 
-    def test_no_circle(self) -> None:
+    def test_redirect_to_the_requested_url_itself_is_ignored(self) -> None:
         """A redirect to the requested URL itself is ignored, to avoid a loop."""
         text = "http://old.example/a https://a.example/a\n/b https://a.example/c\n"
         self.assertIsNone(self.location(text, "/a"))

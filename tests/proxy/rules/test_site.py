@@ -82,12 +82,11 @@ class SiteTestCase(SynchronousTestCase):
 
 
 class PlaceTests(SiteTestCase):
-    def test_no_rules(self) -> None:
-        """A site without rules gets its requests unchanged."""
+    def test_site_without_rules_gets_its_requests_unchanged(self) -> None:
         self.site()
         self.assertEqual(("site", b"/a/../b?c"), self.target("/a/../b?c"))
 
-    def test_routes(self) -> None:
+    def test_longest_route_prefix_wins_on_whole_segments(self) -> None:
         """The longest prefix wins, matching whole segments only."""
         self.set(
             "site", {"routes./api": "api", "routes./api/v2": "new strip", "routes./x": "x strip"}
@@ -122,7 +121,7 @@ class PlaceTests(SiteTestCase):
         ):  # fmt: skip
             self.routed(target, fields, method)
 
-    def test_rewrites(self) -> None:
+    def test_rewrite_replaces_the_path_and_keeps_the_query(self) -> None:
         """A rewrite replaces the path or its prefix, and keeps the query and the remainder."""
         self.set("site", {"rewrites./old/*": "/new/*", "rewrites./page": "/index?p=1",
                           "rewrites./spa/*": "/index.html", "routes./new/api": "api"})  # fmt: skip
@@ -149,7 +148,7 @@ class PlaceTests(SiteTestCase):
             path = unquote_to_bytes(verdict.request.target.partition(b"?")[0])
             self.assertNotIn(b"..", path.replace(b"\\", b"/").split(b"/"))
 
-    def test_redirects(self) -> None:
+    def test_redirect_has_its_status_and_keeps_the_remainder(self) -> None:
         self.set("site", {"redirects./old": "301 /new", "redirects./docs/*": "308 https://d.example/v2/*",
                           "redirects./all/*": "/*", "redirects./q": "/r?fixed=1#top"})  # fmt: skip
         self.assertEqual(301, self.page("/old").status)
@@ -165,7 +164,7 @@ class PlaceTests(SiteTestCase):
             self.assertEqual(location, self.location(target))
         self.assertEqual(("site", b"/old/"), self.target("/old/"))
 
-    def test_lasting(self) -> None:
+    def test_only_permanent_redirects_are_cacheable(self) -> None:
         """301 and 308 use the site's Cache-Control, while 302 and 307 are never cached."""
         redirects = {f"redirects./{one}": f"{one} /new" for one in (301, 302, 307, 308)}
         ours = b"Cache-Control: no-store\r\n"
@@ -188,7 +187,7 @@ class PlaceTests(SiteTestCase):
             self.assertNotEqual("/", location[1:2], (target, location))
             self.assertNotIn("\\", location)
 
-    def test_hosts(self) -> None:
+    def test_host_redirect_keeps_what_it_does_not_specify(self) -> None:
         """A host redirect keeps the scheme, port, path and query unless it specifies them."""
         self.set("site", {"redirects.www.a.example": "308 a.example"})
         self.assertEqual(
@@ -220,7 +219,7 @@ class AnythingTests(SiteTestCase):
 
     @given(st.lists(st.sampled_from(TARGET_PARTS), max_size=9),
            st.sampled_from(["a.example", "www.example", "www.example:80", "[::1]"]))  # fmt: skip
-    def test_any_target(self, parts: list[str], host: str) -> None:
+    def test_every_parsable_target_gets_a_verdict(self, parts: list[str], host: str) -> None:
         """Every parsable target gets a verdict, and a forwarded target is still valid."""
         verdict = self.decide("/" + "".join(parts), host=host)
         if isinstance(verdict, RoutedRequest):
@@ -251,12 +250,12 @@ class GateTests(SiteTestCase):
         assert isinstance(verdict, Pending), verdict
         self.verdicts.remember(verdict.check.key, verdict.check.verify())
 
-    def test_access(self) -> None:
+    def test_denied_address_gets_403(self) -> None:
         self.site(deny="192.0.2.0/24")
         self.assertEqual(403, self.page().status)
         self.routed(peer=Peer("192.0.3.1", 1, b"http", 80))
 
-    def test_rate(self) -> None:
+    def test_rate_limit_gives_429_and_survives_unrelated_changes(self) -> None:
         """A 429 has Retry-After, and the limiter is only reset when the limit itself changes."""
         self.site(rateLimit="2/m")
         self.routed()
@@ -269,7 +268,7 @@ class GateTests(SiteTestCase):
         self.set("site", {"rateLimit": "3/m"})
         self.routed()
 
-    def test_password(self) -> None:
+    def test_password_is_required_and_removed_before_forwarding(self) -> None:
         """A request gets 401 without valid credentials, and is forwarded with them removed."""
         self.set("site", {"basicAuth.ann": self.hash})
         page = self.page()
@@ -303,7 +302,7 @@ class GateTests(SiteTestCase):
         self.assertEqual(b"site.localhost", self.routed("/x/admin", host="").request.host)
         self.assertEqual(400, self.page("/x", host="a%2fadmin").status)
 
-    def test_password_behind_a_rewrite(self) -> None:
+    def test_rewrite_does_not_bypass_a_password(self) -> None:
         """A password is required if either the requested or the rewritten path is protected."""
         self.set("site", {"basicAuth.ann": self.hash, "basicAuthPaths": "/admin,/in",
                           "rewrites./a/*": "/admin/*", "rewrites./in/*": "/out/*",
@@ -312,7 +311,7 @@ class GateTests(SiteTestCase):
             self.assertEqual(401, self.page(target).status, target)
         self.assertEqual(("site", b"/ab"), self.target("/ab"))
 
-    def test_body(self) -> None:
+    def test_body_over_the_limit_gets_413(self) -> None:
         """A Content-Length over the limit gets 413, and other bodies are limited as they stream."""
         self.site(bodyLimit="1K")
         self.assertEqual(413, self.page("/", "Content-Length: 1025\r\n", "POST").status)
@@ -321,7 +320,7 @@ class GateTests(SiteTestCase):
             1024, self.routed("/", "Transfer-Encoding: chunked\r\n", "POST").body_bytes_max
         )
 
-    def test_preflight(self) -> None:
+    def test_preflight_needs_no_password_but_gets_only_cors_headers(self) -> None:
         """A CORS preflight needs no password, but only gets the response's CORS headers."""
         self.set("site", {"basicAuth.ann": self.hash})
         origin, asked = "Origin: https://b.example\r\n", "Access-Control-Request-Method: PUT\r\n"
@@ -338,7 +337,7 @@ class GateTests(SiteTestCase):
         for fields, method in ((origin + asked, "GET"), (origin, "OPTIONS"), (asked, "OPTIONS")):
             self.assertEqual(401, self.page("/", fields, method).status)
 
-    def test_granted_preflight(self) -> None:
+    def test_granted_preflight_passes_even_if_the_app_rejects_it(self) -> None:
         """With Access-Control-Allow-Methods set, a preflight passes even if the app rejects it."""
         question = "Origin: https://b.example\r\nAccess-Control-Request-Method: PUT\r\n"
         self.site(**{"headers.access-control-allow-methods": "PUT"})
@@ -354,7 +353,7 @@ class GateTests(SiteTestCase):
         self.site(**{"headers.Access-Control-Allow-Origin": "*"})
         self.assertEqual(1, len(self.routed("/", question, "OPTIONS").changes))
 
-    def test_response_timeout(self) -> None:
+    def test_shorter_timeout_applies_along_a_route(self) -> None:
         """When a route leads to another app, the shorter of the two timeouts applies."""
         self.site()
         self.assertEqual(math.inf, self.routed("/").response_seconds)
@@ -369,7 +368,7 @@ class GateTests(SiteTestCase):
         app = App(cwd="/", port=1, maintenance=Maintenance("Back at noon.", hold), **keys)
         self.sites[name] = SiteRules(name, app)
 
-    def test_maintenance(self) -> None:
+    def test_maintenance_refuses_or_holds_all_but_allowed_clients(self) -> None:
         self.maintain(maintenance_allow=("192.0.2.8/32",))
         page = self.page()
         self.assertEqual((503, "Back at noon.", "maintenance"), (page.status, page.text, page.name))
@@ -425,7 +424,7 @@ class GateTests(SiteTestCase):
         found = changed_response.fields.decode().splitlines()
         self.assertEqual(list(given.values()), found)
 
-    def test_order(self) -> None:
+    def test_address_check_precedes_redirects_and_then_the_password(self) -> None:
         """The address check comes first, and redirects come before the password check."""
         self.set("site", {"deny": "192.0.2.7", "redirects./a": "/b", "basicAuth.ann": self.hash})
         self.assertEqual(403, self.page("/a").status)
@@ -433,7 +432,7 @@ class GateTests(SiteTestCase):
 
 
 class UniformTests(SiteTestCase):
-    def test_same_verdict(self) -> None:
+    def test_shortcut_for_uniform_rules_gives_the_same_verdicts(self) -> None:
         """The shortcut for rules that apply to all requests gives the same verdicts."""
         self.set(
             "site",
@@ -458,7 +457,7 @@ class UniformTests(SiteTestCase):
 
 
 class HeaderTests(SiteTestCase):
-    def test_both_ways(self) -> None:
+    def test_headers_are_changed_in_both_directions(self) -> None:
         self.set(
             "site",
             {
@@ -492,7 +491,7 @@ class HeaderTests(SiteTestCase):
         shown, _ = changed(response, routed.changes)
         self.assertEqual(b"Content-Length: 0\r\nX-Frame-Options: DENY\r\n", response_fields(shown))
 
-    def test_request_id(self) -> None:
+    def test_request_id_is_replaced_unless_a_trusted_proxy_sent_it(self) -> None:
         self.site(requestId=True)
         self.assertIn(
             b"X-Request-Id: 1111", self.routed("/", "X-Request-Id: mine\r\n").request.fields
@@ -501,7 +500,7 @@ class HeaderTests(SiteTestCase):
         fields = self.routed("/", "X-Request-Id: mine\r\n", peer=told).request.fields
         self.assertIn(b"X-Request-Id: mine", fields)
 
-    def test_own_pages(self) -> None:
+    def test_custom_error_page_goes_to_clients_that_accept_html(self) -> None:
         """A custom error page goes to clients that accept HTML, with the site's headers."""
         self.set(
             "site",

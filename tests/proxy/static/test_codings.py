@@ -15,7 +15,7 @@ ALL = ("br", "zstd", "gzip")
 class CodingTests(SynchronousTestCase):
     """Accept-Encoding with its weights."""
 
-    def test_ranked(self) -> None:
+    def test_codings_rank_by_quality_then_by_preference(self) -> None:
         """Codings rank by q-value, then by ood's preference; q=0 refuses, and identity may win."""
         for value, expected in {
             None: [],
@@ -37,11 +37,11 @@ class CodingTests(SynchronousTestCase):
             self.assertEqual(ranked(value, ALL), expected, value)
 
     @given(st.binary(max_size=80))
-    def test_anything(self, value: bytes) -> None:
+    def test_any_input_yields_only_known_codings(self, value: bytes) -> None:
         """Any input yields only known codings and raises no exception."""
         self.assertLessEqual(set(ranked(value, ALL)), set(ALL))
 
-    def test_compressible(self) -> None:
+    def test_only_text_like_types_are_compressible(self) -> None:
         """Text-like types are compressible; images, video and archives are not."""
         for kind in (
             "text/html; charset=utf-8",
@@ -64,7 +64,7 @@ class CodingTests(SynchronousTestCase):
         ):
             self.assertFalse(compressible(kind), kind)
 
-    def test_media_types(self) -> None:
+    def test_media_type_comes_from_the_extension(self) -> None:
         """The media type comes from the extension, ignoring case."""
         for name, kind in {
             b"a.html": "text/html; charset=utf-8",

@@ -27,7 +27,7 @@ def date(seconds: int) -> str:
 class ConditionTests(SynchronousTestCase):
     """Entity tags and dates."""
 
-    def test_entity_tags(self) -> None:
+    def test_if_none_match_compares_weakly_and_if_match_strongly(self) -> None:
         """If-None-Match compares weakly and If-Match strongly; both accept a list or ``*``."""
         for line, status in {
             'If-None-Match: "1-a"': 304,
@@ -44,7 +44,7 @@ class ConditionTests(SynchronousTestCase):
             self.assertEqual(decide(line).status, status, line)
         self.assertEqual(decide('If-None-Match: "x"', 'If-None-Match: "1-a"').status, 304)
 
-    def test_dates(self) -> None:
+    def test_dates_are_compared_to_the_second(self) -> None:
         """Dates are compared to the second, and invalid dates are ignored."""
         for line, status in {
             f"If-Modified-Since: {date(NOW)}": 304,
@@ -58,7 +58,7 @@ class ConditionTests(SynchronousTestCase):
         }.items():
             self.assertEqual(decide(line).status, status, line)
 
-    def test_precedence(self) -> None:
+    def test_etags_take_precedence_over_dates(self) -> None:
         """ETags take precedence over dates, a failed If-Match over all, and a 304 over a range."""
         old = f"If-Modified-Since: {date(NOW)}"
         self.assertEqual(decide('If-None-Match: "x"', old).status, 200)
@@ -67,7 +67,7 @@ class ConditionTests(SynchronousTestCase):
         self.assertEqual(decide('If-None-Match: "1-a"', "Range: bytes=0-0").status, 304)
 
     @given(st.integers(0, 4_102_444_800))
-    def test_every_date(self, seconds: int) -> None:
+    def test_every_date_round_trips(self, seconds: int) -> None:
         """Every date round-trips through formatting and parsing."""
         self.assertEqual(conditional.http_date(seconds).decode(), date(seconds))
         version = Version(b'"x"', seconds, 1)
@@ -80,7 +80,7 @@ class ConditionTests(SynchronousTestCase):
 class RangeTests(SynchronousTestCase):
     """Ranges of a 1000-byte file."""
 
-    def test_pieces(self) -> None:
+    def test_ranges_are_clamped_to_the_end_of_the_file(self) -> None:
         """Closed, open and suffix ranges are served, clamped to the end of the file."""
         for value, piece in {
             "bytes=0-0": (206, 0, 1),
@@ -99,7 +99,7 @@ class RangeTests(SynchronousTestCase):
             found = decide(f"Range: {value}")
             self.assertEqual((found.status, found.start, found.length), piece, value)
 
-    def test_whole(self) -> None:
+    def test_invalid_or_disjoint_ranges_get_the_whole_file(self) -> None:
         """An invalid range, or several disjoint ones, gets the whole file."""
         for value in (
             "bytes=0-1,5-6", "bytes=", "bytes=-", "bytes=5-1", "bytes=a-b", "bytes 0-1",
@@ -108,11 +108,10 @@ class RangeTests(SynchronousTestCase):
         ):  # fmt: skip
             self.assertEqual(decide(f"Range: {value}"), Piece(200, 0, 1000), value)
 
-    def test_head(self) -> None:
-        """Range is ignored for HEAD."""
+    def test_range_is_ignored_for_head(self) -> None:
         self.assertEqual(decide("Range: bytes=0-0", get=False).status, 200)
 
-    def test_if_range(self) -> None:
+    def test_mismatched_if_range_gets_the_whole_file(self) -> None:
         """If If-Range doesn't match, the client gets the whole file."""
         for value, status in {
             '"1-a"': 206,
@@ -125,8 +124,7 @@ class RangeTests(SynchronousTestCase):
         }.items():
             self.assertEqual(decide("Range: bytes=0-0", f"If-Range: {value}").status, status, value)
 
-    def test_empty(self) -> None:
-        """No range of an empty file is satisfiable."""
+    def test_no_range_of_an_empty_file_is_satisfiable(self) -> None:
         empty = Version(b'"e"', NOW, 0)
         self.assertEqual(decide("Range: bytes=0-", version=empty).status, 416)
         self.assertEqual(decide(version=empty), Piece(200, 0, 0))
@@ -139,7 +137,9 @@ class RangeTests(SynchronousTestCase):
             max_size=4,
         ),
     )
-    def test_against_sets(self, size: int, items: list[tuple[int | None, int | None]]) -> None:
+    def test_contiguous_set_of_ranges_is_served_exactly(
+        self, size: int, items: list[tuple[int | None, int | None]]
+    ) -> None:
         """A contiguous set of ranges is served exactly; otherwise the whole file is."""
         text = ",".join(f"{'' if a is None else a}-{'' if b is None else b}" for a, b in items)
         found = decide(f"Range: bytes={text}", version=Version(b'"x"', NOW, size))
@@ -163,7 +163,7 @@ class RangeTests(SynchronousTestCase):
             self.assertEqual(found, Piece(200, 0, size))
 
     @given(st.binary(max_size=60))
-    def test_anything(self, value: bytes) -> None:
+    def test_any_value_yields_a_range_within_the_file(self, value: bytes) -> None:
         """Any header value yields a known status and a range within the file."""
         for name in (b"range", b"if-range", b"if-none-match", b"if-match", b"if-modified-since"):
             asked = {name: value, b"range": b"bytes=0-1"} if name != b"range" else {name: value}

@@ -45,7 +45,7 @@ class RootTests(SynchronousTestCase):
             file.close()
             file.close()
 
-    def test_there(self) -> None:
+    def test_files_are_found_through_symlinks_inside_the_root(self) -> None:
         """Files and directories are found, including through symlinks that stay inside the root."""
         (self.root / "link.txt").symlink_to("sub/b.txt")
         (self.root / "whole").symlink_to(self.root / "sub")
@@ -88,12 +88,12 @@ class RootTests(SynchronousTestCase):
         (self.root / link).symlink_to(name)
         return link
 
-    def test_back_inside(self) -> None:
+    def test_symlink_that_leaves_and_reenters_the_root_is_followed(self) -> None:
         """A symlink that leaves the root and comes back in is followed."""
         (self.root / "round").symlink_to("../www/a.txt")
         self.assertEqual(self.content("round"), b"inside")
 
-    def test_no_files(self) -> None:
+    def test_pipes_devices_and_loops_are_missing_without_blocking(self) -> None:
         """Pipes, devices and symlink loops are treated as missing, without blocking."""
         os.mkfifo(self.root / "pipe")
         (self.root / "device").symlink_to("/dev/zero")
@@ -101,12 +101,12 @@ class RootTests(SynchronousTestCase):
         for path in ("pipe", "device", "gone", "a.txt/x", "loop", "x" * 300):
             self.assertRaises(FileNotFoundError, self.open, path)
 
-    def test_private(self) -> None:
+    def test_file_that_is_not_world_readable_is_not_served(self) -> None:
         """A file that isn't world-readable is not served, even when running as root."""
         (self.root / "a.txt").chmod(0o600 if os.geteuid() == 0 else 0)
         self.assertRaises(UnreadableError, self.open, "a.txt")
 
-    def test_private_directory(self) -> None:
+    def test_files_in_a_private_directory_are_not_served(self) -> None:
         """Files in a directory that isn't world-searchable are not served."""
         (self.root / "sub").chmod(0o750)
         if os.geteuid() == 0:
@@ -138,20 +138,19 @@ class RootTests(SynchronousTestCase):
         assert file is not None
         file.close()
 
-    def test_no_root(self) -> None:
+    def test_root_that_is_no_directory_raises_an_error(self) -> None:
         """A root that is missing or is a regular file raises an error."""
         self.assertRaises(OSError, Root, str(self.home / "gone"))
         self.assertRaises(OSError, Root, str(self.root / "a.txt"))
 
-    def test_whole_system(self) -> None:
-        """``/`` works as a root."""
+    def test_file_system_root_works_as_a_root(self) -> None:
         self.home.chmod(0o755)
         with Root("/") as root:
             file = root.open(bytes(self.root / "a.txt").lstrip(b"/"))
         assert file is not None
         file.close()
 
-    def test_variants(self) -> None:
+    def test_current_precompressed_sibling_replaces_the_file(self) -> None:
         """The first precompressed sibling that exists and isn't older replaces the file."""
         (self.root / "a.txt.gz").write_bytes(b"gz")
         (self.root / "a.txt.br").write_bytes(b"older")
@@ -182,7 +181,6 @@ class RootTests(SynchronousTestCase):
                 self.addCleanup(file.close)
                 self.assertEqual(root.variants(b"a.txt", file, [("br", b".br")]), coding)
 
-    def test_targets(self) -> None:
-        """No target can reach a directory next to the root."""
+    def test_no_target_reaches_a_directory_next_to_the_root(self) -> None:
         for target in (b"/../www-secret/c.txt", b"/%2e%2e/www-secret/c.txt", b"/..%2fwww-secret"):
             self.assertIsNone(place_of(target))

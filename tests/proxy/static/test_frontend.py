@@ -36,15 +36,14 @@ class FrontendTests(ProxyTestCase):
         lines = (f"{line} HTTP/1.1", "Host: site", *fields, "", "")
         return "\r\n".join(lines).encode()
 
-    async def test_files(self) -> None:
-        """Existing files are served without involving the app."""
+    async def test_existing_files_are_served_without_the_app(self) -> None:
         client = await self.client()
         for target, body in (("/", PAGE), ("/app.js?v=1", b"let a;")):
             client.send(self.request(f"GET {target}"))
             self.assertIn(b"HTTP/1.1 200 OK\r\n", await client.until(b"\r\n\r\n"))
             self.assertEqual(await client.take(len(body)), body)
 
-    async def test_app(self) -> None:
+    async def test_app_gets_other_paths_methods_and_upgrades(self) -> None:
         """The app gets other paths, other methods, and upgrades even where a file exists."""
         answer = b"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: 3\r\n\r\napi"
         upgrade = ("Connection: Upgrade", "Upgrade: websocket")
@@ -58,7 +57,7 @@ class FrontendTests(ProxyTestCase):
             self.assertTrue((await client.until(b"api")).startswith(b"HTTP/1.1 200 OK\r\n"))
             client.close()
 
-    async def test_router(self) -> None:
+    async def test_navigation_answered_with_404_gets_the_index_page(self) -> None:
         """A navigation that the app answers with 404 gets the index page; other 404s are kept."""
         head = b"HTTP/1.1 404 Not Found\r\nConnection: close\r\n"
         empty = head + b"Content-Length: 0\r\n\r\n"
@@ -80,7 +79,7 @@ class FrontendTests(ProxyTestCase):
             self.assertTrue((await client.until(b"none")).startswith(b"HTTP/1.1 404 Not Found"))
             client.close()
 
-    async def test_stopped(self) -> None:
+    async def test_files_are_not_served_while_the_app_is_stopped(self) -> None:
         """The front end's files are not served while the app is stopped."""
         self.site(running=False)
         client = await self.client()

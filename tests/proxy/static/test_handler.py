@@ -73,7 +73,7 @@ class StaticTests(ProxyTestCase):
         pairs = (line.split(": ", 1) for line in lines)
         return first, {name.lower(): value for name, value in pairs}
 
-    async def test_encodings(self) -> None:
+    async def test_charset_of_a_text_file_is_detected(self) -> None:
         """A text file's charset is detected, whichever program saved it."""
         shutil.copytree(SAMPLES, self.root, dirs_exist_ok=True)
         (self.root / "index.html").unlink()
@@ -97,7 +97,7 @@ class StaticTests(ProxyTestCase):
             self.assertEqual((path, status), (path, "HTTP/1.1 200 OK"))
             self.assertEqual((path, fields["content-type"]), (path, kind))
 
-    async def test_small(self) -> None:
+    async def test_small_file_is_served_with_caching_headers(self) -> None:
         """A small file is served with caching headers, and supports 304, HEAD and ranges."""
         client = await self.client()
         status, fields = await self.ask(client, "GET /small.txt")
@@ -125,7 +125,7 @@ class StaticTests(ProxyTestCase):
         _, fields = await self.ask(await self.client(), "HEAD /small.txt")
         self.assertEqual("no-cache", fields["cache-control"])
 
-    async def test_changed(self) -> None:
+    async def test_etag_changes_with_the_file_even_within_a_second(self) -> None:
         """The ETag changes with the file, even within the same second."""
         client = await self.client()
         _, before = await self.ask(client, "HEAD /small.txt")
@@ -133,7 +133,7 @@ class StaticTests(ProxyTestCase):
         _, after = await self.ask(client, "HEAD /small.txt")
         self.assertNotEqual(before["etag"], after["etag"])
 
-    async def test_reproducible_builds(self) -> None:
+    async def test_etag_uses_ctime_when_mtime_is_a_placeholder(self) -> None:
         """The ETag uses ctime when the mtime is a reproducible build's placeholder."""
         path = self.root / "small.txt"
         os.utime(path, (1, 1))
@@ -160,7 +160,7 @@ class StaticTests(ProxyTestCase):
                              (line, fields["location"]))  # fmt: skip
             await client.take(int(fields["content-length"]))
 
-    async def test_fallback(self) -> None:
+    async def test_client_side_routes_get_the_fallback_page(self) -> None:
         """Client-side routes get the fallback page, while missing files get 404."""
         client = await self.client()
         for path, status in {
@@ -174,7 +174,7 @@ class StaticTests(ProxyTestCase):
             self.assertIn(status, line, path)
             await client.take(int(fields["content-length"]))
 
-    async def test_navigation(self) -> None:
+    async def test_navigation_to_a_path_with_a_dot_gets_the_fallback_page(self) -> None:
         """A path with a dot gets the fallback page if Sec-Fetch-Mode marks it as a navigation."""
         client = await self.client()
         for mode, status in (("navigate", "200"), ("no-cors", "404")):
@@ -213,14 +213,14 @@ class StaticTests(ProxyTestCase):
             first, _ = await self.ask(client, f"GET {target}", *fields)
             self.assertEqual(status, first.split()[1], target)
 
-    async def test_other_methods(self) -> None:
+    async def test_other_methods_get_405(self) -> None:
         """Other methods get 405 with an Allow header."""
         client = await self.client()
         status, fields = await self.ask(client, "POST /", "Content-Length: 3")
         self.assertIn("405", status)
         self.assertEqual(fields["allow"], "GET, HEAD")
 
-    async def test_preflight(self) -> None:
+    async def test_preflight_is_answered_with_204(self) -> None:
         """A CORS preflight is answered with 204."""
         client = await self.client()
         asked = "Origin: https://a.example", "Access-Control-Request-Method: GET"
@@ -230,7 +230,7 @@ class StaticTests(ProxyTestCase):
         self.assertIn("204", status)
         self.assertEqual("x-a", fields["access-control-allow-headers"])
 
-    async def test_large(self) -> None:
+    async def test_large_file_is_sent_with_sendfile(self) -> None:
         """A large file is sent with ``sendfile``, and the connection stays usable."""
         client = await self.client()
         sent: list[int] = []
@@ -249,7 +249,7 @@ class StaticTests(ProxyTestCase):
         self.assertTrue(await client.end() == self.large[100:2_000_100])
         self.assertEqual(self.open_files(), 0)
 
-    async def test_without_sendfile(self) -> None:
+    async def test_large_file_needs_bounded_memory_without_sendfile(self) -> None:
         """Without ``sendfile``, as with TLS, a large file is sent in bounded memory."""
 
         def backlog() -> int:
@@ -264,8 +264,7 @@ class StaticTests(ProxyTestCase):
             self.assertTrue(await client.take(LARGE_BYTES) == self.large)
         self.assertEqual(self.open_files(), 0)
 
-    async def test_pipelined(self) -> None:
-        """A request pipelined behind a large file is answered after it."""
+    async def test_request_pipelined_behind_a_large_file_is_answered_after_it(self) -> None:
         client = await self.client()
         client.send(
             b"GET /large.bin HTTP/1.1\r\nHost: site\r\n\r\n"
@@ -276,7 +275,7 @@ class StaticTests(ProxyTestCase):
         await client.until(b"\r\n\r\n")
         self.assertEqual(await client.take(10), b"0123456789")
 
-    async def test_compressed(self) -> None:
+    async def test_long_text_is_compressed_in_slices(self) -> None:
         """A long text is compressed in slices, and other clients are served in between."""
         text = b"All work and no play makes Jack a dull boy.\n" * 100_000
         (self.root / "long.txt").write_bytes(text)
@@ -301,7 +300,7 @@ class StaticTests(ProxyTestCase):
         await self.settle()
         return client
 
-    async def test_client_leaves(self) -> None:
+    async def test_disconnect_closes_the_file_and_counts_only_sent_bytes(self) -> None:
         """When a client disconnects, the file is closed and only the bytes sent are counted."""
         client = await self.stalled()
         client.abort()
@@ -315,7 +314,7 @@ class StaticTests(ProxyTestCase):
         await client.end()
         self.assertEqual(before + LARGE_BYTES, tally.size)
 
-    async def test_pages_count(self) -> None:
+    async def test_bodies_of_own_responses_are_counted(self) -> None:
         """The bodies of ood's own responses are counted even without an access log."""
         client = await self.client()
         _, fields = await self.ask(client, "GET /missing.js")
@@ -323,8 +322,7 @@ class StaticTests(ProxyTestCase):
         tally = self.proxy.context.traffic.of("site").tallies["page"]
         self.assertEqual((2, int(fields["content-length"])), (sum(tally.classes), tally.size))
 
-    async def test_client_stalls(self) -> None:
-        """A client that reads nothing for a minute is cut off."""
+    async def test_client_that_reads_nothing_is_cut_off(self) -> None:
         client = await self.stalled()
         self.advance(50)
         self.assertEqual(self.open_files(), 1)
@@ -332,7 +330,7 @@ class StaticTests(ProxyTestCase):
         client.transport.resumeProducing()  # type: ignore[union-attr]
         await client.end()
 
-    async def test_shrinking(self) -> None:
+    async def test_shrinking_file_does_not_look_complete(self) -> None:
         """A file that shrinks during the transfer doesn't look complete to the client."""
         client = await self.stalled()
         os.truncate(self.root / "large.bin", 100_000)
@@ -341,7 +339,7 @@ class StaticTests(ProxyTestCase):
         self.assertLess(len(rest), LARGE_BYTES)
         self.assertEqual(self.open_files(), 0)
 
-    async def test_stopped(self) -> None:
+    async def test_stopped_site_responds_with_503(self) -> None:
         """A site that is stopped, or whose directory is missing, responds with 503."""
         client = await self.client()
         self.site(running=False)
@@ -352,7 +350,7 @@ class StaticTests(ProxyTestCase):
         status, _ = await self.ask(client, "GET /")
         self.assertIn("503", status)
 
-    async def test_no_descriptors(self) -> None:
+    async def test_running_out_of_descriptors_causes_503(self) -> None:
         """Running out of descriptors causes 503, not 404."""
         client = await self.client()
         original = os.open

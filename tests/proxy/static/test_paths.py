@@ -22,7 +22,7 @@ class PlaceTests(SynchronousTestCase):
         place = place_of(target)
         return None if place is None else place.names
 
-    def test_names(self) -> None:
+    def test_names_are_decoded_and_slashes_collapsed(self) -> None:
         """Names are percent-decoded, and repeated slashes are collapsed."""
         for target, names in {
             b"/": (),
@@ -35,7 +35,7 @@ class PlaceTests(SynchronousTestCase):
         }.items():
             self.assertEqual(self.names(target), names, target)
 
-    def test_refused(self) -> None:
+    def test_hidden_malformed_or_escaping_target_maps_to_no_file(self) -> None:
         """A target that is hidden, malformed or could leave the root maps to no file."""
         for target in (
             b"/..", b"/../etc/passwd", b"/a/../b", b"/%2e%2e/a", b"/%2E./a", b"/.", b"/a/./b",
@@ -45,7 +45,7 @@ class PlaceTests(SynchronousTestCase):
         ):  # fmt: skip
             self.assertIsNone(place_of(target), target)
 
-    def test_directory(self) -> None:
+    def test_directory_redirect_cannot_name_another_host(self) -> None:
         """A directory's redirect location is a plain path that can't name another host."""
         for target, location in {
             b"/a": b"/a/",
@@ -58,7 +58,7 @@ class PlaceTests(SynchronousTestCase):
             self.assertEqual(None if place is None else place.as_directory(), location)
 
     @given(st.lists(PIECES, max_size=12))
-    def test_anything(self, pieces: list[str]) -> None:
+    def test_any_accepted_target_is_below_the_root(self, pieces: list[str]) -> None:
         """Any accepted target is below the root and has no hidden component."""
         target = ("/" + "".join(pieces)).encode()
         place = place_of(target)

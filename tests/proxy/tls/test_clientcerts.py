@@ -81,7 +81,7 @@ class ClientCertificateTests(HttpsTestCase):
             self.assertEqual(await deferToThread(status), expected, file)
         self.assertIn(b" 200 OK", await self.ask(request("/"), self.showing(STRANGER.fingerprint)))
 
-    async def test_no_authority(self) -> None:
+    async def test_unreadable_ca_file_denies_all_access(self) -> None:
         """If the CA file can't be read, all access is denied."""
         for file in ("broken.pem", "missing.pem"):
             self.demand(file)

@@ -70,20 +70,19 @@ class HelloTests(SynchronousTestCase):
         for size in range(1, len(data)):
             self.assertIsNone(read_hello(data[:size]))
 
-    def test_several_records(self) -> None:
-        """The ClientHello may be split over any number of records."""
+    def test_hello_may_be_split_over_any_number_of_records(self) -> None:
         data = hello("site.localhost", "h2")
         for size in (1, 2, 3, 4, 5, 60, 250):
             self.assertEqual(read_hello(data), read_hello(in_records(data, size)))
 
-    def test_too_long(self) -> None:
+    def test_oversized_hello_is_refused_early(self) -> None:
         """A ClientHello is refused as soon as its actual or declared size exceeds the limit."""
         endless = b"\x16\x03\x01\x40\x00\x01\x00\x3f\xfc" + bytes(HELLO_BYTES_MAX)
         self.assertRaises(HelloError, read_hello, endless[:HELLO_BYTES_MAX])
         announced = b"\x16\x03\x01\x00\x04\x01\xff\xff\xff"
         self.assertRaises(HelloError, read_hello, announced)
 
-    def test_addresses(self) -> None:
+    def test_ip_address_counts_as_no_server_name(self) -> None:
         """An IP address as the server name, which some clients send, counts as no name."""
         for address in (b"192.168.10.250", b"2001:db8::ab:1", b"[fe80::ab:cde]"):
             data = hello("site.localhost").replace(b"site.localhost", address)
@@ -91,8 +90,7 @@ class HelloTests(SynchronousTestCase):
             assert read is not None
             self.assertEqual("", read.server_name)
 
-    def test_odd_names(self) -> None:
-        """An invalid host name is refused with the unrecognized_name alert."""
+    def test_invalid_host_name_is_refused_with_an_alert(self) -> None:
         plain = hello("site.localhost")
         for odd in (
             b"site\0localhost",
@@ -106,8 +104,7 @@ class HelloTests(SynchronousTestCase):
             self.assertEqual(112, caught.exception.alert)
 
     @given(st.binary(max_size=400))
-    def test_any_bytes(self, data: bytes) -> None:
-        """Arbitrary input raises nothing but ``HelloError``."""
+    def test_arbitrary_input_raises_only_hello_error(self, data: bytes) -> None:
         with contextlib.suppress(HelloError):
             read_hello(b"\x16\x03\x01" + data)
 
@@ -129,5 +126,5 @@ class HelloTests(SynchronousTestCase):
         self.assertEqual((name or b"").lower().removesuffix(b".").decode(), ours.server_name)
         self.assertEqual(tuple(protocols), ours.protocols)
 
-    def test_fake_certificates(self) -> None:
+    def test_fake_certificates_provide_their_interface(self) -> None:
         verifyObject(ICertificates, FakeCertificates())

@@ -55,7 +55,7 @@ class ContextTests(SynchronousTestCase):
         self.clock.advance(2)
         self.assertIsNot(first, self.contexts.find(SITE))
 
-    def test_another_chain(self) -> None:
+    def test_changed_chain_creates_a_new_context(self) -> None:
         """Adding a missing intermediate to the chain creates a new context."""
         first = self.contexts.find(SITE)
         longer = changed(SITE, chain_pem=SITE.chain_pem + between())
@@ -71,8 +71,7 @@ class ContextTests(SynchronousTestCase):
         self.assertIs(first, self.contexts.find(SITE))
         self.assertIsNot(second, self.contexts.find(OTHER))
 
-    def test_unusable(self) -> None:
-        """Any problem with a certificate or its key raises ``ValueError``."""
+    def test_unusable_certificate_or_key_raises_value_error(self) -> None:
         for wrong in (
             {"key_pem": OTHER.key_pem},
             {"key_pem": b"-----BEGIN PRIVATE KEY-----\n-----END PRIVATE KEY-----\n"},

@@ -35,7 +35,7 @@ PATIENCE_SECONDS = 60
 
 
 class RequestTests(HttpsTestCase):
-    async def test_a_request(self) -> None:
+    async def test_response_is_followed_by_close_notify(self) -> None:
         """TLS 1.3 and 1.2 clients get their response, followed by close_notify."""
         for newest in (ssl.TLSVersion.TLSv1_3, OLD):
             answer = await self.ask(request("/a"), trusting(newest=newest))
@@ -80,7 +80,7 @@ class RequestTests(HttpsTestCase):
         full.set()
         self.assertEqual(9_000_000 + len("/big/9000000 "), await reading)
 
-    async def test_half_closed(self) -> None:
+    async def test_half_closed_client_still_gets_its_response(self) -> None:
         """A client that half-closes, with or without close_notify, still gets its response."""
 
         def run(*, orderly: bool) -> bytes:
@@ -192,7 +192,7 @@ class NameTests(HttpsTestCase):
             self.assertIn("unrecognized name", why.lower().replace("_", " "))
         self.assertEqual(2, self.proxy.context.tls_counters.refused["unknown_name"])
 
-    async def test_no_name(self) -> None:
+    async def test_client_without_sni_gets_the_default_certificate(self) -> None:
         """A client without SNI gets the default app's certificate, if there is a default app."""
         settings = trusting()
         settings.check_hostname = False
@@ -236,7 +236,7 @@ class NameTests(HttpsTestCase):
         await self.ask(request("/"))
         self.assertEqual(1, self.proxy.context.tls_counters.refused["unusable_certificate"])
 
-    async def test_protocols(self) -> None:
+    async def test_alpn_selects_the_newest_http_offered(self) -> None:
         """ALPN selects the newest HTTP offered, and fails with an alert if no protocol matches."""
 
         def agreed(*offered: str) -> str | None:
@@ -248,7 +248,7 @@ class NameTests(HttpsTestCase):
         why = await self.refused("site.localhost", "spdy/3", newest=ssl.TLSVersion.TLSv1_3)
         self.assertIn("no application protocol", why.lower().replace("_", " "))
 
-    async def test_a_validation(self) -> None:
+    async def test_validation_gets_the_challenge_certificate_or_is_refused(self) -> None:
         """acme-tls/1 gets the challenge certificate, or is refused if there is no challenge."""
         why = await self.refused("site.localhost", "acme-tls/1")
         self.assertIn("no application protocol", why.lower().replace("_", " "))
@@ -266,7 +266,7 @@ class NameTests(HttpsTestCase):
             found = await self.blocking(partial(shown, newest))
             self.assertEqual(("acme-tls/1", der), found)
 
-    async def test_sessions(self) -> None:
+    async def test_session_is_resumed_only_for_the_same_host(self) -> None:
         """A session can be resumed for the same host, but not for another."""
 
         def again(first: str, second: str, newest: ssl.TLSVersion) -> bool | None:
@@ -290,7 +290,7 @@ class NameTests(HttpsTestCase):
 
 
 class BoundTests(HttpsTestCase):
-    async def test_plain_http(self) -> None:
+    async def test_plain_http_gets_a_400_that_explains_the_mistake(self) -> None:
         """Plain HTTP on the HTTPS port gets a 400 that explains the mistake."""
         client = await self.client(self.tls_port)
         client.send(request("/"))
@@ -298,12 +298,12 @@ class BoundTests(HttpsTestCase):
         self.assertIn(b"400 Bad Request", answer)
         self.assertIn(b"This port expects HTTPS", answer)
 
-    async def test_nonsense(self) -> None:
+    async def test_malformed_hello_gets_an_alert(self) -> None:
         client = await self.client(self.tls_port)
         client.send(b"\x16\x03\x01\x00\x05hello")
         self.assertEqual(b"\x15\x03\x03\x00\x02\x02\x32", await client.end())
 
-    async def test_too_slow(self) -> None:
+    async def test_unfinished_hello_or_missing_request_times_out(self) -> None:
         """An unfinished ClientHello times out, and so does a connection without a request."""
         settings = trusting()
         ready = await self.blocking(lambda: self.connect(settings))
@@ -396,7 +396,7 @@ class WebSocketTests(HttpsTestCase):
     def make_backend(self) -> Server:
         return Server()
 
-    async def test_a_tunnel(self) -> None:
+    async def test_data_is_relayed_unchanged_both_ways(self) -> None:
         """Data is relayed unchanged both ways, including bytes sent with the upgrade handshake."""
         asked = request("/ws", keep=True, fields="Connection: upgrade\r\nUpgrade: websocket\r\n")
         body = bytes(range(256)) * 1200

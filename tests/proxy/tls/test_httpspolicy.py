@@ -61,7 +61,7 @@ class ReservedTests(SynchronousTestCase):
 
 
 class PureTests(SynchronousTestCase):
-    def test_where_to(self) -> None:
+    def test_redirect_keeps_the_path_and_has_a_port_only_if_needed(self) -> None:
         """The redirect keeps the path, and has a port only if the client's URL shows the need."""
         for host, http, https, expected in (
             ("a.org", 80, 443, "https://a.org/x?y"),
@@ -76,19 +76,18 @@ class PureTests(SynchronousTestCase):
         everything = parsed(b"OPTIONS * HTTP/1.1\r\nHost: a.org\r\n\r\n")
         self.assertEqual(b"https://a.org/", https_location(everything, 80, 443))
 
-    def test_local(self) -> None:
+    def test_only_localhost_names_and_addresses_are_local(self) -> None:
         for host in ("localhost", "a.localhost", "127.0.0.1", "[::1]"):
             self.assertTrue(is_local(host), host)
         for host in ("a.org", "localhost.org", "1a.org", "notlocalhost"):
             self.assertFalse(is_local(host), host)
 
-    def test_tokens(self) -> None:
+    def test_token_is_read_only_from_a_challenge_path(self) -> None:
         self.assertEqual("aZ_-9", validation_token(b"/.well-known/acme-challenge/aZ_-9"))
         for odd in (b"/x", b"/.well-known/acme-challenge/", b"/.well-known/acme-challenge/../x"):
             self.assertIsNone(validation_token(odd))
 
-    def test_hsts(self) -> None:
-        """The HSTS field is added unless the app has set its own."""
+    def test_hsts_is_added_unless_the_app_has_set_its_own(self) -> None:
         changed, _ = HstsChange(b"Strict-Transport-Security: max-age=9\r\n").change(
             answer(b"A: b\r\n")
         )
@@ -97,7 +96,7 @@ class PureTests(SynchronousTestCase):
         changed, _ = HstsChange(b"Strict-Transport-Security: max-age=9\r\n").change(answer(own))
         self.assertEqual(own, changed.fields)
 
-    def test_keys(self) -> None:
+    def test_hsts_setting_takes_a_boolean_or_a_duration(self) -> None:
         def hsts(value: object) -> int:
             return check_app("a", {"cwd": "/", "port": 3001, "hsts": value}).hsts
 
@@ -147,7 +146,7 @@ class RedirectTests(HttpsTestCase):
             self.assertIn(b"200 OK", await self.plain(host), host)
         self.assertEqual(b"handed off", await self.plain("site.org", port=self.ports["site"]))
 
-    async def test_a_loop(self) -> None:
+    async def test_looping_request_gets_508_instead_of_a_redirect(self) -> None:
         """A request that loops back from an upstream gets 508, since a redirect would never end."""
         self.configure()
         self.app.backends[0].worker.loop_mark = b"ood-1a2b"
@@ -193,8 +192,7 @@ class RedirectTests(HttpsTestCase):
         self.assertTrue(found.endswith(b"\r\n\r\ntok.key"), found)
         self.assertNotIn(b"tok.key", await self.ask(request(f"{path}en", host="site.org")))
 
-    async def test_hsts(self) -> None:
-        """The HSTS field is only sent over HTTPS."""
+    async def test_hsts_is_sent_only_over_https(self) -> None:
         self.configure(hsts=600)
         found = await self.ask(request("/s"))
         self.assertIn(b"\r\nStrict-Transport-Security: max-age=600\r\n", found)

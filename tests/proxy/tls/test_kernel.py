@@ -114,7 +114,7 @@ class KernelTests(HttpsTestCase):
         await self.eventually(lambda: bool(self.workers.taken))
         return self.workers.taken.pop()[0]
 
-    async def test_every_cipher(self) -> None:
+    async def test_worker_reads_and_writes_plaintext_with_every_cipher(self) -> None:
         """With every cipher suite, a worker reads and writes plaintext spanning several records."""
         body = bytes(range(256)) * 200
         asked = request("/k", keep=True)  # both hosts are served by the one app
@@ -132,7 +132,7 @@ class KernelTests(HttpsTestCase):
                 client.close()
         self.assertEqual(12, self.proxy.context.tls_counters.ktls)
 
-    async def test_resumed(self) -> None:
+    async def test_resumed_sessions_work_in_the_kernel(self) -> None:
         """Kernel TLS works for resumed sessions, whose different tickets must be counted too."""
         for suite in (SUITES[0], SUITES[3]):
             context = settings(*suite)
@@ -220,8 +220,7 @@ class KernelTests(HttpsTestCase):
         self.assertIn(b"/early ", await self.blocking(run))
         self.assertEqual(0, self.proxy.context.tls_counters.ktls)
 
-    async def test_adopted(self) -> None:
-        """A connection that a worker returns is handed off again."""
+    async def test_returned_connection_is_handed_off_again(self) -> None:
         client = await self.opened(settings(*SUITES[0], b"http/1.1"))
         await self.blocking(lambda: client.tls.sendall(request("/", keep=True)))
         sock = await self.handed()

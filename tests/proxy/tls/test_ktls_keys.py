@@ -30,7 +30,7 @@ def record(kind: int, content: bytes) -> bytes:
 
 
 class KeyTests(SynchronousTestCase):
-    def test_tls13(self) -> None:
+    def test_tls13_keys_match_the_rfc(self) -> None:
         """The keys match the RFC, and records after the handshake advance the sequence number."""
         secrets = {label: bytes.fromhex(one) for label, one in SECRETS.items()}
         tickets = record(23, b"one") + record(20, b"\1") + record(23, b"two")
@@ -40,7 +40,7 @@ class KeyTests(SynchronousTestCase):
             expected = struct.pack("=HH", 0x0304, 51) + rest + bytes.fromhex(key) + salt
             self.assertEqual(expected + struct.pack(">Q", number), found)
 
-    def test_tls12_nonces(self) -> None:
+    def test_kernel_continues_after_the_last_explicit_nonce(self) -> None:
         """The kernel continues after OpenSSL's last explicit nonce, wrapping at the maximum."""
         for used, following in ((b"\0" * 7 + b"\5", b"\0" * 7 + b"\6"), (b"\xff" * 8, b"\0" * 8)):
             sent = record(22, b"hello") + record(20, b"\1") + record(22, used + b"sealed")
@@ -54,7 +54,7 @@ class KeyTests(SynchronousTestCase):
         self.assertEqual(4 + 12 + 32 + 8, len(keys.sending))
         self.assertNotEqual(keys.sending, keys.receiving)
 
-    def test_records(self) -> None:
+    def test_data_is_split_into_its_records(self) -> None:
         found = list(records(record(22, b"ab") + record(23, b"")))
         self.assertEqual([(22, b"ab"), (23, b"")], found)
 

@@ -39,7 +39,7 @@ class PaceTests(HttpsTestCase):
         await self.settle()
         self.advance(STEP_SECONDS)
 
-    async def test_http1(self) -> None:
+    async def test_slow_steady_http1_download_completes(self) -> None:
         """A slow, steady HTTP/1.1 download completes."""
         with closing(await deferToThread(self.slow)) as wire:
             await deferToThread(wire.sendall, request(PATH, keep=True))
@@ -51,7 +51,7 @@ class PaceTests(HttpsTestCase):
                 got += part
                 await self.step()
 
-    async def test_a_drip(self) -> None:
+    async def test_client_far_below_the_minimum_rate_is_cut_off(self) -> None:
         """A client that reads far below the minimum rate is still cut off."""
         with closing(await deferToThread(self.slow)) as wire:
             await deferToThread(wire.sendall, request(PATH, keep=True))
@@ -60,7 +60,7 @@ class PaceTests(HttpsTestCase):
                     self.assertGreater(await deferToThread(read, wire, 1000), 0)
                     await self.step()
 
-    async def test_http2(self) -> None:
+    async def test_slow_steady_http2_download_completes(self) -> None:
         """A slow, steady HTTP/2 download completes, with windows opened as the client reads."""
         with closing(await deferToThread(self.slow, "h2")) as wire:
             client = Http2Reader(wire)

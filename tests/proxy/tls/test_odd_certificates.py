@@ -59,7 +59,7 @@ class OddCertificateTests(OutgoingTestCase):
         why = await self.refused(changed(_VERSION_3, _VERSION_3[:-1] + b"\4"))
         self.assertIn("its certificate can't be read: 4 is not a valid", why)
 
-    async def test_names(self) -> None:
+    async def test_invalid_names_match_no_host(self) -> None:
         """Invalid names, or names of the wrong type, match no host."""
         size = bytes([len(NAME)])
         for before, after, reason in (

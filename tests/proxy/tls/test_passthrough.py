@@ -51,7 +51,7 @@ class PassageTests(HttpsTestCase):
             request(path, body, host="own.org"), trusting(trusted=[OWN]), "own.org"
         )
 
-    async def test_relayed(self) -> None:
+    async def test_client_sees_the_certificate_of_the_app(self) -> None:
         """The client sees the app's own certificate, and bodies arrive intact both ways."""
         body = bytes(range(256)) * 4096
         answer = await self.own_answer("/own", body)
@@ -71,7 +71,7 @@ class PassageTests(HttpsTestCase):
                 await self.own_answer()
             self.assertEqual(len(allowed), self.proxy.context.tls_counters.passed_through)
 
-    async def test_handed_off(self) -> None:
+    async def test_worker_gets_the_connection_with_the_hello_unread(self) -> None:
         """A worker that accepts hand-offs gets the connection with the ClientHello unread."""
         workers = Workers()
         self.own.sockets = workers
@@ -105,14 +105,13 @@ class PassageTests(HttpsTestCase):
         wire.transport.resumeProducing()
         await wire.take(sent)
 
-    async def test_no_worker(self) -> None:
+    async def test_connection_is_closed_without_a_worker(self) -> None:
         """The connection is closed if no worker is or will become available."""
         self.own.backends[0].worker.accepting = False
         with self.assertRaises((ssl.SSLError, OSError)):
             await self.own_answer()
 
-    async def test_a_loop(self) -> None:
-        """A connection that loops back to ood itself is closed after one round."""
+    async def test_looping_connection_is_closed_after_one_round(self) -> None:
         self.pool.add("own.org", (LOOPBACK, self.tls_port))
         with self.assertRaises((ssl.SSLError, OSError)):
             await self.own_answer()
@@ -131,7 +130,7 @@ class PassageTests(HttpsTestCase):
     async def test_others_are_not_touched(self) -> None:
         self.assertIn(b"/a ", await self.ask(request("/a")))
 
-    async def test_drain(self) -> None:
+    async def test_shutdown_closes_connections_at_once(self) -> None:
         """Shutdown closes passthrough connections at once, as ood can't see their requests."""
 
         def open_one() -> ssl.SSLSocket:

@@ -28,7 +28,7 @@ class ResumptionTests(HttpsTestCase):
 
         return await self.blocking(run)
 
-    async def test_versions(self) -> None:
+    async def test_sessions_are_resumed_with_both_tls_versions(self) -> None:
         """Sessions are resumed with TLS 1.2 and 1.3, and a client without one gets a new one."""
         for newest in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):
             settings = trusting(newest=newest)
@@ -38,7 +38,7 @@ class ResumptionTests(HttpsTestCase):
             self.assertTrue(reused, newest)
             self.assertTrue((await self.asked(settings, session))[1])
 
-    async def test_another_certificate(self) -> None:
+    async def test_session_is_not_resumed_after_a_renewal(self) -> None:
         """A session is not resumed after the certificate was renewed."""
         renewed = make_certificate("site.localhost")
         for newest in (ssl.TLSVersion.TLSv1_2, ssl.TLSVersion.TLSv1_3):

@@ -62,7 +62,7 @@ class SocketTests(SynchronousTestCase):
         except BlockingIOError:
             return total
 
-    def test_both_ways(self) -> None:
+    def test_data_is_peeked_received_and_sent(self) -> None:
         self.assertRaises(BlockingIOError, self.tls.recv, 100)
         self.client.send(b"question")
         self.assertEqual(b"ques", self.tls.recv(4, socket.MSG_PEEK))
@@ -70,7 +70,7 @@ class SocketTests(SynchronousTestCase):
         self.assertEqual(6, self.tls.send(memoryview(b"answer")))
         self.assertEqual((b"answer", ""), self.read_client())
 
-    def test_many_records(self) -> None:
+    def test_large_data_is_sent_in_pieces_without_duplication(self) -> None:
         """Data larger than the socket buffer is sent in pieces, without duplication."""
         data = bytes(range(251)) * 8000
         rest, got = memoryview(data), self.read_client()[0]
@@ -81,7 +81,7 @@ class SocketTests(SynchronousTestCase):
                 got += self.read_client()[0]
         self.assertEqual(data, got + self.read_client()[0])
 
-    def test_ends(self) -> None:
+    def test_close_notify_reads_as_eof_and_is_sent_on_shutdown(self) -> None:
         """The peer's close_notify reads as EOF, and ``shutdown`` sends close_notify before FIN."""
         self.client.shutdown()
         self.assertEqual(b"", self.tls.recv(100))
@@ -121,14 +121,12 @@ class SocketTests(SynchronousTestCase):
         self.assertEqual([], self.unsaid)
         self.assertEqual("cut", self.read_client()[1])
 
-    def test_a_reset(self) -> None:
-        """A connection that is being reset sends no close_notify."""
+    def test_reset_connection_sends_no_close_notify(self) -> None:
         self.tls.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, b"\1\0\0\0\0\0\0\0")
         self.tls.close()
         self.assertEqual((b"", "cut"), self.read_client())
 
-    def test_nonsense(self) -> None:
-        """An invalid record raises EPROTO."""
+    def test_invalid_record_raises_eproto(self) -> None:
         self.theirs.send(b"\x17\x03\x03\x00\x20" + bytes(32))
         with self.assertRaises(OSError) as caught:
             self.tls.recv(100)

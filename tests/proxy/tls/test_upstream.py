@@ -30,7 +30,7 @@ def _set(name: str, value: str | None) -> None:
 
 
 class TrustTests(OutgoingTestCase):
-    async def test_a_request(self) -> None:
+    async def test_both_tls_versions_work_and_the_connection_is_reused(self) -> None:
         """TLS 1.2 and 1.3 both work, and the connection is reused."""
         for newest in (SSL.TLS1_2_VERSION, SSL.TLS1_3_VERSION):
             settings = Settings(GOOD, newest=newest)
@@ -47,7 +47,7 @@ class TrustTests(OutgoingTestCase):
             self.assertEqual([[b"http/1.1"]], settings.protocols)
             self.assertEqual([None], settings.names, "an address is no name")
 
-    async def test_names(self) -> None:
+    async def test_server_name_is_sent_and_must_match_the_certificate(self) -> None:
         """serverName is sent as SNI and must match the certificate."""
         for name in ("api.example", "a.wild.example"):
             settings = Settings(GOOD)
@@ -69,7 +69,7 @@ class TrustTests(OutgoingTestCase):
         await self.answered(server, client)
         self.assertEqual([b"localhost"], settings.names)
 
-    async def test_for_others(self) -> None:
+    async def test_certificate_for_other_names_is_refused(self) -> None:
         """A certificate for other names is refused, and the reason lists both sets of names."""
         why = await self.refusal(CA.pair("other.example", "10.0.0.5"))
         self.assertEqual(f"its certificate is for other.example, 10.0.0.5, not for {LOOPBACK}", why)
@@ -79,12 +79,11 @@ class TrustTests(OutgoingTestCase):
         why = await self.refusal(CA.pair(), newest=SSL.TLS1_2_VERSION)
         self.assertIn("names no host", why)
 
-    async def test_expired(self) -> None:
+    async def test_expired_certificate_is_refused_with_its_date(self) -> None:
         why = await self.refusal(CA.pair(LOOPBACK, ends=-timedelta(days=3)))
         self.assertRegex(why, r"^its certificate expired on \d{4}-\d\d-\d\d$")
 
-    async def test_unknown_authority(self) -> None:
-        """Only the system's CAs are trusted or, with caFile, only those in that file."""
+    async def test_only_system_cas_or_those_in_the_ca_file_are_trusted(self) -> None:
         why = await self.refusal(OTHER_CA.pair(LOOPBACK))
         self.assertEqual(f"its certificate is not signed by a CA in {self.ca}", why)
         why = await self.refusal(GOOD, "serverName=api.example")
@@ -105,7 +104,7 @@ class TrustTests(OutgoingTestCase):
         why = await self.refusal(CA.pair(LOOPBACK, client=True))
         self.assertEqual("its certificate is not meant for servers", why)
 
-    async def test_an_intermediate(self) -> None:
+    async def test_intermediate_verifies_and_can_be_trusted_directly(self) -> None:
         """A chain with an intermediate verifies, and the intermediate can be trusted directly."""
         below = Authority("below", CA)
         chain, key = below.pair(LOOPBACK)
@@ -117,7 +116,7 @@ class TrustTests(OutgoingTestCase):
             await self.answered(server, client)
         self.assertIn("not signed", await self.refusal((chain, key)))
 
-    async def test_unverified(self) -> None:
+    async def test_any_certificate_is_accepted_without_verification(self) -> None:
         """With verify=false any certificate is accepted."""
         server, address = self.secure(Settings(OTHER_CA.pair("x", ends=-timedelta(days=3))))
         self.upstreams(f"{address} verify=false")
@@ -128,14 +127,13 @@ class TrustTests(OutgoingTestCase):
         client.send(GET)
         self.assertIn(b"502", await client.response())
 
-    async def test_old(self) -> None:
+    async def test_versions_older_than_tls12_are_refused(self) -> None:
         """TLS versions older than 1.2 are refused."""
         old = {"newest": SSL.TLS1_1_VERSION, "oldest": SSL.TLS1_VERSION}
         why = await self.refusal(GOOD, **old)
         self.assertRegex(why, "TLS")
 
-    async def test_no_tls(self) -> None:
-        """A server that speaks plain HTTP is reported as not speaking TLS."""
+    async def test_plain_http_server_is_reported_as_not_speaking_tls(self) -> None:
         server, address = self.server()
         self.upstreams(f"https://{address} verify=false", max_fails=1)
         client = await self.client()
@@ -233,7 +231,7 @@ class SessionTests(SynchronousTestCase):
         except (SSL.WantReadError, SSL.WantWriteError, BlockingIOError):
             return None
 
-    def test_resumption(self) -> None:
+    def test_later_connections_resume_the_session_until_it_expires(self) -> None:
         """Later connections resume the session, with TLS 1.2 and 1.3, until it expires."""
         for newest in (SSL.TLS1_2_VERSION, SSL.TLS1_3_VERSION):
             settings = Settings(GOOD, newest=newest)
@@ -258,7 +256,7 @@ class SessionTests(SynchronousTestCase):
         Path(self.tls.ca_file).write_bytes(CA.pem + OTHER_CA.pem)
         self.assertFalse(self.connect(settings))
 
-    def test_one_context(self) -> None:
+    def test_servers_with_the_same_settings_share_a_context(self) -> None:
         """Servers with the same settings share an OpenSSL context, the largest memory cost."""
         other = Tls("b.example", ca_file=self.tls.ca_file)
         context = self.outgoing.context(self.tls)
@@ -267,12 +265,11 @@ class SessionTests(SynchronousTestCase):
 
 
 class WordTests(SynchronousTestCase):
-    def test_many_names(self) -> None:
-        """A long list of names is truncated."""
+    def test_long_list_of_names_is_truncated(self) -> None:
         text = trust.mismatch([f"{number}.example" for number in range(9)], "b")
         self.assertIn("0.example, 1.example, 2.example, 3.example and 5 more, not for b", text)
 
-    def test_openssl_words(self) -> None:
+    def test_known_openssl_errors_are_explained(self) -> None:
         """Known OpenSSL errors are explained, and unknown ones are passed through."""
         text = f"{trust.OPENSSL}tlsv13 alert certificate required"
         self.assertIn("certFile", trust.explain_error(text))

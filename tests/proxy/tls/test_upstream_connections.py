@@ -31,7 +31,7 @@ class ConnectionTests(OutgoingTestCase):
         await client.until(b"0\r\n\r\n")
         self.assertEqual("", self.reason())
 
-    async def test_a_cut(self) -> None:
+    async def test_body_cut_without_close_notify_is_visibly_truncated(self) -> None:
         """Without close_notify a close-delimited body is truncated, and the client can tell."""
         client, wire = await self.server_and_wire(max_fails=1)
         wire.send(b"HTTP/1.1 200 OK\r\n\r\na part of it")
@@ -103,7 +103,7 @@ class ConnectionTests(OutgoingTestCase):
         await wire.end()
         self.assertEqual(0, self.external.status().upstreams[0].busy)
 
-    async def test_bodies(self) -> None:
+    async def test_bodies_spanning_many_records_arrive_intact(self) -> None:
         """Bodies spanning many records arrive intact in both directions."""
         data = bytes(range(251)) * 20_000
         head = b"POST / HTTP/1.1\r\nHost: site.localhost\r\nContent-Length: %d\r\n\r\n"
@@ -128,7 +128,7 @@ class ConnectionTests(OutgoingTestCase):
         await client.until(b"\r\n\r\n")
         self.assertEqual(size, len(await client.take(size)))
 
-    async def test_a_websocket(self) -> None:
+    async def test_tunnel_carries_data_both_ways_and_closes_cleanly(self) -> None:
         """A tunnel carries data both ways and passes on a clean close."""
         upgrade = b"Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
         asked = b"GET /chat HTTP/1.1\r\nHost: site.localhost\r\n" + upgrade
@@ -156,7 +156,7 @@ class ConnectionTests(OutgoingTestCase):
         await client.end()
         self.assertTrue(client.reset)
 
-    async def test_checks(self) -> None:
+    async def test_health_checks_use_tls_and_report_certificate_problems(self) -> None:
         """Health checks use TLS, with or without a path, and report certificate problems."""
         server, address = self.secure(Settings(GOOD))
         keys: dict[str, Any] = {"health_interval": 1000, "max_fails": 1}
