@@ -32,17 +32,17 @@ class SimulationTests(SynchronousTestCase):
         self.assertGreater(average, 50, "clients hardly got an answer")
         self.assertGreater(sum(result.leaders > 1 for result in results), len(results) // 2)
 
-    def test_histories(self) -> None:
+    def test_guarantees_hold_for_the_first_part_of_the_seeds(self) -> None:
         """No guarantee is violated, and clients get enough answers to prove something."""
         self.check(0)
 
-    def test_second_part(self) -> None:
+    def test_guarantees_hold_for_the_second_part_of_the_seeds(self) -> None:
         self.check(1)
 
-    def test_third_part(self) -> None:
+    def test_guarantees_hold_for_the_third_part_of_the_seeds(self) -> None:
         self.check(2)
 
-    def test_last_part(self) -> None:
+    def test_guarantees_hold_for_the_last_part_of_the_seeds(self) -> None:
         self.check(3)
 
     def test_a_seed_is_a_history(self) -> None:
@@ -54,8 +54,7 @@ class SimulationTests(SynchronousTestCase):
 class CommandTests(SynchronousTestCase):
     """``python -m ood.raft.simulate``."""
 
-    def test_reports(self) -> None:
-        """The command runs the given seeds and prints a summary."""
+    def test_command_runs_the_given_seeds_and_prints_a_summary(self) -> None:
         output = io.StringIO()
         with redirect_stdout(output):
             status = simulate.main(["--seed", "3", "--histories", "2", "--verbose"])

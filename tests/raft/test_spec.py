@@ -100,7 +100,7 @@ def judge(steps: list[tuple[str, str, int | str]]) -> str:
 
 
 class SpecificationTests(SynchronousTestCase):
-    def test_traces(self) -> None:
+    def test_specification_allows_every_simulated_step(self) -> None:
         """The specification allows every step of some simulated histories."""
         for seed in range(1, TRACES + 1):
             steps = actions(seed)

@@ -57,11 +57,11 @@ def _read(text: str) -> list[Call]:
 
 
 class KnownHistoryTests(SynchronousTestCase):
-    def test_good(self) -> None:
+    def test_linearizable_histories_are_accepted(self) -> None:
         for name, text in GOOD.items():
             self.assertTrue(linearizable(_read(text)), name)
 
-    def test_bad(self) -> None:
+    def test_nonlinearizable_histories_are_rejected(self) -> None:
         for name, text in BAD.items():
             self.assertFalse(linearizable(_read(text)), name)
 

@@ -71,7 +71,7 @@ class LostTermTests(SynchronousTestCase):
         script.run("crash a\nstart a\nexpect a term 2" + OTHER_LEADS)
         self.assertEqual(script.monitors.leaders, {2: "a.1", 3: "b.1", 4: "b.1"})
 
-    def test_durable(self) -> None:
+    def test_losing_saved_entries_is_reported(self) -> None:
         """Losing entries that were saved before the crash is reported."""
         script = Script()
         script.run(LEAD_ALONE + "crash a 2")
@@ -82,7 +82,7 @@ class LostTermTests(SynchronousTestCase):
         with self.assertRaisesRegex(ScriptError, "log matching"):
             script.run(LEAD_AGAIN)
 
-    def test_torn(self) -> None:
+    def test_surviving_entries_keep_their_term_in_use(self) -> None:
         """Surviving entries keep their term in use, even if the term itself was lost."""
         script = Script()
         script.run(LEAD_ALONE + "crash a 0 2")

@@ -111,8 +111,7 @@ class StartTests(SynchronousTestCase):
         with self.assertRaises(WrongLogError):
             _node(stored)
 
-    def test_emptied_log(self) -> None:
-        """A member that has voted refuses to start with an empty log."""
+    def test_member_that_has_voted_refuses_to_start_with_an_empty_log(self) -> None:
         with self.assertRaisesRegex(CorruptLogError, "part in term 5, but its log is empty"):
             _node(Stored(HardState(5, "b")))
 
@@ -220,8 +219,7 @@ class ReadyTests(SynchronousTestCase):
 
 
 class RefusalTests(SynchronousTestCase):
-    def test_not_leader(self) -> None:
-        """The error names the leader if it is known."""
+    def test_error_names_the_leader_if_it_is_known(self) -> None:
         node = _node()
         node.step(Heartbeat("b", "a", 2, 1, 1))
         error = self.assertRaises(NotLeaderError, node.propose, b"x")
@@ -237,7 +235,7 @@ class RefusalTests(SynchronousTestCase):
         self.assertEqual(len(_settle(node)), 2)
         node.propose(b"x")
 
-    def test_members(self) -> None:
+    def test_invalid_membership_changes_are_refused(self) -> None:
         """Adding a member twice, removing a stranger and transferring to one are refused."""
         node = _alone()
         self.assertRaises(ChangeError, node.add_member, "a")

@@ -234,7 +234,7 @@ class ConfigurationTests(SynchronousTestCase):
         history.compact(6)
         self.assertEqual(history.at(6).voters, frozenset("ab"))
 
-    def test_unreadable_entry(self) -> None:
+    def test_unreadable_entry_is_a_corrupt_log(self) -> None:
         self.assertRaises(CorruptLogError, configurations.decode, b"\xc1")
 
 

@@ -34,21 +34,18 @@ class BackupTests(SynchronousTestCase):
         new.start(*ids)
         return new
 
-    def test_one_member(self) -> None:
-        """A restored member leads alone, and others can join it."""
+    def test_restored_member_leads_alone_and_others_can_join(self) -> None:
         new = self.heirs(self.old.result(self.nodes[1].backup()), "x")
         self.assertEqual(new.result(new.nodes["x"].command(b"more")), 4)
         new.result(new.node("y", bootstrap=False).start())
         new.result(new.nodes["x"].join("y"))
         new.until(lambda: len(new.nodes["y"].machine.commands) == 4)  # type: ignore[attr-defined]
 
-    def test_several(self) -> None:
-        """Several members can be restored from the same backup."""
+    def test_several_members_can_be_restored_from_the_same_backup(self) -> None:
         new = self.heirs(self.old.result(self.nodes[1].backup()), "x", "y", "z")
         self.assertEqual(new.result(new.nodes["y"].command(b"more")), 4)
 
-    def test_lost_majority(self) -> None:
-        """One member's store is enough to start a new cluster."""
+    def test_store_of_one_member_is_enough_for_a_new_cluster(self) -> None:
         self.old.until(
             lambda: all(len(node.machine.commands) == 3 for node in self.nodes)  # type: ignore[attr-defined]
         )
@@ -89,6 +86,5 @@ class DiskTests(TestCase):
         await salvage(store, found)
         self.assertEqual(found.commands, [b"old", b"new"])
 
-    def test_files(self) -> Deferred[None]:
-        """A restored directory can be started, and salvaged again."""
+    def test_restored_directory_can_be_started_and_salvaged_again(self) -> Deferred[None]:
         return Deferred.fromCoroutine(self._round())

@@ -46,7 +46,7 @@ class ClientTests(SynchronousTestCase):
         work = [Deferred.fromCoroutine(self.client.command(b"%d" % n)) for n in range(50)]
         self.assertEqual(sorted(self.cluster.result(each) for each in work), [*range(1, 51)])
 
-    def test_leader_changes(self) -> None:
+    def test_commands_continue_with_the_next_leader(self) -> None:
         """Commands continue with the next leader, and each is applied once."""
         self.do(self.client.command(b"1"))
         for number in (2, 3):
@@ -58,7 +58,7 @@ class ClientTests(SynchronousTestCase):
                 self.cluster.result(leader.stop())
             self.assertEqual(self.do(self.client.command(b"%d" % number)), number)
 
-    def test_lost_answer(self) -> None:
+    def test_command_whose_answer_is_lost_is_applied_once(self) -> None:
         """A command whose answer is lost is sent again, and applied once."""
         self.do(self.client.command(b"first"))
         leader = self.cluster.leader()
@@ -72,7 +72,7 @@ class ClientTests(SynchronousTestCase):
         self.assertEqual(self.cluster.result(done, 60), 2)
         self.assertEqual(len(leader.machine.commands), 2)  # type: ignore[attr-defined]
 
-    def test_repeated(self) -> None:
+    def test_repeated_command_is_applied_once(self) -> None:
         """A command with an unknown outcome can be repeated, and is applied once."""
         self.do(self.client.command(b"first"))
         leader = self.cluster.leader()
@@ -87,8 +87,7 @@ class ClientTests(SynchronousTestCase):
         self.assertEqual(self.do(again), 2)
         self.assertEqual(leader.machine.commands, [b"first", b"second", b"third"])  # type: ignore[attr-defined]
 
-    def test_nobody(self) -> None:
-        """The error gives the reason of the last attempt."""
+    def test_error_gives_the_reason_of_the_last_attempt(self) -> None:
         client = self.make(["nowhere"])
         with self.assertRaisesRegex(OutcomeUnknownError, "the last one: .*nowhere"):
             self.do(client.command(b"x", timeout=2))
@@ -105,14 +104,14 @@ class ClientTests(SynchronousTestCase):
         self.assertEqual(self.cluster.result(new.command(b"2")), 2)
         self.assertEqual(self.do(self.client.query(b"")), 2)
 
-    def test_paused_member(self) -> None:
+    def test_member_that_never_answers_delays_nothing(self) -> None:
         """A member that accepts connections but never answers delays nothing."""
         deaf = MemoryTransport(self.cluster.clock, self.cluster.network)
         self.cluster.result(deaf.listen("deaf", lambda connection: connection.listen(silence)))
         client = self.make(["deaf", "a"])
         self.assertEqual(self.do(client.command(b"x"), 1), 1)
 
-    def test_paused_leader(self) -> None:
+    def test_client_leaves_a_silent_leader_after_an_election(self) -> None:
         """The client leaves a silent leader soon after another one was elected."""
         self.do(self.client.command(b"1"))
         leader = self.cluster.leader()
@@ -121,8 +120,7 @@ class ClientTests(SynchronousTestCase):
         self.cluster.network.cut |= {(leader.id, ""), ("", leader.id)}
         self.assertEqual(self.do(self.client.command(b"2"), 2.5), 2)
 
-    def test_refused(self) -> None:
-        """Exceptions of the state machine are reported with their type."""
+    def test_state_machine_exceptions_are_reported_with_their_type(self) -> None:
         machines = [node.machine for node in self.nodes]
         for machine in machines:
             self.patch(machine, "apply", lambda _: {}["x"])
@@ -132,7 +130,7 @@ class ClientTests(SynchronousTestCase):
         with self.assertRaisesRegex(RemoteError, "KeyError: 'y'"):
             self.do(self.client.query(b"1"))
 
-    def test_close(self) -> None:
+    def test_closing_ends_pending_commands(self) -> None:
         """Closing ends pending commands, and no connection is made afterwards."""
         self.do(self.client.command(b"1"))
         for client in (self.client, self.make(["a"])):
@@ -142,7 +140,7 @@ class ClientTests(SynchronousTestCase):
             with self.assertRaisesRegex(OutcomeUnknownError, "the client was closed"):
                 self.cluster.result(done, 1)
 
-    def test_expired_session(self) -> None:
+    def test_expired_session_fails_one_command_and_is_replaced(self) -> None:
         """When the session has expired, one command fails, and the next opens a new session."""
         self.do(self.client.command(b"1"))
         leader = self.cluster.leader()
@@ -152,7 +150,7 @@ class ClientTests(SynchronousTestCase):
             self.do(self.client.command(b"2"))
         self.assertEqual(self.do(self.client.command(b"2")), 2)
 
-    def test_another_cluster(self) -> None:
+    def test_client_of_another_cluster_is_refused_at_once(self) -> None:
         """A client of another cluster is refused at once, not after its timeout."""
         stranger = self.make(["a"], "another cluster")
         with self.assertRaises(RemoteError) as caught:

@@ -81,7 +81,7 @@ class DiskTests(SynchronousTestCase):
         self.assertEqual(self.cluster.result(done), 1)
         self.assertEqual(self.leader.stats().status.term, term)
 
-    def test_slow_minority(self) -> None:
+    def test_slow_disk_delays_only_its_own_node(self) -> None:
         """A single slow disk delays only its own node, even if that is the leader."""
         self.disks[self.leader.id].seconds = 5.0
         index = self.leader.stats().status.last_index + 1
@@ -91,7 +91,7 @@ class DiskTests(SynchronousTestCase):
             self.assertEqual(node.stats().status.applied >= index, node is not self.leader)
         self.assertEqual(self.cluster.result(done), 1)
 
-    def test_broken(self) -> None:
+    def test_failed_save_stops_only_that_node(self) -> None:
         """A failed save stops the node without a retry; the others continue."""
         disk = self.disks[self.leader.id]
         seen: list[object] = []
@@ -171,8 +171,7 @@ class GatheringTests(SynchronousTestCase):
         while self.jobs:
             self.do_one()
 
-    def test_one_sync(self) -> None:
-        """A hundred appends during a write cost one more sync."""
+    def test_appends_during_a_write_cost_one_more_sync(self) -> None:
         first = self.log.append([entry(1, 1)])
         self.do_one()
         second = self.log.append([entry(2, 1)])

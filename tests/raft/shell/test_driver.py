@@ -173,7 +173,7 @@ class OutboxTests(SynchronousTestCase):
         self.sent: list[Message] = []
         self.outbox = Outbox(self.clock, self.sent.extend)
 
-    def test_held(self) -> None:
+    def test_only_the_newest_delayed_message_is_sent(self) -> None:
         """Of several delayed messages, only the newest is sent."""
         old, new = (Heartbeat("a", "b", 1, commit) for commit in (3, 4))
         other = Heartbeat("a", "c", 1, 4)
@@ -183,7 +183,7 @@ class OutboxTests(SynchronousTestCase):
         self.clock.advance(COMMIT_DELAY_SECONDS)
         self.assertEqual(self.sent, [new, other])
 
-    def test_overtaken(self) -> None:
+    def test_delayed_message_is_dropped_when_entries_overtake_it(self) -> None:
         """A delayed message is dropped when entries carry the same commit index."""
         entries = Append("a", "b", 1, 4, 1, 4)
         self.outbox.send([Heartbeat("a", "b", 1, 4)])
@@ -197,7 +197,7 @@ class OutboxTests(SynchronousTestCase):
         self.outbox.send([beat])
         self.assertEqual(self.sent, [beat])
 
-    def test_stop(self) -> None:
+    def test_stopping_drops_delayed_messages(self) -> None:
         self.outbox.send([Heartbeat("a", "b", 1, 4)])
         self.outbox.stop()
         self.clock.advance(1)
@@ -208,7 +208,7 @@ class OutboxTests(SynchronousTestCase):
 class AddressTests(SynchronousTestCase):
     """Members' addresses are replicated."""
 
-    def test_snapshot(self) -> None:
+    def test_snapshots_contain_the_addresses(self) -> None:
         """Snapshots contain the addresses alongside the user's state."""
         first, second = AddressedMachine(ListMachine()), AddressedMachine(ListMachine())
         first.apply(address_command({"a": "host:1", "b": "host:2"}))
@@ -229,8 +229,7 @@ class LinkTests(SynchronousTestCase):
         cluster.pass_time(0.1)
         self.assertIsNone(cluster.result(node.stop(), 1))
 
-    def test_wrong_member(self) -> None:
-        """A connection that reaches an unexpected member is refused."""
+    def test_connection_to_an_unexpected_member_is_refused(self) -> None:
         cluster = MemoryCluster()
         self.addCleanup(cluster.stop)
         node = cluster.node("a", peers={"b": "c"})

@@ -38,7 +38,7 @@ class ClusterCase(SynchronousTestCase):
 
 
 class RemovedTests(ClusterCase):
-    def test_removed(self) -> None:
+    def test_removed_member_is_notified_once_and_disconnected(self) -> None:
         """A removed member is notified once, and all its connections are closed."""
         gone = self.follower()
         seen: list[object] = []
@@ -52,8 +52,7 @@ class RemovedTests(ClusterCase):
             if node is not gone:
                 self.assertNotIn(gone.id, node.links.connected())
 
-    def test_down_meanwhile(self) -> None:
-        """A member that was removed while it was down is notified when it returns."""
+    def test_member_removed_while_down_is_notified_when_it_returns(self) -> None:
         gone, leader = self.follower(), self.leader()
         self.cluster.result(gone.stop())
         self.cluster.result(leader.leave(gone.id))
@@ -63,7 +62,7 @@ class RemovedTests(ClusterCase):
         self.cluster.result(back.start())
         self.cluster.until(lambda: seen)
 
-    def test_needed(self) -> None:
+    def test_member_that_the_majority_depends_on_cannot_be_removed(self) -> None:
         """A member that the majority depends on can't be removed; a down member can."""
         leader = self.leader()
         down, up = (node for node in self.nodes.values() if node is not leader)
@@ -98,8 +97,7 @@ class LearnerTests(ClusterCase):
         self.cluster.pass_time(5)
         self.assertEqual(self.leader().driver.committed_configuration.voters, set("abc"))
 
-    def test_promoted(self) -> None:
-        """Joining a learner again as a voter promotes it."""
+    def test_joining_a_learner_again_as_a_voter_promotes_it(self) -> None:
         leader = self.leader()
         self.cluster.result(self.cluster.node("d", bootstrap=False).start())
         self.cluster.result(leader.join("d", voter=False))
@@ -110,8 +108,7 @@ class LearnerTests(ClusterCase):
 class PreferredTests(ClusterCase):
     settings = Settings(core=Options(preferred_leader="b"))
 
-    def test_preferred(self) -> None:
-        """The preferred leader takes over again after it was cut off."""
+    def test_preferred_leader_takes_over_again_after_it_was_cut_off(self) -> None:
         self.cluster.until(lambda: self.leader().id == "b")
         self.cluster.isolate("b")
         others = [self.nodes["a"], self.nodes["c"]]
@@ -165,8 +162,7 @@ class RepeatingTransport(MemoryTransport):
 class RepetitionTests(SynchronousTestCase):
     """Transports may deliver a call more than once."""
 
-    def test_forwarded_command(self) -> None:
-        """A forwarded command without a session is still applied once."""
+    def test_forwarded_command_without_a_session_is_applied_once(self) -> None:
         cluster = MemoryCluster()
         self.addCleanup(cluster.stop)
         for id in "abc":

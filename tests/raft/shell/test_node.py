@@ -28,7 +28,7 @@ from ood.testing.raft_cluster import ListMachine, MemoryCluster
 class AloneTests(SynchronousTestCase):
     """Nodes without peers."""
 
-    def test_defaults(self) -> None:
+    def test_node_without_arguments_leads_and_applies_commands(self) -> None:
         """A node without arguments generates an id, leads, and applies commands."""
         clock = Clock()
         node = Node(clock=clock, random=Random(1))
@@ -44,12 +44,11 @@ class AloneTests(SynchronousTestCase):
         self.successResultOf(node.stop())
         self.assertEqual(clock.getDelayedCalls(), [])
 
-    def test_uuid(self) -> None:
-        """Ids come from the function given as ``uuid``."""
+    def test_ids_come_from_the_given_function(self) -> None:
         names = iter(("first", "second"))
         self.assertEqual(Node(uuid=lambda: next(names), clock=Clock()).id, "first")
 
-    def test_callbacks(self) -> None:
+    def test_callbacks_get_the_error_or_the_result(self) -> None:
         clock = Clock()
         node = Node(clock=clock)
         calls: list[tuple[object, object]] = []
@@ -83,8 +82,7 @@ class AloneTests(SynchronousTestCase):
             "['ood.common', 'ood.common.background', 'ood.common.clock', 'ood.errors']",
         )
 
-    def test_not_started(self) -> None:
-        """Calls before the start are refused with the reason."""
+    def test_calls_before_the_start_are_refused(self) -> None:
         node = Node(clock=Clock())
         self.failureResultOf(node.read(), StoppedError)
 
@@ -124,14 +122,13 @@ class StartTests(SynchronousTestCase):
         self.successResultOf(other.listen("a", lambda _: None))
         self.assertEqual((self.store.closed, self.clock.getDelayedCalls()), (True, []))
 
-    def test_failed(self) -> None:
+    def test_store_of_another_node_fails_the_start(self) -> None:
         starting = self.node.start()
         self.store.loaded.callback(PersistentState(identity=Identity("test", "b")))
         self.assertIn("belongs to node b", str(self.failureResultOf(starting, RaftError).value))
         self.assert_free()
 
-    def test_stopped_meanwhile(self) -> None:
-        """A node stopped during its start doesn't finish it."""
+    def test_node_stopped_during_its_start_does_not_finish_it(self) -> None:
         starting, stopping = self.node.start(), self.node.stop()
         self.assertNoResult(stopping)
         self.store.loaded.callback(PersistentState())
@@ -139,7 +136,7 @@ class StartTests(SynchronousTestCase):
         self.successResultOf(stopping)
         self.assert_free()
 
-    def test_no_address(self) -> None:
+    def test_transport_without_a_usable_address_is_reported_at_once(self) -> None:
         """A transport whose ``listen`` returns no usable address is reported at once."""
         self.patch(self.transport, "listen", lambda *_: succeed(object()))
         starting = self.node.start()
@@ -208,7 +205,7 @@ class CommandTests(ClusterCase):
         self.cluster.result(again.start())
         self.assertEqual(self.cluster.result(again.command(b"2")), 2)
 
-    def test_refused(self) -> None:
+    def test_state_machine_exception_fails_the_command_but_stops_no_node(self) -> None:
         """An exception in the state machine fails the command and its retry, but stops no node."""
 
         class Numbers(ListMachine):
@@ -230,7 +227,7 @@ class CommandTests(ClusterCase):
         self.assertEqual(self.cluster.result(nodes[0].command(b"5")), 1)
         self.assertEqual([node.stopped for node in nodes], ["", ""])
 
-    def test_no_snapshot(self) -> None:
+    def test_failing_snapshots_and_results_do_not_stop_the_node(self) -> None:
         """Failing snapshots and unencodable results do not stop the node."""
 
         class Odd(ListMachine):
@@ -271,7 +268,7 @@ class CommandTests(ClusterCase):
         self.assertEqual([self.cluster.result(d) for d in done], list(range(1, 501)))
         self.assertLess(leader.stats().saves - before, 5)
 
-    def test_without_forwarding(self) -> None:
+    def test_follower_names_the_leader_without_forwarding(self) -> None:
         """With ``forward=False``, a follower raises an error with the leader's address."""
         nodes = self.cluster.start("a", "b", "c")
         leader = self.cluster.leader()
@@ -281,7 +278,7 @@ class CommandTests(ClusterCase):
             self.cluster.result(follower.command(b"x", forward=False))
         self.assertEqual((caught.exception.leader, caught.exception.address), (leader.id,) * 2)
 
-    def test_no_majority(self) -> None:
+    def test_outcome_is_unknown_without_a_majority(self) -> None:
         """Without a majority, the command's outcome is unknown."""
         self.cluster.start("a", "b", "c")
         leader = self.cluster.leader()
@@ -305,8 +302,7 @@ class CommandTests(ClusterCase):
         self.assertEqual(self.cluster.result(done), 2)
         self.assert_same_state(2)
 
-    def test_session(self) -> None:
-        """A repeated command is applied once, and gets the same result."""
+    def test_repeated_command_is_applied_once_with_the_same_result(self) -> None:
         nodes = self.cluster.start("a", "b", "c")
         self.cluster.result(nodes[0].command(b"", "s", 0))
         first = self.cluster.result(nodes[0].command(b"x", "s", 1))
@@ -327,18 +323,17 @@ class CommandTests(ClusterCase):
         self.cluster.heal()
         self.assert_same_state(2)
 
-    def test_unknown_session(self) -> None:
+    def test_command_in_an_unknown_session_is_refused(self) -> None:
         self.cluster.start("a")
         with self.assertRaises(SessionError):
             self.cluster.result(self.cluster.nodes["a"].command(b"x", "s", 1))
 
-    def test_too_big(self) -> None:
-        """A command that is too large for a frame is refused at once."""
+    def test_command_too_large_for_a_frame_is_refused_at_once(self) -> None:
         node = self.cluster.start("a")[0]
         failure = self.failureResultOf(node.command(bytes(9 << 20)), RaftError)
         self.assertIn("9437184 bytes", str(failure.value))
 
-    def test_failover(self) -> None:
+    def test_failover_loses_nothing_acknowledged(self) -> None:
         """After the leader's loss, another one continues without losing anything acknowledged."""
         self.cluster.start("a", "b", "c")
         leader = self.cluster.leader()
@@ -375,7 +370,7 @@ class ReadTests(ClusterCase):
 
 
 class MembershipTests(ClusterCase):
-    def test_join(self) -> None:
+    def test_joined_members_catch_up_and_vote(self) -> None:
         """A cluster grows to five members, which catch up and vote."""
         first = self.cluster.start("a")[0]
         for number in range(20):
@@ -389,8 +384,7 @@ class MembershipTests(ClusterCase):
         self.cluster.until(lambda: self.cluster.leader() is not None)
         self.assertEqual(self.cluster.result(self.cluster.nodes["e"].command(b"x")), 21)
 
-    def test_joined_log(self) -> None:
-        """A member that joined by a snapshot stores the origin of its log."""
+    def test_member_joined_by_a_snapshot_stores_the_origin_of_its_log(self) -> None:
         first = self.cluster.node("a", settings=Settings(policy=Policy(keep_entries=0)))
         self.cluster.result(first.start())
         self.cluster.result(first.command(b"x"))
@@ -420,8 +414,7 @@ class MembershipTests(ClusterCase):
             self.cluster.result(first.join("b"))
         self.assertIn("bootstrap=False", str(caught.exception))
 
-    def test_lost_disk(self) -> None:
-        """A member that lost its disk can't rejoin before it was removed."""
+    def test_member_that_lost_its_disk_cannot_rejoin_until_removed(self) -> None:
         nodes = self.cluster.start("a", "b", "c")
         self.cluster.result(nodes[0].command(b"x"))
         self.cluster.pass_time(1)
@@ -451,7 +444,7 @@ class MembershipTests(ClusterCase):
         self.cluster.until(lambda: told)
         self.assertIn(f"remove it with leave('{lost.id}')", told[0])
 
-    def test_lost_majority(self) -> None:
+    def test_empty_members_do_not_overwrite_the_surviving_log(self) -> None:
         """Members that restart with empty disks don't overwrite the surviving member's log."""
         for pause in (0, 3):  # they meet the survivor at once, or after founding a new cluster
             self.cluster.start("a", "b", "c")
@@ -472,8 +465,7 @@ class MembershipTests(ClusterCase):
             self.cluster.stop()
             self.cluster.stores.clear()
 
-    def test_moved(self) -> None:
-        """A member that returns at another address is found again."""
+    def test_member_that_returns_at_another_address_is_found_again(self) -> None:
         nodes = self.cluster.start("a", "b", "c")
         self.cluster.result(nodes[2].stop())
         self.cluster.result(
@@ -493,8 +485,7 @@ class MembershipTests(ClusterCase):
             lambda here, there: connect(here, routes.get(there, there)),
         )
 
-    def test_advertised(self) -> None:
-        """New members connect to the advertised address."""
+    def test_new_members_connect_to_the_advertised_address(self) -> None:
         first = self.cluster.node("a", address="0.0.0.0:7000", advertise="outside")
         self.cluster.result(first.start())
         self.forward("outside")
@@ -503,7 +494,7 @@ class MembershipTests(ClusterCase):
             self.cluster.result(first.join(id))
         self.assertEqual(self.cluster.nodes["c"].address_of("a"), "outside")
 
-    def test_listening_everywhere(self) -> None:
+    def test_wildcard_listener_is_reached_at_the_address_in_peers(self) -> None:
         """A member that announces 0.0.0.0 is reached at the address in ``peers``."""
         first = self.cluster.node("a", address="0.0.0.0:7000", peers={"b": "b"})
         self.cluster.result(first.start())
@@ -515,15 +506,14 @@ class MembershipTests(ClusterCase):
         self.assertEqual(other.address_of("a"), "outside")
         self.assertEqual(self.cluster.result(other.command(b"x")), 1)
 
-    def test_stop_twice(self) -> None:
-        """Stopping again or before the start does nothing."""
+    def test_stopping_again_or_before_the_start_does_nothing(self) -> None:
         node = self.cluster.start("a")[0]
         first, second = node.stop(), node.stop()
         self.successResultOf(first)
         self.successResultOf(second)
         self.successResultOf(self.cluster.node("b").stop())
 
-    def test_leave(self) -> None:
+    def test_member_can_leave_even_if_it_leads(self) -> None:
         """A member can leave, even if it leads, and the others continue."""
         nodes = self.cluster.start("a", "b", "c", "d")
         leader = self.cluster.leader()
@@ -535,7 +525,7 @@ class MembershipTests(ClusterCase):
         self.assertEqual(self.cluster.result(rest[0].command(b"x")), 1)
         self.cluster.until(lambda: all(leader.id not in node.peers for node in rest))
 
-    def test_transfer(self) -> None:
+    def test_leadership_is_transferred_to_the_named_member(self) -> None:
         self.cluster.start("a", "b", "c")
         leader = self.cluster.leader()
         assert leader is not None
@@ -546,7 +536,7 @@ class MembershipTests(ClusterCase):
 class WatchingTests(ClusterCase):
     settings = Settings(policy=Policy(snapshot_entries=50, keep_entries=5))
 
-    def test_events(self) -> None:
+    def test_watchers_get_all_events_and_their_exceptions_are_logged(self) -> None:
         """Watchers get all kinds of events, and their exceptions are only logged."""
         seen: list[object] = []
         node = self.cluster.node("a")
@@ -566,7 +556,7 @@ class WatchingTests(ClusterCase):
         self.assertIn(RoleChanged(Role.LEADER, 2), seen)
         self.assertGreater(len(self.flushLoggedErrors(ZeroDivisionError)), 3)
 
-    def test_stats(self) -> None:
+    def test_statistics_match_what_was_done(self) -> None:
         """The statistics match what was done, also as Prometheus metrics."""
         node = self.cluster.start("a")[0]
         for _ in range(7):
@@ -595,7 +585,7 @@ class WatchingTests(ClusterCase):
         self.assert_same_state(130)
         self.assertTrue([e for e in seen if isinstance(e, SnapshotSaved) and e.received])
 
-    def test_restart(self) -> None:
+    def test_restarted_nodes_restore_their_snapshot_and_log(self) -> None:
         """Restarted nodes restore their snapshot and the log after it."""
         self.cluster.start("a", "b", "c")
         for number in range(120):
@@ -612,7 +602,7 @@ class LeaseTests(ClusterCase):
 
     settings = Settings(core=Options(lease_reads=True))
 
-    def test_read(self) -> None:
+    def test_read_under_a_lease_sends_no_messages(self) -> None:
         self.cluster.start("a", "b", "c")
         leader = self.cluster.leader()
         assert leader is not None

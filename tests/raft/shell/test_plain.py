@@ -87,7 +87,7 @@ class PlainTests(SynchronousTestCase):
         self.assertLessEqual(max(sizes), WHOLE_ENTRIES_MAX + 2)
         self.successResultOf(node.stop())
 
-    def test_cluster(self) -> None:
+    def test_members_elect_commit_and_read_over_plain_connections(self) -> None:
         """Three members elect, commit and read over plain connections."""
         clock, places = Clock(), {}  # type: ignore[var-annotated]
         nodes = [

@@ -93,8 +93,7 @@ class Story:
 
 
 class PowerTests(SynchronousTestCase):
-    def test_histories(self) -> None:
-        """Repeated power failures lose no acknowledged command."""
+    def test_power_failures_lose_no_acknowledged_command(self) -> None:
         for seed in range(HISTORIES):
             self.play(seed)
         self.flushLoggedErrors()

@@ -53,8 +53,9 @@ FRAMES = st.lists(
 
 class FramingTests(SynchronousTestCase):
     @given(FRAMES, st.lists(st.integers(1, 200), min_size=1))
-    def test_any_cut(self, frames: list[Frame], cuts: list[int]) -> None:
-        """Frames are decoded however the stream is divided."""
+    def test_frames_are_decoded_however_the_stream_is_divided(
+        self, frames: list[Frame], cuts: list[int]
+    ) -> None:
         stream = b"".join(encode_frame(frame) for frame in frames)
         reader, found, place, turn = FrameReader(), [], 0, 0
         while place < len(stream):
@@ -64,13 +65,12 @@ class FramingTests(SynchronousTestCase):
         self.assertEqual(found, frames)
 
     @given(st.binary(min_size=4, max_size=200))
-    def test_garbage(self, data: bytes) -> None:
+    def test_invalid_data_raises_frame_error_or_waits_for_more(self, data: bytes) -> None:
         """Invalid data raises FrameError or waits for more, nothing else."""
         with contextlib.suppress(FrameError):
             list(FrameReader().feed(data))
 
-    def test_too_long(self) -> None:
-        """A frame above the limit is refused before it is read."""
+    def test_frame_above_the_limit_is_refused_before_it_is_read(self) -> None:
         with self.assertRaises(FrameError) as caught:
             list(FrameReader().feed(b"GET / HTTP/1.1\r\n"))
         self.assertIn("a program other than ood.raft", str(caught.exception))
@@ -83,7 +83,7 @@ class CallsTests(SynchronousTestCase):
             with self.assertRaises(FrameError):
                 Calls(lambda _: True).receive(frame)
 
-    def test_full(self) -> None:
+    def test_full_queue_refuses_calls_and_drops_messages(self) -> None:
         """When the queue is full, calls are refused and messages dropped."""
         calls = Calls(lambda _: False)
         self.failureResultOf(calls.invoke("a", b""), BusyError)
@@ -96,7 +96,7 @@ class HandshakeTests(SynchronousTestCase):
             check_hello(hello, "cluster", names, expected)
         return str(caught.exception)
 
-    def test_reasons(self) -> None:
+    def test_wrong_version_cluster_certificate_or_id_is_refused(self) -> None:
         """A wrong version, cluster, certificate or id is refused with its reason."""
         good = Hello(PROTOCOL_VERSION, "cluster", "a")
         check_hello(good, "cluster", frozenset({"a"}), "a")
@@ -106,7 +106,7 @@ class HandshakeTests(SynchronousTestCase):
         self.assertIn("names nobody", self.refused(good, frozenset()))
         self.assertIn("at the address of b", self.refused(good, None, "b"))
 
-    def test_address(self) -> None:
+    def test_address_needs_a_host_and_a_valid_port(self) -> None:
         self.assertEqual(split_address("[::1]:80"), ("::1", 80))
         for bad in ("host", ":1", "host:", "host:99999", "host:x"):
             with self.assertRaises(RaftError):
@@ -174,20 +174,17 @@ class InboundTests(SynchronousTestCase):
         self.assertIn("another member's name", str(error))
         self.assertNotEqual(self.node.stats().status.term, 9)
 
-    def test_unknown_call(self) -> None:
-        """An unknown call is refused, and the connection stays open."""
+    def test_unknown_call_is_refused_and_the_connection_stays_open(self) -> None:
         self.greeted()
         self.failureResultOf(self.answer("dance", b""), RemoteError)
         self.greeted()
 
-    def test_damaged_arguments(self) -> None:
-        """Invalid arguments close the connection."""
+    def test_invalid_arguments_close_the_connection(self) -> None:
         self.greeted()
         self.failureResultOf(self.answer(COMMAND, b"\xc1"), RemoteError)
         self.failureResultOf(self.answer("leader", b""), Exception)
 
-    def test_silence(self) -> None:
-        """A connection without a handshake is closed after a while."""
+    def test_connection_without_a_handshake_is_closed_after_a_while(self) -> None:
         gone: list[bool] = []
         self.connection.on_close(lambda: gone.append(True))
         self.clock.pump([0.5] * 12)
@@ -195,8 +192,7 @@ class InboundTests(SynchronousTestCase):
 
 
 class ReconnectTests(SynchronousTestCase):
-    def test_back_off(self) -> None:
-        """A link retries forever, with growing intervals."""
+    def test_link_retries_forever_with_growing_intervals(self) -> None:
         clock, tries = Clock(), []
 
         class Nobody:
@@ -227,7 +223,7 @@ class SocketTests(TestCase):
     def accepted(self, connection: Any) -> None:
         connection.listen(lambda type, body, reply: reply(None, body))
 
-    async def test_bad_frame(self) -> None:
+    async def test_only_the_peer_that_sends_a_bad_frame_is_disconnected(self) -> None:
         """A peer that sends an oversized or undecodable frame is disconnected; others aren't."""
         address = await self.listening(TcpTransport(reactor, plaintext=True))
         good = TcpTransport(reactor, plaintext=True)
@@ -246,7 +242,7 @@ class SocketTests(TestCase):
             self.assertEqual(await deferToThread(talk, data), b"")
         self.assertEqual(await connection.invoke("a", b"still here"), b"still here")
 
-    async def test_slow_reader(self) -> None:
+    async def test_queue_for_a_peer_that_does_not_read_is_limited(self) -> None:
         """The queue for a peer that doesn't read is limited, and further messages are dropped."""
         transport = TcpTransport(reactor, plaintext=True)
         self.addCleanup(transport.stop)
@@ -262,7 +258,7 @@ class SocketTests(TestCase):
         self.assertGreater(sent, 60)
         self.assertLess(sent, 100)
 
-    async def test_silent_peer(self) -> None:
+    async def test_sockets_have_the_options_that_drop_a_silent_peer(self) -> None:
         """Sockets have the options that drop a silent peer, with and without TLS."""
         files = make_certificates(self.mktemp(), ["a"])
         for options in ({"plaintext": True}, {"tls": TlsOptions(*files["a"])}):
@@ -272,8 +268,7 @@ class SocketTests(TestCase):
                 found = connection.transport.socket.getsockopt(socket.IPPROTO_TCP, option)
                 self.assertEqual(found, value)
 
-    async def test_foreign_authority(self) -> None:
-        """Certificates from another authority are refused."""
+    async def test_certificates_from_another_authority_are_refused(self) -> None:
         ours = make_certificates(self.mktemp(), ["a"])
         theirs = make_certificates(self.mktemp(), ["b"])
         address = await self.listening(TcpTransport(reactor, TlsOptions(*ours["a"])))
@@ -307,7 +302,7 @@ class SocketTests(TestCase):
 
 
 class FrameKinds(SynchronousTestCase):
-    def test_bytes(self) -> None:
+    def test_encoding_of_a_call_is_stable(self) -> None:
         """The encoding of a call doesn't change by accident."""
         body = b"\x94\x01\x07\xa1t\xc4\x02hi"
         self.assertEqual((SEND, CALL), (0, 1))

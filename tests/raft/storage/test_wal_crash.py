@@ -145,7 +145,7 @@ class CrashTests(SynchronousTestCase):
         Story().run(wal_on(files))
         return files.steps
 
-    def test_every_step(self) -> None:
+    def test_completed_writes_survive_a_power_failure_at_any_step(self) -> None:
         """After a power failure at any step, every completed write is recovered."""
         steps = self.steps()
         self.assertGreater(len(steps), 60)
@@ -222,7 +222,7 @@ class CrashTests(SynchronousTestCase):
             wal.write(WHO, HardState(9, None), None, [entry(99, 9)])
         self.assertEqual(len(files.steps), before, where)
 
-    def test_real_directory(self) -> None:
+    def test_in_memory_files_match_a_real_directory(self) -> None:
         """The in-memory files end up with the same content as a real directory."""
         path = tempfile.mkdtemp(dir=self.mktemp_root())
         story = Story()

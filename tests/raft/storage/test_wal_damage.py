@@ -65,7 +65,7 @@ class DamageTests(SynchronousTestCase):
         self.assertIn(f"{FIRST} at byte {HEADER_BYTES + 32}", caught.exception.message)
         self.assertIn("join it again under a new id", caught.exception.hint)
 
-    def test_shortened(self) -> None:
+    def test_shortened_segment_is_refused(self) -> None:
         """Crashes leave segments at their full size, so a shorter one is refused."""
         names = self.directory(size=700)
         data = names[FIRST][: self.end_of_log(names[FIRST])]
@@ -112,7 +112,7 @@ class DamageTests(SynchronousTestCase):
         foreign = {**names, logs[1]: self.directory()[FIRST]}
         self.assert_refused(MemoryFiles(foreign), "foreign")
 
-    def test_snapshot(self) -> None:
+    def test_damaged_or_missing_snapshot_is_refused(self) -> None:
         """A snapshot that is damaged, or missing while the log needs it, is refused."""
         files = MemoryFiles()
         wal = wal_on(files)
@@ -127,7 +127,7 @@ class DamageTests(SynchronousTestCase):
         del names[name]
         self.assert_refused(MemoryFiles(names), "missing")
 
-    def test_meta(self) -> None:
+    def test_one_damaged_copy_of_term_and_vote_is_tolerated(self) -> None:
         """One damaged copy of term and vote is tolerated, two are not."""
         names = self.directory()
         for name in ("meta-a", "meta-b"):
@@ -167,8 +167,7 @@ class DamageTests(SynchronousTestCase):
 
 
 class DirectoryTests(SynchronousTestCase):
-    def test_locked(self) -> None:
-        """A directory in use is refused by name."""
+    def test_directory_in_use_is_refused_by_name(self) -> None:
         path = self.mktemp()
         first = OsFiles(path)
         with self.assertRaises(StorageError) as caught:
@@ -177,8 +176,7 @@ class DirectoryTests(SynchronousTestCase):
         first.close()
         OsFiles(path).close()
 
-    def test_made_durably(self) -> None:
-        """A new directory is synced to its parents."""
+    def test_new_directory_is_synced_to_its_parents(self) -> None:
         path = os.path.abspath(os.path.join(self.mktemp(), "b", "c"))
         synced: list[str] = []
         real = os.fsync
