@@ -50,10 +50,10 @@ class StoreTests:
         directory = self.home / "versions"
         return [path.read_text() for path in directory.iterdir()] if directory.exists() else []
 
-    async def test_interface(self):
+    async def test_store_interface_is_provided(self):
         verifyObject(IStore, self.store)
 
-    async def test_update(self):
+    async def test_completed_update_is_applied_saved_and_announced(self):
         """When an update completes, it is applied, saved and announced to subscribers."""
         told = []
         self.store.subscribe(told.append)
@@ -65,9 +65,7 @@ class StoreTests:
         await self.store.update(lambda document: document.without_app("x"))
         self.assertEqual(dict(self.in_file().apps), {})
 
-    async def test_at_once(self):
-        """Concurrent updates are serialized."""
-
+    async def test_concurrent_updates_are_serialized(self):
         def next_port(document):
             port = 3000 + len(document.apps)
             return document.with_app(f"app{port}", App(cwd="/srv", port=port))
@@ -86,13 +84,13 @@ class StoreTests:
         await self.store.update(with_email("a@a.example"))
         self.assertEqual((self.versions(), told), (before, []))
 
-    async def test_refused_change(self):
+    async def test_exception_from_a_change_leaves_the_store_usable(self):
         """An exception from the change reaches the caller, and the store stays usable."""
         await self.assertFailure(self.store.update(refuse), InvalidError)
         await self.store.update(with_email("a@a.example"))
         self.assertEqual(self.in_file().settings.acme_email, "a@a.example")
 
-    async def test_failing_subscriber(self):
+    async def test_failing_subscriber_affects_nobody_else(self):
         """A failing subscriber is logged and doesn't affect the update or other subscribers."""
         told = []
 
@@ -151,8 +149,7 @@ class StoreTests:
         await self.store.update(unchanged)
         self.assertEqual(self.store.document.settings.acme_email, "b@a.example")
 
-    async def test_next_start(self):
-        """Changes persist when the store is reopened."""
+    async def test_changes_persist_when_the_store_is_reopened(self):
         after = await self.store.update(with_settings(acme_email="a@a.example", http_port=8081))
         await self.close()
         self.store = await self.open()

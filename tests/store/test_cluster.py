@@ -100,7 +100,7 @@ class TwoMachines(TestCase):
         self.assertEqual([one.settings.acme_email for one in told], [None, "a@a.example"])
         self.assertIs(told[0].apps["x"], told[1].apps["x"])  # unchanged apps keep their identity
 
-    async def test_at_once(self):
+    async def test_concurrent_updates_from_both_machines_are_all_applied(self):
         """Concurrent updates from both machines are all applied, each on top of the others."""
 
         stores = [self.one, self.two] * 20
@@ -123,7 +123,7 @@ class TwoMachines(TestCase):
         self.assertEqual(self.one.document.apps, after)
         await until(lambda: self.in_file("two").apps == after)
 
-    async def test_faulty_edit(self):
+    async def test_invalid_file_is_not_overwritten_and_blocks_no_updates(self):
         """An invalid file is not overwritten and doesn't block the other machine's updates."""
         path = self.home("two") / "config.json"
         path.write_text("{")
@@ -135,7 +135,7 @@ class TwoMachines(TestCase):
         await self.two.update(unchanged)
         self.assertEqual((self.in_file("two"), self.two.unsaved), (self.one.document, False))
 
-    async def test_full_disk(self):
+    async def test_changes_apply_on_a_full_disk_and_are_saved_later(self):
         """Committed changes apply on a full disk and are saved once there is space."""
         self.disk.full = True
         await self.one.update(with_app("y"))
@@ -151,8 +151,7 @@ class TwoMachines(TestCase):
         await self.assertFailure(self.two.update(with_settings(http_port=8081)), StoreError)
         self.assertIsNone(self.two.document.settings.http_port)
 
-    async def test_away(self):
-        """A machine that was offline catches up without reverting anything."""
+    async def test_offline_machine_catches_up_without_reverting_anything(self):
         await self.etcds.stop_values("two")
         await self.one.update(with_app("x", instances=4))
         await self.one.update(with_app("y"))
@@ -190,7 +189,7 @@ class TwoMachines(TestCase):
         self.assertEqual({*self.two.document.apps}, {"x", "y", "new"})
         self.assertEqual((self.in_file("two"), self.two.unsaved), (self.two.document, False))
 
-    async def test_no_majority(self):
+    async def test_only_local_settings_can_change_without_a_majority(self):
         """Without a majority, shared changes fail with the reason and local settings still work."""
         await self.etcds.members["etcd"].process.stopService()
         began = clock.seconds()
@@ -219,7 +218,7 @@ class TwoMachines(TestCase):
         await until(lambda: "y" in self.two.document.apps)
         self.assertEqual(self.two.document.settings.http_port, 8081)
 
-    async def test_lost_answer(self):
+    async def test_update_is_applied_exactly_once_if_the_response_is_lost(self):
         """An update is applied exactly once, at whatever point etcd's response is lost."""
         gate = Gate(self.etcds.members["etcd"].options.clients_port)
         self.addCleanup(gate.stop)
@@ -233,7 +232,7 @@ class TwoMachines(TestCase):
             await change
             self.assertEqual(len(self.one.document.apps), 2 + pieces)
 
-    async def test_too_large(self):
+    async def test_document_too_large_for_etcd_is_rejected(self):
         """A document too large for etcd is rejected with a clear error."""
         env = {f"N{one}": os.urandom(50_000).hex() for one in range(30)}
         app = App(cwd="/srv", port=3000, env=env)
@@ -243,7 +242,7 @@ class TwoMachines(TestCase):
         self.assertIn("the configuration is too large for a cluster", error.message)
         self.assertNotIn("big", self.one.document.apps)
 
-    async def test_newer_version(self):
+    async def test_document_from_a_newer_ood_is_neither_used_nor_overwritten(self):
         """A document with unknown keys from a newer ood is neither used nor overwritten."""
         values = self.etcds.values_of("two")
         new = zlib.compress(msgspec.json.encode({"schema": 1, "settings": {"novelty": 1}}))
@@ -253,13 +252,12 @@ class TwoMachines(TestCase):
             self.assertIn("can't be used here: settings.novelty: unknown key", error.message)
             self.assertEqual([*store.document.apps], ["x"])
 
-    async def test_refused(self):
-        """A change that raises leaves both machines unchanged."""
+    async def test_change_that_raises_leaves_both_machines_unchanged(self):
         before = self.one.document
         await self.assertFailure(self.one.update(refuse), Exception)
         self.assertEqual((self.one.document, self.two.document), (before, before))
 
-    async def test_damaged_copy(self):
+    async def test_corrupt_copy_is_replaced_by_the_document_of_the_cluster(self):
         """If last-shared.json is corrupt, a machine adopts the cluster's document."""
         await self.etcds.stop_values("two")
         (self.home("two") / "last-shared.json").write_text("{")

@@ -40,7 +40,7 @@ def with_port(port):
 
 
 class Documents(SynchronousTestCase):
-    def test_round_trip(self):
+    def test_document_survives_encoding_and_decoding(self):
         """A document survives encoding and decoding unchanged."""
         app = App(cwd="/srv/x", port=3001, env={"A": "1"}, instances="max", running=True)
         document = Document(settings=Settings(http_port=8000), apps={"x.example": app})
@@ -184,7 +184,7 @@ class EditedByHand(SynchronousTestCase):
         self.store = FileStore(self.home, at_once)
         self.successResultOf(self.store.update(with_port(1)))
 
-    def test_samples(self):
+    def test_samples_load_or_give_line_column_and_cause(self):
         """Valid samples are loaded, and errors give the line, column and cause."""
         for name, words in SAMPLES.items():
             with self.subTest(name):
