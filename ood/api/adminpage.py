@@ -18,6 +18,7 @@ from ood.api.browser import cookie_of, set_cookie
 from ood.api.problems import MethodError, NoRouteError, NoTokenError, WebRequest, answer, refuse
 from ood.api.router import respond
 from ood.api.sessions import LogIn, Sessions, Who
+from ood.api.settingslayout import settings_layout
 from ood.api.types import UI_PATH
 from ood.api.users import Users
 from ood.common.leafresource import LeafResource
@@ -53,12 +54,11 @@ class Asset:
     etag: str
 
 
-def _read(path: Path) -> Asset:
-    content = path.read_bytes()
+def _asset(content: bytes, suffix: str) -> Asset:
     smaller = gzip.compress(content, 9, mtime=0)
     worth = len(smaller) <= COMPRESSED_LESS * len(content)
     etag = f'W/"{hashlib.sha256(content).hexdigest()[:20]}"'
-    return Asset(TYPES[path.suffix], content, smaller if worth else None, etag)
+    return Asset(TYPES[suffix], content, smaller if worth else None, etag)
 
 
 class Assets:
@@ -80,13 +80,15 @@ class Assets:
         stamp = (status.st_mtime_ns, status.st_size)
         known = self._known.get(name)
         if known is None or known[0] != stamp:
-            known = self._known[name] = (stamp, _read(path))
+            known = self._known[name] = (stamp, _asset(path.read_bytes(), path.suffix))
         return known[1]
 
 
 FILES = Path(__file__).parent / "admin"
 """The page's files."""
 INDEX = "index.html"
+LAYOUT = "settings.json"
+"""Generated from the declarations of the settings."""
 POLICY = "; ".join(
     (
         "default-src 'none'",
@@ -109,6 +111,7 @@ class AdminPage(LeafResource):
         self._sessions = sessions
         self._users = users
         self._assets = Assets(FILES)
+        self._layout = _asset(settings_layout(), ".json")
 
     def render(self, request: WebRequest) -> bytes | int:
         request.setHeader("Content-Security-Policy", POLICY)
@@ -132,7 +135,7 @@ class AdminPage(LeafResource):
             raise MethodError(f"{UI_PATH}{name} is read-only", ("GET", "HEAD"))
         if not name and not request.path.endswith(b"/"):
             return _redirect(request, UI_PATH)
-        asset = self._assets.find(name or INDEX)
+        asset = self._layout if name == LAYOUT else self._assets.find(name or INDEX)
         if asset is None:
             raise NoRouteError(f"there is no {UI_PATH}{name}", f"the page is {UI_PATH}")
         return _serve(request, asset)

@@ -1,4 +1,4 @@
-"""Generates ``docs/settings.md`` from the model's tables.
+"""Generates ``docs/settings.md`` from the settings' declarations.
 
 Run ``python -m ood.cli.settings_doc > docs/settings.md`` after changing them.
 """
@@ -12,9 +12,15 @@ import msgspec
 
 from ood.model import valuetypes
 from ood.model.document import App, Settings
-from ood.model.schema import APP_KEYS, MACHINE_SETTINGS, SETTINGS_KEYS, Key
+from ood.model.schema import APP_KEYS, SETTINGS_KEYS, Key
 from ood.model.schema.key import every_key
+from ood.model.settings.key import keys_where
 from ood.model.units import format_duration_ms, format_size_bytes
+
+
+def _listed(keys: Iterable[str]) -> str:
+    return ", ".join(f"`{key}`" for key in keys)
+
 
 HEAD = """\
 # Settings
@@ -53,7 +59,7 @@ ood config --set httpsPort 443      change one
 
 MACHINE_NOTE = f"""
 In a cluster, all machines share these settings, except for
-{", ".join(f"`{name}`" for name in SETTINGS_KEYS if name in MACHINE_SETTINGS)}:
+{_listed(keys_where(Settings, lambda key: key.per_machine))}:
 each machine has its own.
 """
 
@@ -73,27 +79,22 @@ Separate the items of a list with commas, or write it as JSON. `args` and `nodeA
 words as in a shell.
 """
 
-ADMIN_KEYS = [name for name, key in APP_KEYS.items() if not key.in_project and not key.internal]
-PROJECT_NOTE = f"""
+ADMIN_KEYS = keys_where(App, lambda key: not key.in_project and not key.internal)
+RESTART_KEYS = keys_where(App, lambda key: key.needs_restart and not key.internal)
+BUILD_KEYS = keys_where(App, lambda key: key.needs_build)
+APP_NOTE = f"""
+Running workers have to be restarted for another version of Node, and for
+{_listed(RESTART_KEYS)}.
+The next deployment applies {_listed(BUILD_KEYS)}.
+
 A project's [`ood.json`](projects.md#settings-in-the-project) can set all of these but
-{", ".join(f"`{name}`" for name in ADMIN_KEYS)}.
+{_listed(ADMIN_KEYS)}.
 """
 
-DYNAMIC_DEFAULTS = {
-    "httpPort": "80 for root, else 8080",
-    "httpsPort": "443 for root, else 8443",
-    "backupTo": "`/var/backups/ood` for the home `/var/lib/ood`, else in its own home",
-    "port": "assigned by `ood init`",
-    "overlap": "`true` for type node, `false` for type worker",
-    "timezone": "the machine's",
-    "cwd": "given or found by `ood init`",
-}
-"""Defaults that depend on ood's user and environment."""
 
-
-def _default(name: str, value: object, entry: Key) -> str:
-    if name in DYNAMIC_DEFAULTS:
-        return DYNAMIC_DEFAULTS[name]
+def _default(value: object, entry: Key) -> str:
+    if entry.default_doc:
+        return entry.default_doc
     if value is None or value in ((), {}):
         return ""
     if entry.kind is valuetypes.DURATION and isinstance(value, int):
@@ -108,7 +109,7 @@ def _table(keys: Mapping[str, Key], kind: type[App | Settings]) -> Iterable[str]
     yield "|---|---|---|---|"
     for name, entry in keys.items():
         if not entry.internal:
-            default = _default(name, defaults[name], entry)
+            default = _default(defaults[name], entry)
             yield f"| `{name}` | {entry.doc} | {entry.kind.allowed} | {default} |"
 
 
@@ -122,7 +123,7 @@ def page() -> str:
             MACHINE_NOTE.rstrip("\n"),
             APP_HEAD.rstrip("\n"),
             *_table(APP_KEYS, App),
-            PROJECT_NOTE.rstrip("\n"),
+            APP_NOTE.rstrip("\n"),
             "",
         ]
     )

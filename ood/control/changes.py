@@ -8,7 +8,8 @@ from __future__ import annotations
 import msgspec
 
 from ood.events import EventBus
-from ood.model.document import App, Document, names_by_key
+from ood.model.document import App, Document
+from ood.model.settings.key import names_by_key
 
 STARTED = {True: "was started", False: "was stopped"}
 IN_MAINTENANCE = {True: "is in maintenance", False: "is no longer in maintenance"}

@@ -30,15 +30,14 @@ from ood.model.schema import (
 )
 from ood.model.schema.key import every_key
 from ood.model.schema.settings import effective_settings
+from ood.model.settings.key import keys_where
 from ood.net import interfaces
 
-NODE_KEYS = frozenset({"node", "nodeArgs", "cwd", "interpreter"})
-"""Keys of an app that influence the choice of its Node."""
-NEEDS_FILES = NODE_KEYS | {"type", "script", "user"}
+NODE_KEYS = frozenset(keys_where(App, lambda key: key.chooses_node))
+FILE_KEYS = frozenset(keys_where(App, lambda key: key.chooses_files))
+OWNER_KEYS = frozenset(keys_where(App, lambda key: key.chooses_owner))
+NEEDS_FILES = NODE_KEYS | FILE_KEYS | {"user"}
 """Keys of an app that are checked against its files."""
-
-OWNER_KEYS = frozenset({"user", "group"})
-"""Keys of an app that determine its files' owner."""
 
 
 class Configuration:
@@ -131,7 +130,7 @@ class Configuration:
             app = self._deployments.as_released(name, app)
         if OWNER_KEYS & set(changes):
             check_user(app)
-        if {"type", "cwd", "script", "interpreter"} & set(changes):
+        if FILE_KEYS & set(changes):
             check_files(self._parts.releases.placed(name, app))
         return document.with_app(name, app)
 

@@ -29,7 +29,7 @@ from ood.edgesupervisor.workers import WorkerSync
 from ood.interfaces import Backend, IEdge, ReservedRequests
 from ood.model.apptypes import NODE
 from ood.model.document import App, Document, Settings
-from ood.model.schema.site import RULE_FIELDS
+from ood.model.settings.key import fields_where
 from ood.net.closing import held
 from ood.procmon.endpoints.pool import EndpointPool
 from ood.proxy import limits
@@ -42,23 +42,8 @@ SETTLE_SLACK_SECONDS = 1.0
 """Additional time for an edge to report that it has settled, after its own limit."""
 END_SLACK_SECONDS = 5.0
 """Grace period for an edge to exit, beyond its own limit."""
-SETTINGS_FIELDS = (
-    "http_port",
-    "https_port",
-    "access_log",
-    "cache_size",
-    "error_pages",
-    "trusted_proxies",
-    "proxy_protocol",
-)
-"""Settings that edges need."""
-APP_FIELDS = (
-    *RULE_FIELDS,
-    *("type", "running", "port", "cwd", "domains", "default", "access_log", "sticky"),
-    *("upstreams", "balance", "max_fails", "fail_timeout", "wake_on_checks"),
-    *("health_path", "health_timeout", "health_interval", "part_of"),
-)
-"""Fields of an app that edges need: nothing with secrets of its program or its source."""
+SETTINGS_FIELDS = fields_where(Settings, lambda key: key.for_edges)
+APP_FIELDS = fields_where(App, lambda key: key.for_edges)
 
 S = TypeVar("S", App, Settings)
 

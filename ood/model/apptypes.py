@@ -15,5 +15,7 @@ PROGRAMS = (NODE, WORKER, JOB)
 """Types that ood runs."""
 LASTING = (NODE, WORKER)
 """Types with long-running workers, which are restarted when they exit."""
+BUILT = (*PROGRAMS, STATIC)
+"""Types that have files here, which ood can build from sources."""
 SITES = (NODE, PROXY, STATIC)
 """Types that visitors reach: they have host names and a port."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import signal
 from contextlib import suppress
 from datetime import datetime, timezone
 from typing import Any
@@ -18,6 +19,7 @@ from ood.model.valuetypes import (
     as_object,
     as_text,
     checked_text,
+    choice,
     list_of,
     no_control,
     port,
@@ -193,3 +195,28 @@ TEXTS = ValueType(
     'an object such as {"NAME": "value"}',
     {"type": "object", "additionalProperties": {"type": "string"}},
 )
+
+STOP_SIGNALS = ("SIGTERM", "SIGINT", "SIGQUIT", "SIGHUP", "SIGUSR1", "SIGUSR2", "SIGKILL")
+"""Signals that can end a worker."""
+USER_SIGNALS = ("SIGHUP", "SIGUSR1", "SIGUSR2", "SIGWINCH", "SIGTTIN", "SIGTTOU")
+"""Signals that programs treat as commands, such as to reopen their log files."""
+
+
+def _signal(*names: str) -> ValueType:
+    """Return the type of signals with these ``names``, also written as ``TERM`` or ``15``."""
+    known = choice(*names)
+
+    def parse(value: Any) -> str:
+        text = str(value).strip().upper()
+        if text.isdecimal() and int(text) in signal.valid_signals():
+            text = signal.Signals(int(text)).name
+        return str(known.parse(f"SIG{text.removeprefix('SIG')}"))
+
+    return ValueType(parse, known.allowed, known.json_schema)
+
+
+STOP_SIGNAL = _signal(*STOP_SIGNALS)
+USER_SIGNAL = _signal(*USER_SIGNALS)
+
+ACCESS_LOG = choice("off", "common", "combined", "json")
+"""Formats of access logs, which ``ood.traffic.records`` implements."""

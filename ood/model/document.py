@@ -9,29 +9,21 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Callable, Mapping
-from functools import cache, cached_property
-from types import MappingProxyType
+from functools import cached_property
 from typing import Any
 
 import msgspec
 
-from ood.model.apitls import ApiTls
 from ood.model.apptypes import LASTING, NODE, PROGRAMS, PROXY, SITES
 from ood.model.names import unknown_app
-from ood.model.nodeversions import SYSTEM, NodeChoice
-from ood.model.notify import NotifyTarget
-from ood.model.rules import EVERY_REQUEST, Maintenance, PathRule, Redirect, Route, headers_with
+from ood.model.nodeversions import SYSTEM
+from ood.model.rules import Maintenance, PathRule, headers_with
 from ood.model.services import Service
-from ood.model.upstreams import Upstream
+from ood.model.settings.app import AppSettings
+from ood.model.settings.key import keys_where, names_by_key
+from ood.model.settings.service import ServiceSettings
 
 INSPECT = re.compile(r"--inspect(-brk|-wait)?(=|$)")
-
-
-@cache
-def names_by_key(kind: type[msgspec.Struct]) -> Mapping[str, str]:
-    """Map user-facing keys to Python field names."""
-    names = zip(kind.__struct_encode_fields__, kind.__struct_fields__, strict=True)
-    return MappingProxyType(dict(names))
 
 
 SCHEMA_VERSION = 1
@@ -39,10 +31,6 @@ SCHEMA_VERSION = 1
 
 HTTP_PORT, HTTPS_PORT = 80, 443
 """The default ports of URLs."""
-
-LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
-"""The default CA."""
-
 
 FOUND = "found"
 """Origin of a value that was detected in the release."""
@@ -52,56 +40,8 @@ BY_HAND = "set"
 """Origin of a default value that a user set explicitly, so that no release overrides it."""
 
 
-class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """Settings of the service as a whole; ``None`` means a default that depends on ood's user.
-
-    :ivar http_port: port for HTTP; 80 for root, 8080 otherwise; 0 is off.
-    :ivar https_port: port for HTTPS; 443 for root, 8443 otherwise; 0 is off.
-    :ivar api_port: loopback port of the JSON API.
-    :ivar edges: number of proxy processes; None: depends on the machine.
-    :ivar balancer_engine: engine for L4 services.
-    :ivar api_tls: where the API listens for other machines; None: nowhere.
-    :ivar metrics_access: ``token`` to protect ``/metrics``, or ``loopback`` for free access from
-        there.
-    :ivar notify: targets of notifications; contains secrets.
-    :ivar error_pages: files for errors of apps without pages of their own.
-    :ivar trusted_proxies: networks of proxies whose forwarding headers are trusted.
-    :ivar proxy_protocol: networks from which connections begin with the PROXY protocol.
-    :ivar cache_size: bytes for stored responses; None: depends on the machine.
-    :ivar node_mirror: a mirror to use instead of https://nodejs.org/dist.
-    :ivar acme_agree_tos: whether the CA's terms were accepted; None: undecided.
-    :ivar backup_to: where backups go; None: on this machine, see :mod:`ood.backups`.
-    """
-
-    http_port: int | None = None
-    https_port: int | None = None
-    api_port: int = 2016
-    edges: int | None = None
-    balancer_engine: str = "auto"
-    api_tls: ApiTls | None = None
-    metrics_access: str = "token"
-    notify: tuple[NotifyTarget, ...] = ()
-    error_pages: Mapping[str, str] = {}
-    trusted_proxies: tuple[str, ...] = ()
-    proxy_protocol: tuple[str, ...] = ()
-    access_log: str = "off"
-    cache_size: int | None = None
-    acme_agree_tos: bool | None = None
-    acme_email: str | None = None
-    acme_directory: str = LETS_ENCRYPT
-    acme_challenges: tuple[str, ...] = ("http-01", "tls-alpn-01", "dns-01")
-    acme_dns_hook: tuple[str, ...] = ()
-    acme_profile: str | None = None
-    acme_preferred_chain: str | None = None
-    acme_eab_kid: str | None = None
-    acme_eab_key_file: str | None = None
-    acme_ca_file: str | None = None
-    node_mirror: str | None = None
-    build_timeout: int = 1_800_000
-    backup_to: str | None = None
-    backup_daily: int = 7
-    backup_weekly: int = 4
-    backup_monthly: int = 12
+class Settings(ServiceSettings, frozen=True):
+    """Settings of the service as a whole; ``None`` means a default that depends on the machine."""
 
     def ports(self, *, root: bool) -> tuple[int, int]:
         """Return the actual HTTP and HTTPS ports."""
@@ -112,124 +52,8 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_d
         )
 
 
-class App(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, dict=True):
-    """A site or program that ood runs.
-
-    Durations are milliseconds. ``docs/settings.md`` describes each key.
-
-    :ivar port: the app's own loopback port, assigned by ``ood init``; 0: it has none.
-    :ivar type: see :mod:`ood.model.apptypes`.
-    :ivar running: whether the user started or stopped it.
-    :ivar instances: a number, ``max``, or a range such as ``0-4`` or ``1-max``.
-    :ivar access_log: the format of its access log; None: as in the settings.
-    :ivar overlap: whether a new worker may run beside the one that it replaces; None: depends on
-        its type, and on whether a start has failed because of it.
-    :ivar cache: whether responses are cached; a duration is the default lifetime.
-    :ivar schedule: a job's schedule; None: it runs on demand.
-    :ivar timezone: time zone of the schedule; None: the machine's.
-    :ivar machines: the machines of a cluster that it runs on; empty: all but witnesses.
-    :ivar release: the active release; None: it runs in ``cwd``.
-    :ivar node: supported versions of Node; None: as in the site's files.
-    :ivar node_choice: the selected version; None: the machine's own.
-    :ivar maintenance: set during maintenance.
-    :ivar answers: choices for its sources; see :class:`~ood.model.release.Order`.
-    :ivar origins: the origin of each value that wasn't set by hand, by key or ``KEY.ENTRY``:
-        :data:`~ood.model.document.FOUND`, or the name of the site's own file.
-    """
-
-    port: int = 0
-    type: str = NODE
-    cwd: str = ""
-    script: str | None = None
-    args: tuple[str, ...] = ()
-    node_args: tuple[str, ...] = ()
-    interpreter: str = "node"
-    node: str | None = None
-    env: Mapping[str, str] = {}
-    instances: int | str = 1
-    idle_timeout: int = 900_000
-    wake_on_checks: bool = False
-    domains: tuple[str, ...] = ()
-    default: bool = False
-    user: str | None = None
-    group: str | None = None
-    handoff: str = "auto"
-    wait_ready: bool = False
-    listen_timeout: int = 30_000
-    kill_timeout: int = 30_000
-    stop_signal: str = "SIGTERM"
-    health_path: str | None = None
-    health_timeout: int = 10_000
-    hang_timeout: int = 20_000
-    autorestart: bool = True
-    min_uptime: int = 1_000
-    max_restarts: int = 16
-    exp_backoff_restart_delay: int = 100
-    restart_delay: int = 0
-    overlap: bool | None = None
-    max_memory_restart: int | None = None
-    memory_limit: int | None = None
-    cpu_limit: float | None = None
-    cron_restart: str | None = None
-    schedule: str | None = None
-    timezone: str | None = None
-    watch: bool | tuple[str, ...] = False
-    ignore_watch: tuple[str, ...] = ()
-    spare: int = 0
-    access_log: str | None = None
-    depends_on: tuple[str, ...] = ()
-    part_of: str | None = None
-    open_ports: tuple[int, ...] = ()
-    machines: tuple[str, ...] = ()
-    upstreams: tuple[Upstream, ...] = ()
-    balance: str = "leastConn"
-    health_interval: int = 1_000
-    max_fails: int = 3
-    fail_timeout: int = 10_000
-    sticky: str = "off"
-    https: str = "auto"
-    hsts: int = 0
-    tls: str = "terminate"
-    root: str = ""
-    index: str = "index.html"
-    fallback: str | None = None
-    precompressed: bool = True
-    cache_control: str | None = None
-    compress: bool = False
-    frontend: str = ""
-    cache: bool | int = False
-    routes: Mapping[str, Route] = {}
-    redirects: Mapping[str, Redirect] = {}
-    redirects_file: str | None = None
-    rewrites: Mapping[str, str] = {}
-    headers: Mapping[str, str] = {}
-    request_headers: Mapping[str, str] = {}
-    basic_auth: Mapping[str, str] = {}
-    basic_auth_paths: tuple[str, ...] = ()
-    allow: tuple[str, ...] = ()
-    deny: tuple[str, ...] = ()
-    client_ca: str = ""
-    rate_limit: str | None = None
-    rate_limit_burst: int | None = None
-    rate_limit_allow: tuple[str, ...] = ()
-    rules: Mapping[str, PathRule] = {}
-    body_limit: int | None = None
-    request_buffering: bool = False
-    response_timeout: int | None = None
-    error_pages: Mapping[str, str] = {}
-    maintenance_allow: tuple[str, ...] = ()
-    request_id: bool = False
-    source: str | None = None
-    ref: str | None = None
-    on_push: bool = False
-    directory: str = ""
-    shared: tuple[str, ...] = ()
-    maintenance: Maintenance | None = None
-    running: bool = False
-    release: str | None = None
-    node_choice: NodeChoice | None = None
-    answers: Mapping[str, str] = {}
-    origins: Mapping[str, str] = {}
+class App(AppSettings, frozen=True, dict=True):
+    """A site or program that ood runs. Durations are milliseconds, and sizes are bytes."""
 
     @property
     def is_program(self) -> bool:
@@ -352,6 +176,9 @@ class App(msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
         """Host names, keyed by app name because an App doesn't know its own name."""
         return {}
 
+
+EVERY_REQUEST = keys_where(App, lambda key: key.proxied)
+"""Keys that make ood proxy every request, so that no connection is handed off."""
 
 CLOSED = App(maintenance=Maintenance())
 """Stands in for a site whose guards are unknown."""

@@ -6,14 +6,12 @@ from typing import Any, TypeVar
 
 import msgspec
 
-from ood.model.document import Document, Settings, names_by_key
-from ood.model.schema import MACHINE_SETTINGS
+from ood.model.document import Document, Settings
+from ood.model.settings.key import fields_where
 
 S = TypeVar("S", bound=msgspec.Struct)
 
-_MACHINE_FIELDS = tuple(
-    name for key, name in names_by_key(Settings).items() if key in MACHINE_SETTINGS
-)
+_MACHINE_FIELDS = fields_where(Settings, lambda key: key.per_machine)
 
 
 def shared_part(document: Document) -> Document:

@@ -94,31 +94,6 @@ def rate_of(text: str) -> tuple[int, int]:
     return int(number), RATE_SECONDS[unit]
 
 
-EVERY_REQUEST: tuple[str, ...] = (
-    "routes",
-    "redirects",
-    "redirectsFile",
-    "rewrites",
-    "headers",
-    "requestHeaders",
-    "basicAuth",
-    "allow",
-    "deny",
-    "rules",
-    "clientCa",
-    "rateLimit",
-    "bodyLimit",
-    "requestBuffering",
-    "responseTimeout",
-    "requestId",
-    "maintenance",
-    "compress",
-    "frontend",
-    "cache",
-)
-"""Keys that make ood proxy every request, so that no connection is handed off."""
-
-
 def index_names(index: str) -> tuple[str, ...]:
     """Return the possible names of a directory's index page, the best one first.
 

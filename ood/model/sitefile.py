@@ -133,11 +133,11 @@ def _is_own_host(app: str, host: str) -> bool:
 
 
 def _paths(key: str, value: Any) -> Iterable[str]:
-    if key in {"script", "redirectsFile"}:
+    if not APP_KEYS[key].has_paths or isinstance(value, bool):
+        return ()
+    if isinstance(value, str):
         return [value]
-    if key == "errorPages":
-        return list(value.values())
-    return value if key == "watch" and not isinstance(value, bool) else ()
+    return list(value.values() if isinstance(value, Mapping) else value)
 
 
 def _escapes(path: str) -> bool:

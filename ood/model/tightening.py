@@ -15,14 +15,10 @@ import msgspec
 from ood.model.document import App
 from ood.model.networks import EVERYBODY, Network
 from ood.model.rules import PathRule, rate_of
+from ood.model.settings.key import keys_where
 from ood.model.urlpath import is_below
 
-GUARD_KEYS = frozenset(
-    (
-        *("allow", "basicAuth", "basicAuthPaths", "errorPages", "maintenanceAllow"),
-        *("rateLimitAllow", "rateLimitBurst", "requestHeaders", "rules", "tls"),
-    )
-)
+GUARD_KEYS = frozenset(keys_where(App, lambda key: key.may_loosen))
 """The keys with which a release could loosen another key."""
 
 

@@ -18,8 +18,7 @@ from ood.interfaces import Backend
 from ood.model.death import DeathReport
 from ood.model.document import App, Document
 from ood.model.nodeversions import GUARDED_SINCE
-from ood.model.schema.app import SOURCE_FIELDS
-from ood.model.schema.site import RULE_FIELDS, UPSTREAM_FIELDS
+from ood.model.settings.key import fields_where
 from ood.net.returned import returned_socket
 from ood.procmon.appsize import AppSize
 from ood.procmon.context import MonitorContext
@@ -44,41 +43,7 @@ SUDDEN_CAUSES = frozenset({"heap", "oom-kill", "killed", "abort", "native", "han
 TRACING_SECONDS = 600.0
 """How long requests are recorded after the last such death."""
 
-RUNTIME_KEYS = (
-    "node",
-    "instances",
-    "idle_timeout",
-    "wake_on_checks",
-    "domains",
-    "default",
-    "running",
-    "autorestart",
-    "min_uptime",
-    "max_restarts",
-    "exp_backoff_restart_delay",
-    "restart_delay",
-    "max_memory_restart",
-    "cron_restart",
-    "schedule",
-    "timezone",
-    "overlap",
-    "watch",
-    "ignore_watch",
-    "depends_on",
-    "part_of",
-    "open_ports",
-    "access_log",
-    "spare",
-    "listen_timeout",
-    "kill_timeout",
-    "stop_signal",
-    "health_path",
-    "health_timeout",
-    "hang_timeout",
-    *RULE_FIELDS,
-    *SOURCE_FIELDS,
-    *UPSTREAM_FIELDS,
-)
+RUNTIME_KEYS = fields_where(App, lambda key: not key.needs_restart)
 """Settings that can change on running workers; all others require new workers."""
 
 

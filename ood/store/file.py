@@ -23,9 +23,9 @@ from ood.common.background import InThread, deferred
 from ood.common.paths import DOCUMENT_FILE, VERSIONS_DIRECTORY
 from ood.errors import InvalidError, StoreError
 from ood.interfaces import IStore
-from ood.model.document import Document, Settings, names_by_key, to_plain
-from ood.model.schema import AT_START
+from ood.model.document import Document, Settings, to_plain
 from ood.model.schema.checks import read_document
+from ood.model.settings.key import fields_where
 
 VERSIONS_KEPT = 20
 """Number of previous documents to keep: a few weeks of manual changes."""
@@ -312,7 +312,7 @@ class FileStore:
             self._discard(self._version(number))
 
 
-AT_START_FIELDS = tuple(name for key, name in names_by_key(Settings).items() if key in AT_START)
+AT_START_FIELDS = fields_where(Settings, lambda key: key.needs_restart)
 """Settings that can only be verified by starting the service."""
 
 

@@ -10,13 +10,15 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import InvalidError
+from ood.model.apptypes import SITES
 from ood.model.conflicts import check_conflicts
 from ood.model.document import App, Document, to_plain
 from ood.model.passwords import make_hash
-from ood.model.rules import EVERY_REQUEST, Maintenance, PathRule, Redirect, Route
+from ood.model.rules import Maintenance, PathRule, Redirect, Route
 from ood.model.schema import APP_KEYS, changed_app, changed_settings, check_app
-from ood.model.schema.site import CACHE_KEYS, RULE_FIELDS, RULE_KEYS
+from ood.model.settings.key import keys_where
 
+RULE_KEYS = keys_where(App, lambda key: key.for_edges and key.types == SITES)
 BASE = App(cwd="/srv", port=3001)
 HASH = make_hash(b"secret", b"0123456789abcdef")
 
@@ -199,7 +201,7 @@ class KindTests(SynchronousTestCase):
 
     def test_what_is_stored_is_read_back(self) -> None:
         """Every rule survives a round trip through the stored document."""
-        app = changed_app("site", BASE, {
+        changes = {
             "routes./api": "api strip", "redirects./a": "301 /b", "rewrites./c/*": "/d/*",
             "headers.X": "y", "requestHeaders.Z": "", "basicAuth.ann": HASH,
             "basicAuthPaths": "/admin", "allow": "10.0.0.0/8", "deny": "::/0", "rateLimit": "1/m",
@@ -208,11 +210,12 @@ class KindTests(SynchronousTestCase):
             "maintenanceAllow": "127.0.0.1", "rateLimitAllow": "10.0.0.1", "clientCa": "a.pem",
             "rules./a": "allow=10.0.0.0/8 rateLimit=off", "rules.*.js": "headers.A=b",
             "requestBuffering": True, "frontend": "client/dist/",
-        })  # fmt: skip
+        }  # fmt: skip
+        app = changed_app("site", BASE, changes)
         self.assertEqual(app, check_app("site", json.loads(json.dumps(to_plain(app)))))
-        self.assertEqual({"cwd", "port"} | set(RULE_KEYS), set(to_plain(app)))
+        self.assertEqual({"cwd", "port", *(key.split(".")[0] for key in changes)}, {*to_plain(app)})
 
-    @given(st.sampled_from(sorted(RULE_KEYS)), st.text(max_size=12) | st.none() | st.integers()
+    @given(st.sampled_from(RULE_KEYS), st.text(max_size=12) | st.none() | st.integers()
            | st.dictionaries(st.text(max_size=5), st.text(max_size=8) | st.integers()))  # fmt: skip
     def test_any_input_parses_or_raises_value_error(self, key: str, value: Any) -> None:
         """Any input either parses or raises a ``ValueError`` with a message."""
@@ -264,12 +267,7 @@ class TogetherTests(SynchronousTestCase):
         self.assertIn("names eve, who has no password", faults["apps.site.rules./a"])
         self.assertIn("without a rateLimit", faults["apps.site.rules./b"])
 
-    def test_keys_that_force_proxying_are_known_and_listed(self) -> None:
-        """Keys that force proxying are known keys, and ``proxied_because`` lists those in use."""
-        self.assertLess(len(RULE_KEYS), len(RULE_FIELDS))
-        self.assertLessEqual(
-            set(EVERY_REQUEST), {*RULE_KEYS, "compress", *CACHE_KEYS, "maintenance"}
-        )
+    def test_proxied_because_lists_the_keys_in_use(self) -> None:
         self.assertEqual((), BASE.proxied_because())
         site = changed_app("site", BASE, {"headers.A": "1", "errorPages.502": "x"})
         self.assertEqual(("headers",), site.proxied_because())

@@ -17,11 +17,10 @@ from ood.api.requests import FLAG, Body, Parameter, json_body, read_query, typed
 from ood.api.types import PREFIX
 from ood.errors import Fault, InvalidError, NotFoundError
 from ood.interfaces import IController
-from ood.model.appvalues import INSTANCES_MAX
+from ood.model.appvalues import INSTANCES_MAX, USER_SIGNAL
 from ood.model.names import parse_app_name
 from ood.model.rules import HOLD_MS_MAX, MESSAGE_LENGTH_MAX
 from ood.model.rulevalues import MAINTENANCE
-from ood.model.schema import USER_SIGNAL
 from ood.model.status import AppStatus
 from ood.model.valuetypes import ValueType
 

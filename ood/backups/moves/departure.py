@@ -16,9 +16,10 @@ from ood.model.copies import KeptCopy, Occasion, rollback_command
 from ood.model.document import App, Document
 from ood.model.moves import COPY, HOLD, LEAVE, MoveState, MoveStep
 from ood.model.rules import PathRule
+from ood.model.settings.key import fields_where
 from ood.model.upstreams import UPSTREAMS
 
-KEPT = ("port", "default", "domains", "https", "hsts", "tls", "access_log", "error_pages")
+KEPT = fields_where(App, lambda key: key.forwarded)
 """Settings of a site that remain effective while its requests are forwarded."""
 
 

@@ -54,8 +54,6 @@ PASSTHROUGH = "passthrough"
 """Value of ``tls`` for a site that terminates TLS itself."""
 SETTINGS = ("acmeAgreeTos", "acmeEmail")
 """Settings for renewing certificates, copied unless the other machine has its own."""
-BY_ADDRESS = ("allow", "deny", "rules", "rateLimit", "maintenanceAllow")
-"""Settings that may depend on a visitor's address."""
 
 
 class UnreachableError(OodError):
@@ -340,7 +338,7 @@ def _guard_notes(config: Mapping[str, Any], untrusted: str) -> Iterator[str]:
             "all forwarded visitors are refused, because client certificates can't be forwarded: "
             "change the site's DNS records now"
         )
-    if untrusted and any(config[key] for key in BY_ADDRESS):
+    if untrusted and _depends_on_addresses(config):
         yield (
             f"if forwarded visitors arrive from {untrusted}, address rules and rate limits take "
             f"them all for one client: add {untrusted} to its trustedProxies"
@@ -406,3 +404,9 @@ async def _show_result(
     output.advise(
         f"To return to this machine, losing what is written there from now on: {copy['undo']}"
     )
+
+
+def _depends_on_addresses(config: Mapping[str, Any]) -> bool:
+    from ood.model.schema import APP_KEYS
+
+    return any(config[name] for name, key in APP_KEYS.items() if key.by_address)

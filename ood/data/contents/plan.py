@@ -34,16 +34,14 @@ from ood.model.document import App, Document, free_port, to_plain
 from ood.model.nodeversions import SYSTEM
 from ood.model.release import Order, Release, data_directory
 from ood.model.schema.checks import parse_document
+from ood.model.settings.key import fields_where
 from ood.model.written import UNWATCHED
 from ood.system.accounts import find
 
 REBUILDING = "rebuilding"
 """Directory with a copy of the saved release, and with the :data:`SOURCES` to rebuild it from."""
 SOURCES = "sources"
-SHAPE = (
-    *("type", "cwd", "source", "ref", "answers", "directory", "root", "frontend"),
-    *("script", "args", "node_args", "interpreter", "upstreams", "schedule"),
-)
+SHAPE = fields_where(App, lambda key: key.shape)
 """Settings that say what a site is, and where its files are."""
 
 Merged = Callable[[str, App, Release | None], App]

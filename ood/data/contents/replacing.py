@@ -36,16 +36,14 @@ from ood.errors import InvalidError, OodError, WorkerError
 from ood.interfaces import IApps, IStore
 from ood.interfaces.data import IDatabases
 from ood.model.apptypes import PROXY
-from ood.model.document import App, Document, names_by_key, to_plain
+from ood.model.document import App, Document, to_plain
 from ood.model.rules import HOLD_MS_MAX, Maintenance
 from ood.model.schema.checks import parse_document
+from ood.model.settings.key import keys_where, names_by_key
 
 HELD = Maintenance(hold=HOLD_MS_MAX)
 """Maintenance mode that holds visitors' requests."""
-GUARDS = (
-    *("allow", "deny", "clientCa", "basicAuth", "basicAuthPaths", "rules"),
-    *("rateLimit", "rateLimitBurst", "rateLimitAllow", "bodyLimit"),
-)
+GUARDS = keys_where(App, lambda key: key.guard)
 """Keys for which a user's change during a replacement wins over the restored release."""
 
 

@@ -7,80 +7,13 @@ from typing import Any
 
 from ood.errors import Fault
 from ood.model import valuetypes
-from ood.model.apptypes import APP_TYPES, JOB, NODE, PROGRAMS, PROXY, SITES, STATIC, WORKER
-from ood.model.schema.site import CACHE_KEYS, FILE_KEYS, SITE_KEYS
+from ood.model.apptypes import APP_TYPES, NODE, PROGRAMS, PROXY, SITES, STATIC, WORKER
+from ood.model.schema.key import APP_KEYS
 from ood.model.upstreams import UPSTREAMS
 
-WORKER_KEYS = (
-    "script",
-    "args",
-    "nodeArgs",
-    "interpreter",
-    "instances",
-    "idleTimeout",
-    "wakeOnChecks",
-    "handoff",
-    "waitReady",
-    "listenTimeout",
-    "killTimeout",
-    "stopSignal",
-    "healthPath",
-    "healthTimeout",
-    "hangTimeout",
-    "autorestart",
-    "minUptime",
-    "maxRestarts",
-    "expBackoffRestartDelay",
-    "restartDelay",
-    "maxMemoryRestart",
-    "memoryLimit",
-    "cpuLimit",
-    "cronRestart",
-    "watch",
-    "ignoreWatch",
-    "spare",
-    "overlap",
-    "timezone",
-    "openPorts",
-)
-"""Keys that only apply to programs.
-
-``user``, ``group`` and ``env`` are not among them: static sites are built with these.
-"""
-
-
-_SITE_KEYS = frozenset(SITE_KEYS) | {
-    "domains",
-    "default",
-    "handoff",
-    "healthPath",
-    "healthTimeout",
-    "hangTimeout",
-    "idleTimeout",
-    "wakeOnChecks",
-    "accessLog",
-    "spare",
-    "openPorts",
-}
-"""Keys that only apply to sites."""
-
-
-_PROGRAM_KEYS = frozenset(
-    (
-        *("script", "args", "nodeArgs", "interpreter", "killTimeout", "stopSignal", "timezone"),
-        *("memoryLimit", "cpuLimit"),
-    )
-)
-
-
 UNSUPPORTED_KEYS = {
-    NODE: frozenset((*FILE_KEYS, "schedule")),
-    WORKER: _SITE_KEYS | {"schedule"},
-    JOB: _SITE_KEYS | (frozenset((*WORKER_KEYS, "dependsOn")) - _PROGRAM_KEYS),
-    PROXY: frozenset((*FILE_KEYS, *WORKER_KEYS, "schedule", "node", "user", "group", "env"))
-    - {"healthPath", "healthTimeout"}
-    | {"frontend"},
-    STATIC: frozenset((*WORKER_KEYS, *CACHE_KEYS, "schedule", "frontend")),
+    kind: frozenset(name for name, key in APP_KEYS.items() if kind not in key.types)
+    for kind in APP_TYPES
 }
 """The keys that each type of app doesn't support."""
 
@@ -132,7 +65,7 @@ def _unsupported(plain: Mapping[str, Any], kind: Any, prefix: str) -> list[Fault
 
 
 def _instead(key: str, kind: str) -> str:
-    if key in FILE_KEYS:
+    if APP_KEYS[key].types == (STATIC,):
         return "nothing, or set type to static"
     if key == "schedule":
         return "nothing (--unset schedule), or set type to job; cronRestart restarts workers"

@@ -11,10 +11,9 @@ from ood.errors import Fault, InvalidError
 from ood.model import appvalues
 from ood.model.document import App, Settings, to_plain
 from ood.model.notify import restored
-from ood.model.schema.app import APP_KEYS
 from ood.model.schema.checks import check_app, check_settings
-from ood.model.schema.key import Key, stored_key, unknown
-from ood.model.schema.settings import SETTINGS_KEYS
+from ood.model.schema.key import APP_KEYS, SETTINGS_KEYS, stored_key, unknown
+from ood.model.settings.key import Key
 
 
 def changed_app(name: str, app: App, changes: Mapping[str, Any]) -> App:

@@ -1,39 +1,20 @@
-"""Keys and the validation of their values."""
+"""The tables of keys, and the validation of their values."""
 
 from __future__ import annotations
 
 import difflib
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import dataclass
 from typing import Any
 
 import msgspec
 
 from ood.errors import Fault, InvalidError
-from ood.model.document import App, Settings, names_by_key
-from ood.model.valuetypes import ValueType
+from ood.model.document import App, Settings
+from ood.model.settings.key import Key, declarations, names_by_key
 
-
-@dataclass(frozen=True)
-class Key:
-    """:ivar kind: type of the value.
-    :ivar doc: its description, one sentence.
-    :ivar set_by: the commands that set it, if ``ood config`` doesn't.
-    :ivar in_project: whether a project's own ``ood.json`` may set it. That requires that it
-        concerns no other site, user or port, and that :mod:`ood.model.tightening` keeps it from
-        loosening the administrator's guards.
-    """
-
-    kind: ValueType
-    doc: str
-    set_by: str = ""
-    in_project: bool = False
-
-    @property
-    def internal(self) -> bool:
-        """Whether it is part of the document, but not set by ``ood config``."""
-        return bool(self.set_by)
+APP_KEYS = declarations(App)
+SETTINGS_KEYS = declarations(Settings)
 
 
 def unknown(key: str, table: Mapping[str, Key], prefix: str) -> Fault:

@@ -14,7 +14,7 @@ import msgspec
 
 from ood.errors import Fault, InvalidError
 from ood.model.hostnames import parse_name
-from ood.model.schema.key import Key, parse_values
+from ood.model.schema.key import parse_values
 from ood.model.services import (
     ANY_FORWARDER,
     CHECK_TYPES,
@@ -32,6 +32,7 @@ from ood.model.services import (
     address,
     wire_bytes,
 )
+from ood.model.settings.key import Key
 from ood.model.valuetypes import ValueType, choice, integer, show
 
 Value = TypeVar("Value")

@@ -10,6 +10,7 @@ import msgspec
 
 from ood.model.apptypes import STATIC
 from ood.model.document import App, Document
+from ood.model.settings.key import keys_where
 from ood.proxy.core.caching.sharing import BROWSER_FIELDS
 from ood.proxy.core.forward import keeps_forwarding_fields
 from ood.proxy.core.routed import RoutedRequest
@@ -23,9 +24,7 @@ STEERING: Final = frozenset(
 them. An attacker could use them to have a useless page stored for others.
 """
 
-CLIENT_INDEPENDENT: Final = frozenset(
-    ("cache", "compress", "headers", "requestHeaders", "bodyLimit", "responseTimeout", "frontend")
-)
+CLIENT_INDEPENDENT: Final = frozenset(keys_where(App, lambda key: key.cacheable))
 """Keys that force proxying but don't make responses depend on the client."""
 
 

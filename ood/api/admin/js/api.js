@@ -2,7 +2,7 @@
 
 export const KEY = "ood-key";
 const PREFIX = "/api/v1";
-const ROOT = /^\/(services|openapi)/;
+const ROOT = /^\/(services|openapi|ui\/)/;
 
 export const session = new EventTarget();
 

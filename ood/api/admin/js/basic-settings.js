@@ -1,4 +1,4 @@
-// The basic settings of an app, with plain labels and editors of their own.
+// Editors for an app's basic settings, and what is shown with them.
 
 import { appPath, request } from "./api.js";
 import { h, show } from "./dom.js";
@@ -124,30 +124,15 @@ const AUTOSCALED = [["1-max", "automatic, at least one"], ["0-max", "automatic, 
   ["0-1", "one, none when idle"]];
 const MEMORY = [256, 512, 1024, 2048, 4096].map((size) => [size * 2 ** 20, size < 1024 ? `${size} MB` : `${size / 1024} GB`]);
 
-/** Return the basic settings for an app's type, in groups. */
-export function basicSettings({ name, type }) {
-  const site = isSite({ type }), program = isProgram({ type });
-  return [
-    ["Program", program && [
-      { key: "env", label: "Variables", doc: "The app's environment variables. You can paste a whole .env file.",
-        make: () => pairs(["Name", "Value"], "Add a variable", readEnv) },
-      type !== "job" && { key: "instances", label: "Workers", doc: "The number of processes that share the load.",
-        make: () => choice([...WORKERS, ["max", "one per CPU"], ...(site ? AUTOSCALED : [])]) },
-      { key: "maxMemoryRestart", label: "Memory", doc: "A worker that uses more is replaced without downtime.",
-        make: () => choice([["", "no limit"], ...MEMORY], (value) => shortest(value, SIZES)) },
-    ]],
-    ["Addresses", site && [
-      { key: "domains", label: "Host names", doc: `In addition to ${name}. Certificates are obtained once the names point to this server.` },
-      { key: "redirects", label: "Redirects", doc: "From a path or host name to another one.",
-        make: redirects },
-    ]],
-    ["Visitors", site && [
-      { key: "basicAuth", label: "Password for visitors", doc: "Visitors need one of these logins to see the site.", make: logins },
-    ]],
-    ["Updates", type !== "proxy" && [
-      { key: "onPush", label: "Deploy each push", doc: "A push to the app's git repository deploys a new release." },
-    ]],
-  ].map(([title, settings]) => [title, (settings || []).filter(Boolean)]).filter(([, settings]) => settings.length);
+/** Editors for the basic settings that have their own, by key. */
+export function basicEditors(app) {
+  return {
+    env: () => pairs(["Name", "Value"], "Add a variable", readEnv),
+    instances: () => choice([...WORKERS, ["max", "one per CPU"], ...(isSite(app) ? AUTOSCALED : [])]),
+    maxMemoryRestart: () => choice([["", "no limit"], ...MEMORY], (value) => shortest(value, SIZES)),
+    redirects,
+    basicAuth: logins,
+  };
 }
 
 const ENGINES = [["postgres", "PostgreSQL"], ["mariadb", "MariaDB"], ["redis", "Redis"]];

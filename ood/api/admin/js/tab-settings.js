@@ -1,34 +1,22 @@
-// Settings forms for apps and the service, generated from the API's OpenAPI schemas.
+// Settings forms for apps and the service, generated from the API's OpenAPI schemas and the settings' layout.
 
 import { appPath, request, sessionKey } from "./api.js";
 import { h, moveFocus, show, text } from "./dom.js";
 import { DURATIONS, SIZES, count, shortest } from "./format.js";
 import { apps, reloadOn } from "./live.js";
 import { appLink } from "./overview.js";
-import { basicSettings, extras } from "./basic-settings.js";
+import { basicEditors, extras } from "./basic-settings.js";
 import { button, clearErrors, heading, newId, searchInput, showError, showFaults, textInput, toast } from "./ui.js";
 
-const GROUPS = [
-  ["Ports and API", /^(httpPort|httpsPort|api\w+|metricsAccess|balancerEngine|edges)$/],
-  ["Program", /^(type|cwd|script|args|nodeArgs|interpreter|env|user|group|port)$/],
-  ["Addresses", /^(domains|openPorts|default|https|hsts|tls|routes|redirects|redirectsFile|rewrites)$/],
-  ["Workers", /^(instances|idleTimeout|wakeOnChecks|handoff|sticky|spare|dependsOn|partOf|waitReady|listenTimeout|killTimeout|stopSignal)$/],
-  ["Other servers (reverse proxy)", /^(upstreams|balance|healthInterval|maxFails|failTimeout)$/],
-  ["Health and restarts", /^(health|hang|autorestart|minUptime|maxRestarts|expBackoff|restartDelay|maxMemory|memoryLimit|cpuLimit|cronRestart|watch|ignoreWatch)/],
-  ["Files", /^(frontend|index|fallback|precompressed|cacheControl|compress|cache)$/],
-  ["Requests and access", /^(headers|requestHeaders|basicAuth|allow|deny|rules|clientCa|rateLimit|bodyLimit|requestBuffering|errorPages|maintenanceAllow|requestId|accessLog|trustedProxies|proxyProtocol)/],
-  ["Certificates", /^acme/],
-  ["Notifications", /^notify$/],
-  ["More", /./],
-];
-
-let cachedSchemas = null;
+let cachedDescriptions = null;
 /** Unsaved edits by form, kept across navigation and a new login. */
 const drafts = new Map();
 
-async function schemas() {
-  cachedSchemas ??= (await request("GET", "/openapi.json")).components.schemas;
-  return cachedSchemas;
+/** Return the API's schemas, and the layout: the groups, and each key's group, types of app and needs. */
+async function descriptions() {
+  cachedDescriptions ??= await Promise.all([request("GET", "/openapi.json"), request("GET", "/ui/settings.json")]);
+  const [{ components }, layout] = cachedDescriptions;
+  return { schemas: components.schemas, layout };
 }
 
 /** Return a schema's alternatives, without null and the text forms of other types. */
@@ -120,7 +108,7 @@ function entry(key, schema, defaultValue, changed, basic) {
     h("div.value", control, error, !basic && h("div.under", state, unset)));
   const nullable = schema.anyOf?.some((item) => item.type === "null");
   const self = {
-    name: key, node, control, searchText: `${key} ${description}`.toLowerCase(), onlyForType: /^With type (\w+)/.exec(description)?.[1], reset: false, value: undefined, shown: "",
+    name: key, node, control, searchText: `${key} ${description}`.toLowerCase(), reset: false, value: undefined, shown: "",
     fault(message) {
       show(error, message);
       text(error, message ?? "");
@@ -171,12 +159,20 @@ function entry(key, schema, defaultValue, changed, basic) {
   return self;
 }
 
-/** A form for all settings, or only those in `basicGroups`: `[title, [{ key, label, doc, make }]]` each. */
-async function form(root, { path, current, changes, subject, done, basicGroups }) {
-  const all = await schemas();
-  const entries = [];
+/** Return the keys that `app` has among its basic settings, each with its label, description and editor. */
+function basicRows(declared, app) {
+  const editors = basicEditors(app);
+  return Object.entries(declared)
+    .filter(([, { types, basic }]) => basic?.types.includes(app.type) && types.includes(app.type))
+    .map(([key, { basic }]) => [key, { ...basic, doc: basic.doc.replace("{app}", app.name), make: editors[key] }]);
+}
+
+/** A form for all settings, or for the basic ones of the app `basicOf`. `done(changed)` gets the saved keys' layouts. */
+async function form(root, { path, current, changes, subject, done, basicOf }) {
+  const { schemas, layout } = await descriptions();
+  const declared = layout[current];
   // The basic form has other editors, so its drafts are separate.
-  const draftKey = `${path(false)}${basicGroups ? " basic" : ""}`;
+  const draftKey = `${path(false)}${basicOf ? " basic" : ""}`;
   const update = () => {
     for (const item of entries) item.updateState();
     const edits = entries.filter((item) => item.edited).length;
@@ -185,9 +181,8 @@ async function form(root, { path, current, changes, subject, done, basicGroups }
     save.disabled = discard.disabled = !edits;
     filter();
   };
-  const entryFor = (key, basic) => entry(key, all[changes].properties[key], all[current].properties[key]?.default, update, basic);
-  if (basicGroups) entries.push(...basicGroups.flatMap(([, settings]) => settings.map((basic) => entryFor(basic.key, basic))));
-  else entries.push(...Object.keys(all[changes].properties).map((key) => entryFor(key)));
+  const rows = basicOf ? basicRows(declared, basicOf) : Object.keys(declared).map((key) => [key]);
+  const entries = rows.map(([key, basic]) => entry(key, schemas[changes].properties[key], schemas[current].properties[key].default, update, basic));
   const search = searchInput("Find a setting");
   const onlySet = h("input", { type: "checkbox", id: newId("only") });
   const none = h("p.empty", { hidden: true }, "No settings match.");
@@ -201,21 +196,20 @@ async function form(root, { path, current, changes, subject, done, basicGroups }
     refresh();
   });
   const bar = h("div.savebar", { hidden: true }, summary, discard, save);
-  const ungrouped = new Set(entries);
-  const groups = (basicGroups ?? GROUPS).map(([title, match]) => {
-    const members = [...ungrouped].filter((item) => (basicGroups ? match.some(({ key }) => key === item.name) : match.test(item.name)));
-    members.forEach((item) => ungrouped.delete(item));
+  const groups = layout.groups.map((title) => {
+    const members = entries.filter(({ name }) => (basicOf ? declared[name].basic : declared[name]).group === title);
     const node = h("section.card.group", h("h2", title), members.map((item) => item.node));
     return members.length ? { node, members } : null;
   }).filter(Boolean);
   // Hide settings that only apply to other types of app.
-  const type = () => entries.find((item) => item.name === "type")?.control.value;
+  const type = entries.find((item) => item.name === "type")?.control;
+  const applies = ({ name }) => !type || declared[name].types.includes(type.value);
   function filter() {
     const query = search.value.trim().toLowerCase();
     let any = false;
     for (const { node, members } of groups) {
       for (const item of members) show(item.node, item.searchText.includes(query)
-        && (item.isSet || item.edited || (!onlySet.checked && (!item.onlyForType || item.onlyForType === type()))));
+        && (item.isSet || item.edited || (!onlySet.checked && applies(item))));
       const shown = members.some((item) => !item.node.hidden);
       show(node, shown);
       any ||= shown;
@@ -261,7 +255,7 @@ async function form(root, { path, current, changes, subject, done, basicGroups }
       if (!faults.length) {
         await request("PATCH", path(false), body);
         showFaults(entries, []);
-        toast(done(body));
+        toast(done(Object.keys(body).map((key) => ({ key, ...declared[key] }))));
         await load();
         if (first) moveFocus(first.node);
         return;
@@ -281,7 +275,7 @@ async function form(root, { path, current, changes, subject, done, basicGroups }
   }
   root.append(
     h("form.settings", { novalidate: true, "aria-label": `Settings of ${subject}`, onsubmit: submit },
-      !basicGroups && h("div.toolbar", search, h("label.inline", { for: onlySet.id }, onlySet, "Only changed settings")),
+      !basicOf && h("div.toolbar", search, h("label.inline", { for: onlySet.id }, onlySet, "Only changed settings")),
       groups.map(({ node }) => node), none, bar));
   await load();
   for (const [name, draft] of drafts.get(draftKey) ?? []) entries.find((item) => item.name === name)?.resume(draft);
@@ -294,7 +288,15 @@ async function form(root, { path, current, changes, subject, done, basicGroups }
   return { refresh, close };
 }
 
-const saved = (name) => () => `Saved${apps.get(name)?.running ? "; some settings take effect only after a restart" : ""}`;
+const saved = (name) => (changed) => {
+  if (changed.some((item) => item.needsBuild)) return "Saved; some settings take effect only with the next deployment";
+  return `Saved${apps.get(name)?.running ? "; some settings take effect only after a restart" : ""}`;
+};
+
+function serviceSaved(changed) {
+  const later = changed.filter((item) => item.needsRestart).map(({ key }) => key);
+  return later.length ? `Saved; ood has to restart for ${later.join(", ")}` : "Saved";
+}
 
 export async function allSettings(root, name) {
   root.append(h("a.more", { href: appLink(name, "settings") }, "Back to the basic settings"));
@@ -310,7 +312,7 @@ export async function settingsTab(root, name) {
   const app = apps.get(name);
   const made = await form(root, {
     path: (reading) => (reading ? appPath(name, "config") : appPath(name)), current: "App", changes: "AppChanges", subject: name,
-    done: saved(name), basicGroups: basicSettings(app),
+    done: saved(name), basicOf: app,
   });
   const more = extras(app);
   root.append(more.node, h("a.more", { href: appLink(name, "all") }, "All settings"));
@@ -333,7 +335,7 @@ export async function serviceSettings(root) {
   root.append(heading("Settings", reload, h("a.btn", { href: "#/notifications" }, "Notifications"), h("a.btn", { href: "#/users" }, "Users")));
   const made = await form(root, {
     path: () => "/settings", current: "Settings", changes: "SettingsChanges", subject: "the service",
-    done: (body) => (Object.keys(body).some((key) => /Port$|Engine$/.test(key)) ? "Saved; ports and engine take effect when ood restarts" : "Saved"),
+    done: serviceSaved,
   });
   const unsubscribe = reloadOn("configured", "", made.refresh);
   return { title: "Settings", close: () => { unsubscribe(); made.close(); } };

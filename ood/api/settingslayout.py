@@ -1,0 +1,29 @@
+"""Tells the web page where each setting goes; its values are in the OpenAPI document."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import msgspec
+
+from ood.model.schema import APP_KEYS, SETTINGS_KEYS, Key
+from ood.model.settings.key import Group
+
+
+def settings_layout() -> bytes:
+    """Return the order of the groups, and the layout of each key by its schema's name, as JSON."""
+    tables = {
+        schema: {name: _layout(key) for name, key in table.items() if not key.internal}
+        for schema, table in (("App", APP_KEYS), ("Settings", SETTINGS_KEYS))
+    }
+    return msgspec.json.encode({"groups": list(Group), **tables})
+
+
+def _layout(key: Key) -> dict[str, Any]:
+    return {
+        "group": key.group,
+        "basic": key.basic,
+        "types": key.types,
+        "needsRestart": key.needs_restart,
+        "needsBuild": key.needs_build,
+    }

@@ -1,0 +1,80 @@
+"""All settings of an app: those that users set, and those that commands record."""
+
+from collections.abc import Mapping
+from typing import Annotated
+
+from ood.model import appvalues, valuetypes
+from ood.model.names import RELEASE
+from ood.model.nodeversions import NODE_CHOICE, NodeChoice
+from ood.model.rules import Maintenance
+from ood.model.rulevalues import MAINTENANCE
+from ood.model.settings.key import Key, Needs
+from ood.model.settings.site import SiteSettings
+
+
+class AppSettings(SiteSettings, frozen=True, kw_only=True):
+    """:ivar release: None if the app runs in ``cwd``.
+    :ivar node_choice: None for the machine's own Node.
+    :ivar answers: see :class:`~ood.model.release.Order`.
+    :ivar origins: by key or ``KEY.ENTRY``: :data:`~ood.model.document.FOUND`, or the name of the
+        site's own file.
+    """
+
+    maintenance: Annotated[
+        Maintenance | None,
+        Key(
+            MAINTENANCE,
+            "Message and waiting time of maintenance mode.",
+            set_by="ood maintenance",
+            needs=Needs.NOTHING,
+            for_edges=True,
+            proxied=True,
+        ),
+    ] = None
+    running: Annotated[
+        bool,
+        Key(
+            valuetypes.BOOLEAN,
+            "Whether the app is started.",
+            set_by="ood start and ood stop",
+            needs=Needs.NOTHING,
+            for_edges=True,
+        ),
+    ] = False
+    release: Annotated[
+        str | None,
+        Key(
+            RELEASE,
+            "The current release.",
+            set_by="ood deploy and ood rollback",
+            needs=Needs.RESTART,
+        ),
+    ] = None
+    node_choice: Annotated[
+        NodeChoice | None,
+        Key(
+            NODE_CHOICE,
+            "The version of Node in use, and what requires it.",
+            set_by="ood config -s node",
+            needs=Needs.RESTART,
+        ),
+    ] = None
+    answers: Annotated[
+        Mapping[str, str],
+        Key(
+            appvalues.TEXTS,
+            "Choices made when the sources were examined.",
+            set_by="ood init and ood deploy",
+            needs=Needs.NOTHING,
+            shape=True,
+        ),
+    ] = {}
+    origins: Annotated[
+        Mapping[str, str],
+        Key(
+            appvalues.TEXTS,
+            "Origins of values that no user has set.",
+            set_by="ood deploy",
+            needs=Needs.NOTHING,
+        ),
+    ] = {}

@@ -1,0 +1,163 @@
+"""What the declaration of a setting says, and how settings are selected by it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import KW_ONLY, dataclass
+from enum import Enum, Flag, auto
+from functools import cache
+from types import MappingProxyType
+from typing import get_args, get_type_hints
+
+import msgspec
+
+from ood.model.apptypes import APP_TYPES
+from ood.model.valuetypes import ValueType
+
+
+class Needs(Flag):
+    """What has to happen before a new value takes effect."""
+
+    NOTHING = 0
+    RESTART = auto()
+    """New workers; for a setting of the service, its restart."""
+    BUILD = auto()
+    """A new release."""
+
+
+class Group(Enum):
+    """Sections of the web page's forms, in their order."""
+
+    PORTS = "Ports and API"
+    PROGRAM = "Program"
+    ADDRESSES = "Addresses"
+    VISITORS = "Visitors"
+    WORKERS = "Workers"
+    UPSTREAMS = "Other servers (reverse proxy)"
+    HEALTH = "Health and restarts"
+    FILES = "Files"
+    REQUESTS = "Requests and access"
+    CERTIFICATES = "Certificates"
+    NOTIFICATIONS = "Notifications"
+    UPDATES = "Updates"
+    MORE = "More"
+
+
+@dataclass(frozen=True)
+class Basic:
+    """A setting's row among the basic settings of the web page.
+
+    :ivar doc: a description in plain words; ``{app}`` stands for the app's name.
+    :ivar types: offers it to fewer types of app than accept it.
+    """
+
+    group: Group
+    label: str
+    doc: str
+    types: tuple[str, ...] = APP_TYPES
+
+
+@dataclass(frozen=True, eq=False)
+class Key:
+    """The declaration of a setting. The defaults grant nothing, and assume a restart.
+
+    :ivar kind: type of the value.
+    :ivar doc: its description, one sentence.
+    :ivar set_by: the commands that set it, if ``ood config`` doesn't.
+    :ivar default_doc: describes a default that depends on the app or the machine.
+    :ivar types: the types of app that accept it.
+    :ivar for_edges: whether edges get it; otherwise they see its default. They read untrusted
+        input, so they never get a secret of the app's program or source.
+    :ivar in_project: whether a project's own ``ood.json`` may set it. That requires that it
+        concerns no other site, user or port, and that :mod:`ood.model.tightening` keeps it from
+        loosening the administrator's guards.
+    :ivar per_machine: whether each machine of a cluster has its own value.
+    :ivar group: its section among all settings on the web page, where its key is its label.
+    :ivar basic: its label and section among the basic settings, if it is one.
+
+    Few settings need the rest:
+
+    :ivar proxied: a value makes ood proxy every request, so that no connection is handed off.
+    :ivar cacheable: it is ``proxied``, but doesn't make responses depend on the client.
+    :ivar guard: it restricts visitors, so a user's change during a restore wins over the backup.
+    :ivar may_loosen: a release could loosen another key with it; see ``tightening``.
+    :ivar by_address: its effect may depend on a visitor's address.
+    :ivar has_paths: its values are paths, which a project must keep within its release.
+    :ivar chooses_node: it influences the choice of the app's Node.
+    :ivar chooses_files: it determines which files have to exist.
+    :ivar chooses_owner: it determines the owner of the app's files.
+    :ivar shape: it says what a site is and where its files are, so it is restored with them.
+    :ivar forwarded: it stays in effect while a moved site's requests are forwarded.
+    """
+
+    kind: ValueType
+    doc: str
+    _: KW_ONLY
+    set_by: str = ""
+    default_doc: str = ""
+    types: tuple[str, ...] = APP_TYPES
+    needs: Needs = Needs.RESTART
+    for_edges: bool = False
+    in_project: bool = False
+    per_machine: bool = False
+    group: Group = Group.MORE
+    basic: Basic | None = None
+
+    proxied: bool = False
+    cacheable: bool = False
+    guard: bool = False
+    may_loosen: bool = False
+    by_address: bool = False
+    has_paths: bool = False
+    chooses_node: bool = False
+    chooses_files: bool = False
+    chooses_owner: bool = False
+    shape: bool = False
+    forwarded: bool = False
+
+    @property
+    def internal(self) -> bool:
+        """Whether it is part of the document, but not set by ``ood config``."""
+        return bool(self.set_by)
+
+    @property
+    def needs_restart(self) -> bool:
+        return Needs.RESTART in self.needs
+
+    @property
+    def needs_build(self) -> bool:
+        return Needs.BUILD in self.needs
+
+
+@cache
+def names_by_key(kind: type[msgspec.Struct]) -> Mapping[str, str]:
+    """Map user-facing keys to Python field names."""
+    names = zip(kind.__struct_encode_fields__, kind.__struct_fields__, strict=True)
+    return MappingProxyType(dict(names))
+
+
+@cache
+def declarations(kind: type[msgspec.Struct]) -> Mapping[str, Key]:
+    """Return the declarations of a struct's fields, by user-facing key.
+
+    :raises TypeError: a field has none.
+    """
+    hints = get_type_hints(kind, include_extras=True)
+    found = {}
+    for key, name in names_by_key(kind).items():
+        match get_args(hints[name]):
+            case (_, Key() as declaration):
+                found[key] = declaration
+            case _:
+                raise TypeError(f"{kind.__name__}.{name} must be Annotated[TYPE, Key(...)]")
+    return MappingProxyType(found)
+
+
+def keys_where(kind: type[msgspec.Struct], wanted: Callable[[Key], bool]) -> tuple[str, ...]:
+    """Return the user-facing keys of the settings whose declaration is ``wanted``."""
+    return tuple(key for key, declaration in declarations(kind).items() if wanted(declaration))
+
+
+def fields_where(kind: type[msgspec.Struct], wanted: Callable[[Key], bool]) -> tuple[str, ...]:
+    """Return the Python field names of the settings whose declaration is ``wanted``."""
+    return tuple(names_by_key(kind)[key] for key in keys_where(kind, wanted))

@@ -1,0 +1,624 @@
+"""The settings of an app that say what it runs, how, and from which sources."""
+
+from collections.abc import Mapping
+from typing import Annotated
+
+import msgspec
+
+from ood.model import appvalues, valuetypes
+from ood.model.apptypes import (
+    APP_TYPES,
+    BUILT,
+    JOB,
+    LASTING,
+    NODE,
+    PROGRAMS,
+    PROXY,
+    SITES,
+    STATIC,
+    WORKER,
+)
+from ood.model.names import APP, APPS, DOMAINS, MACHINES, URL_PATH, USER
+from ood.model.nodeversions import NODE_VERSION
+from ood.model.settings.key import Basic, Group, Key, Needs
+
+
+class ProgramSettings(
+    msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True
+):
+    """:ivar port: 0 if the app has none.
+    :ivar instances: a number, ``max``, or a range such as ``0-4`` or ``1-max``.
+    :ivar schedule: None if the job only runs on demand.
+    :ivar access_log: None: as in the service's settings.
+    """
+
+    type: Annotated[
+        str,
+        Key(
+            valuetypes.choice(*APP_TYPES),
+            "Type of app: node is a server that ood runs, worker a program without a port, job a "
+            "scheduled program; proxy forwards to other servers, static serves files.",
+            needs=Needs.RESTART,
+            for_edges=True,
+            in_project=True,
+            chooses_files=True,
+            shape=True,
+            group=Group.PROGRAM,
+        ),
+    ] = NODE
+    cwd: Annotated[
+        str,
+        Key(
+            valuetypes.ABSOLUTE_PATH,
+            "Working directory.",
+            default_doc="given or found by `ood init`",
+            needs=Needs.RESTART,
+            for_edges=True,
+            chooses_node=True,
+            chooses_files=True,
+            shape=True,
+            group=Group.PROGRAM,
+        ),
+    ] = ""
+    port: Annotated[
+        int,
+        Key(
+            valuetypes.port(),
+            "The app's own port on 127.0.0.1, passed to it as PORT.",
+            default_doc="assigned by `ood init`",
+            needs=Needs.RESTART,
+            for_edges=True,
+            forwarded=True,
+            group=Group.PROGRAM,
+        ),
+    ] = 0
+    script: Annotated[
+        str | None,
+        Key(
+            valuetypes.TEXT,
+            "File to run, relative to cwd; with interpreter npm, a script in package.json.",
+            types=PROGRAMS,
+            needs=Needs.RESTART,
+            in_project=True,
+            has_paths=True,
+            chooses_files=True,
+            shape=True,
+            group=Group.PROGRAM,
+        ),
+    ] = None
+    args: Annotated[
+        tuple[str, ...],
+        Key(
+            appvalues.ARGUMENTS,
+            "Arguments for the script.",
+            types=PROGRAMS,
+            needs=Needs.RESTART,
+            in_project=True,
+            shape=True,
+            group=Group.PROGRAM,
+        ),
+    ] = ()
+    node_args: Annotated[
+        tuple[str, ...],
+        Key(
+            appvalues.ARGUMENTS,
+            "Arguments for Node itself.",
+            types=PROGRAMS,
+            needs=Needs.RESTART,
+            in_project=True,
+            chooses_node=True,
+            shape=True,
+            group=Group.PROGRAM,
+        ),
+    ] = ()
+    interpreter: Annotated[
+        str,
+        Key(
+            valuetypes.TEXT,
+            "Program that runs the script: node, npm or another one; none if the script is "
+            "executable.",
+            types=PROGRAMS,
+            needs=Needs.RESTART,
+            in_project=True,
+            chooses_node=True,
+            chooses_files=True,
+            shape=True,
+            group=Group.PROGRAM,
+        ),
+    ] = "node"
+    node: Annotated[
+        str | None,
+        Key(
+            NODE_VERSION,
+            "Acceptable versions of Node, such as 22; downloaded if the machine doesn't have one. "
+            "By default what the app's files require (engines, .nvmrc and others).",
+            types=BUILT,
+            needs=Needs.NOTHING,  # until it changes nodeChoice
+            in_project=True,
+            chooses_node=True,
+        ),
+    ] = None
+    env: Annotated[
+        Mapping[str, str],
+        Key(
+            appvalues.ENVIRONMENT,
+            "Environment variables.",
+            types=BUILT,
+            needs=Needs.RESTART,
+            in_project=True,
+            group=Group.PROGRAM,
+            basic=Basic(
+                Group.PROGRAM,
+                "Variables",
+                "The app's environment variables. You can paste a whole .env file.",
+                types=PROGRAMS,
+            ),
+        ),
+    ] = {}
+    instances: Annotated[
+        int | str,
+        Key(
+            appvalues.INSTANCES,
+            "Number of workers. Within a range it follows the load; with 0-N, the app sleeps "
+            "while nobody visits it.",
+            types=LASTING,
+            needs=Needs.NOTHING,
+            in_project=True,
+            group=Group.WORKERS,
+            basic=Basic(Group.PROGRAM, "Workers", "The number of processes that share the load."),
+        ),
+    ] = 1
+    idle_timeout: Annotated[
+        int,
+        Key(
+            valuetypes.DURATION,
+            "Time without requests and open WebSockets after which an app with instances 0-N "
+            "sleeps.",
+            types=(NODE,),
+            needs=Needs.NOTHING,
+            in_project=True,
+            group=Group.WORKERS,
+        ),
+    ] = 900_000
+    wake_on_checks: Annotated[
+        bool,
+        Key(
+            valuetypes.BOOLEAN,
+            "Whether health checks from outside wake an app and keep it awake, as visitors do.",
+            types=(NODE,),
+            needs=Needs.NOTHING,
+            for_edges=True,
+            in_project=True,
+            group=Group.WORKERS,
+        ),
+    ] = False
+    domains: Annotated[
+        tuple[str, ...],
+        Key(
+            DOMAINS,
+            "Additional host names of the app.",
+            types=SITES,
+            needs=Needs.NOTHING,
+            for_edges=True,
+            in_project=True,
+            forwarded=True,
+            group=Group.ADDRESSES,
+            basic=Basic(
+                Group.ADDRESSES,
+                "Host names",
+                "In addition to {app}. Certificates are obtained once the names point to this "
+                "server.",
+            ),
+        ),
+    ] = ()
+    default: Annotated[
+        bool,
+        Key(
+            valuetypes.BOOLEAN,
+            "Whether the app gets requests for unknown hosts.",
+            types=SITES,
+            needs=Needs.NOTHING,
+            for_edges=True,
+            forwarded=True,
+            group=Group.ADDRESSES,
+        ),
+    ] = False
+    user: Annotated[
+        str | None,
+        Key(
+            USER,
+            "User that the app runs as; by default the owner of its directory. Only root can "
+            "choose another one; new creates one for the app.",
+            types=BUILT,
+            needs=Needs.RESTART,
+            chooses_owner=True,
+            group=Group.PROGRAM,
+        ),
+    ] = None
+    group: Annotated[
+        str | None,
+        Key(
+            USER,
+            "Primary group that the app runs as; by default the user's.",
+            types=BUILT,
+            needs=Needs.RESTART,
+            chooses_owner=True,
+            group=Group.PROGRAM,
+        ),
+    ] = None
+    handoff: Annotated[
+        str,
+        Key(
+            valuetypes.choice("auto", "guard", "cluster", "never"),
+            "How connections reach Node: handed over by ood's guard module or cluster's channel, "
+            "always proxied (never), or auto.",
+            types=(NODE,),
+            needs=Needs.RESTART,
+            in_project=True,
+            group=Group.WORKERS,
+        ),
+    ] = "auto"
+    wait_ready: Annotated[
+        bool,
+        Key(
+            valuetypes.BOOLEAN,
+            "Whether a worker is online only after it calls process.send('ready').",
+            types=LASTING,
+            needs=Needs.RESTART,
+            in_project=True,
+            group=Group.WORKERS,
+        ),
+    ] = False
+    listen_timeout: Annotated[
+        int,
+        Key(
+            valuetypes.DURATION,
+            "Time a new worker has to start answering.",
+            types=LASTING,
+            needs=Needs.NOTHING,
+            in_project=True,
+            group=Group.WORKERS,
+        ),
+    ] = 30_000
+    kill_timeout: Annotated[
+        int,
+        Key(
+            valuetypes.DURATION,
+            "Time a worker has to finish its requests when it is stopped, and the same again to "
+            "exit.",
+            types=PROGRAMS,
+            needs=Needs.NOTHING,
+            in_project=True,
+            group=Group.WORKERS,
+        ),
+    ] = 30_000
+    stop_signal: Annotated[
+        str,
+        Key(
+            appvalues.STOP_SIGNAL,
+            "Signal that asks a worker to exit.",
+            types=PROGRAMS,
+            needs=Needs.NOTHING,
+            in_project=True,
+            group=Group.WORKERS,
+        ),
+    ] = "SIGTERM"
+    health_path: Annotated[
+        str | None,
+        Key(
+            URL_PATH,
+            "Path for health checks of new workers and of upstream servers; a status from 200 to "
+            "399 is healthy.",
+            types=(NODE, PROXY),
+            needs=Needs.NOTHING,
+            for_edges=True,
+            in_project=True,
+            group=Group.HEALTH,
+        ),
+    ] = None
+    health_timeout: Annotated[
+        int,
+        Key(
+            valuetypes.DURATION,
+            "Timeout of a health check.",
+            types=(NODE, PROXY),
+            needs=Needs.NOTHING,
+            for_edges=True,
+            in_project=True,
+            group=Group.HEALTH,
+        ),
+    ] = 10_000
+    hang_timeout: Annotated[
+        int,
+        Key(
+            valuetypes.DURATION,
+            "Time a worker can be silent while other visitors wait for it, before it is replaced; "
+            "0 is no limit.",
+            types=(NODE,),
+            needs=Needs.NOTHING,
+            in_project=True,
+            group=Group.HEALTH,
+        ),
+    ] = 20_000
+    autorestart: Annotated[
+        bool,
+        Key(
+            valuetypes.BOOLEAN,
+            "Whether a worker that exits is restarted.",
+            types=LASTING,
+            needs=Needs.NOTHING,
+            in_project=True,
+            group=Group.HEALTH,
+        ),
+    ] = True
+    min_uptime: Annotated[
+        int,
+        Key(
+            valuetypes.DURATION,
+            "A worker that exits before this time has failed to start properly.",
+            types=LASTING,
+            needs=Needs.NOTHING,
+            in_project=True,
+            group=Group.HEALTH,
+        ),
+    ] = 1_000
+    max_restarts: Annotated[
+        int,
+        Key(
+            valuetypes.integer(1, 1000),
+            "Consecutive exits before minUptime after which the app is errored.",
+            types=LASTING,
+            needs=Needs.NOTHING,
+            in_project=True,
+            group=Group.HEALTH,
+        ),
+    ] = 16
+    exp_backoff_restart_delay: Annotated[
+        int,
+        Key(
+            valuetypes.DURATION,
+            "First delay after an exit before minUptime; it doubles up to 15 s.",
+            types=LASTING,
+            needs=Needs.NOTHING,
+            in_project=True,
+            group=Group.HEALTH,
+        ),
+    ] = 100
+    restart_delay: Annotated[
+        int,
+        Key(
+            valuetypes.DURATION,
+            "Minimum delay before a worker that died is replaced.",
+            types=LASTING,
+            needs=Needs.NOTHING,
+            in_project=True,
+            group=Group.HEALTH,
+        ),
+    ] = 0
+    max_memory_restart: Annotated[
+        int | None,
+        Key(
+            valuetypes.SIZE,
+            "Memory that a worker and its child processes can use before it is gracefully "
+            "replaced.",
+            types=LASTING,
+            needs=Needs.NOTHING,
+            in_project=True,
+            group=Group.HEALTH,
+            basic=Basic(
+                Group.PROGRAM, "Memory", "A worker that uses more is replaced without downtime."
+            ),
+        ),
+    ] = None
+    memory_limit: Annotated[
+        int | None,
+        Key(
+            valuetypes.SIZE,
+            "Memory that a worker and its child processes can't exceed: the kernel kills a "
+            "process that tries.",
+            types=PROGRAMS,
+            needs=Needs.RESTART,
+            in_project=True,
+            group=Group.HEALTH,
+        ),
+    ] = None
+    cpu_limit: Annotated[
+        float | None,
+        Key(
+            appvalues.PROCESSORS,
+            "Processor time that a worker and its child processes can use.",
+            types=PROGRAMS,
+            needs=Needs.RESTART,
+            in_project=True,
+            group=Group.HEALTH,
+        ),
+    ] = None
+    overlap: Annotated[
+        bool | None,
+        Key(
+            valuetypes.BOOLEAN,
+            "Whether a restart starts the new worker before it stops the old one. If not, "
+            "requests wait in between. By default, ood finds out what the app needs.",
+            default_doc="`true` for type node, `false` for type worker",
+            types=LASTING,
+            needs=Needs.NOTHING,
+            in_project=True,
+        ),
+    ] = None
+    cron_restart: Annotated[
+        str | None,
+        Key(
+            appvalues.SCHEDULE,
+            "When the workers are gracefully restarted.",
+            types=LASTING,
+            needs=Needs.NOTHING,
+            in_project=True,
+            group=Group.HEALTH,
+        ),
+    ] = None
+    schedule: Annotated[
+        str | None,
+        Key(
+            appvalues.SCHEDULE,
+            "When the job runs (type job).",
+            types=(JOB,),
+            needs=Needs.NOTHING,
+            in_project=True,
+            shape=True,
+        ),
+    ] = None
+    timezone: Annotated[
+        str | None,
+        Key(
+            appvalues.TIMEZONE,
+            "Time zone of schedule and cronRestart.",
+            default_doc="the machine's",
+            types=PROGRAMS,
+            needs=Needs.NOTHING,
+            in_project=True,
+        ),
+    ] = None
+    watch: Annotated[
+        bool | tuple[str, ...],
+        Key(
+            appvalues.WATCH,
+            "Whether workers are gracefully restarted when files in cwd change, or only the named "
+            "files and directories.",
+            types=LASTING,
+            needs=Needs.NOTHING,
+            in_project=True,
+            has_paths=True,
+            group=Group.HEALTH,
+        ),
+    ] = False
+    ignore_watch: Annotated[
+        tuple[str, ...],
+        Key(
+            appvalues.GLOBS,
+            "Files that watch ignores, besides node_modules, logs, uploads, databases, editors' "
+            "files and hidden files (except .env).",
+            types=LASTING,
+            needs=Needs.NOTHING,
+            in_project=True,
+            group=Group.HEALTH,
+        ),
+    ] = ()
+    spare: Annotated[
+        int,
+        Key(
+            valuetypes.integer(0, 1),
+            "1 keeps an extra worker without requests, which replaces one that dies; its "
+            "NODE_APP_INSTANCE is a higher number.",
+            types=(NODE,),
+            needs=Needs.NOTHING,
+            in_project=True,
+            group=Group.WORKERS,
+        ),
+    ] = 0
+    access_log: Annotated[
+        str | None,
+        Key(
+            appvalues.ACCESS_LOG,
+            "Format of the app's access log (ood log APP --access).",
+            types=SITES,
+            needs=Needs.NOTHING,
+            for_edges=True,
+            in_project=True,
+            forwarded=True,
+            group=Group.REQUESTS,
+        ),
+    ] = None
+    depends_on: Annotated[
+        tuple[str, ...],
+        Key(
+            APPS,
+            "Apps that must answer before this one starts; after 30 s it starts anyway.",
+            types=(NODE, WORKER, PROXY, STATIC),
+            needs=Needs.NOTHING,
+            group=Group.WORKERS,
+        ),
+    ] = ()
+    part_of: Annotated[
+        str | None,
+        Key(
+            APP,
+            "The site that this app is a part of, such as its API: it is started, stopped, "
+            "restarted, updated, rolled back and deleted together with the site, whose guards "
+            "cover it.",
+            needs=Needs.NOTHING,
+            for_edges=True,
+            group=Group.WORKERS,
+        ),
+    ] = None
+    open_ports: Annotated[
+        tuple[int, ...],
+        Key(
+            appvalues.PORTS,
+            "Ports, among those that the app itself listens on, that other machines can use. "
+            "HTTPS and all request rules don't apply there.",
+            types=(NODE,),
+            needs=Needs.NOTHING,
+            group=Group.ADDRESSES,
+        ),
+    ] = ()
+    machines: Annotated[
+        tuple[str, ...],
+        Key(
+            MACHINES,
+            "Machines of the cluster that the app runs on; by default all except witnesses.",
+            needs=Needs.NOTHING,
+            for_edges=True,
+        ),
+    ] = ()
+    source: Annotated[
+        str | None,
+        Key(
+            valuetypes.TEXT,
+            "Where ood deploy and ood update get new releases from by default.",
+            needs=Needs.BUILD,
+            shape=True,
+        ),
+    ] = None
+    ref: Annotated[
+        str | None,
+        Key(
+            appvalues.REF,
+            "Branch, tag or commit of the git repository; by default its default branch.",
+            needs=Needs.BUILD,
+            shape=True,
+        ),
+    ] = None
+    on_push: Annotated[
+        bool,
+        Key(
+            valuetypes.BOOLEAN,
+            "Whether a push to the git repository deploys it; set up by ood deploy APP --on-push.",
+            needs=Needs.NOTHING,
+            basic=Basic(
+                Group.UPDATES,
+                "Deploy each push",
+                "A push to the app's git repository deploys a new release.",
+                types=BUILT,
+            ),
+        ),
+    ] = False
+    directory: Annotated[
+        str,
+        Key(
+            appvalues.DIRECTORY,
+            "The app's directory within its sources, if they contain several apps.",
+            needs=Needs.RESTART | Needs.BUILD,
+            in_project=True,
+            shape=True,
+        ),
+    ] = ""
+    shared: Annotated[
+        tuple[str, ...],
+        Key(
+            appvalues.SHARED,
+            "Files and directories that the app writes to; they are kept in its data directory "
+            "and available in every release.",
+            needs=Needs.NOTHING,
+            in_project=True,
+        ),
+    ] = ()

@@ -1,0 +1,297 @@
+"""The settings of the service as a whole."""
+
+from collections.abc import Mapping
+from typing import Annotated
+
+import msgspec
+
+from ood.model import appvalues, valuetypes
+from ood.model.apitls import API_TLS, ApiTls
+from ood.model.backups import COUNT_MAX, PLACE
+from ood.model.names import CHALLENGES, EMAIL, HTTPS_URL
+from ood.model.notify import NOTIFY, NotifyTarget
+from ood.model.rulevalues import COMMON_PAGES, NETWORKS
+from ood.model.settings.key import Group, Key, Needs
+
+EDGES_MAX = 32
+"""Maximum number of proxy processes; more than one per processor is useless."""
+LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
+"""The default CA."""
+
+
+class ServiceSettings(
+    msgspec.Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True
+):
+    http_port: Annotated[
+        int | None,
+        Key(
+            valuetypes.port(zero=True),
+            "HTTP port (80 for root, otherwise 8080); applied when the service restarts.",
+            default_doc="80 for root, else 8080",
+            needs=Needs.RESTART,
+            for_edges=True,
+            per_machine=True,
+            group=Group.PORTS,
+        ),
+    ] = None
+    https_port: Annotated[
+        int | None,
+        Key(
+            valuetypes.port(zero=True),
+            "HTTPS port (443 for root, otherwise 8443); applied when the service restarts.",
+            default_doc="443 for root, else 8443",
+            needs=Needs.RESTART,
+            for_edges=True,
+            per_machine=True,
+            group=Group.PORTS,
+        ),
+    ] = None
+    api_port: Annotated[
+        int,
+        Key(
+            valuetypes.port(),
+            "Port of the API on loopback; applied when the service restarts.",
+            needs=Needs.RESTART,
+            per_machine=True,
+            group=Group.PORTS,
+        ),
+    ] = 2016
+    edges: Annotated[
+        int | None,
+        Key(
+            valuetypes.integer(1, EDGES_MAX),
+            "Processes that take visitors' connections; by default one for each processor, four "
+            "at most, and one on a machine with less than 1 GB of memory.",
+            needs=Needs.NOTHING,
+            per_machine=True,
+            group=Group.PORTS,
+        ),
+    ] = None
+    api_tls: Annotated[
+        ApiTls | None,
+        Key(
+            API_TLS,
+            "Address and certificates of the API for other machines; applied when the service "
+            "restarts (docs/remote.md).",
+            needs=Needs.RESTART,
+            per_machine=True,
+            group=Group.PORTS,
+        ),
+    ] = None
+    metrics_access: Annotated[
+        str,
+        Key(
+            valuetypes.choice("token", "loopback"),
+            "Access to /metrics: token requires the API token, loopback allows every program on "
+            "this machine.",
+            needs=Needs.NOTHING,
+            group=Group.PORTS,
+        ),
+    ] = "token"
+    balancer_engine: Annotated[
+        str,
+        Key(
+            valuetypes.choice("auto", "ipvs", "userspace"),
+            "Engine of the L4 load balancer (ood lb); applied when the service restarts.",
+            needs=Needs.RESTART,
+            per_machine=True,
+            group=Group.PORTS,
+        ),
+    ] = "auto"
+    notify: Annotated[
+        tuple[NotifyTarget, ...],
+        Key(
+            NOTIFY,
+            "Programs and webhooks that are notified of events; URLs are stored in full, but "
+            "shown masked.",
+            needs=Needs.NOTHING,
+            group=Group.NOTIFICATIONS,
+        ),
+    ] = ()
+    error_pages: Annotated[
+        Mapping[str, str],
+        Key(
+            COMMON_PAGES,
+            "HTML files for errors of unknown hosts, and of apps without their own.",
+            needs=Needs.NOTHING,
+            for_edges=True,
+            group=Group.REQUESTS,
+        ),
+    ] = {}
+    trusted_proxies: Annotated[
+        tuple[str, ...],
+        Key(
+            NETWORKS,
+            "Proxies whose X-Forwarded-* and Forwarded headers are trusted.",
+            needs=Needs.NOTHING,
+            for_edges=True,
+            group=Group.REQUESTS,
+        ),
+    ] = ()
+    proxy_protocol: Annotated[
+        tuple[str, ...],
+        Key(
+            NETWORKS,
+            "Clients that send the PROXY protocol; they must do so on every connection.",
+            needs=Needs.NOTHING,
+            for_edges=True,
+            group=Group.REQUESTS,
+        ),
+    ] = ()
+    access_log: Annotated[
+        str,
+        Key(
+            appvalues.ACCESS_LOG,
+            "Format of access logs, for apps without their own setting.",
+            needs=Needs.NOTHING,
+            for_edges=True,
+            group=Group.REQUESTS,
+        ),
+    ] = "off"
+    cache_size: Annotated[
+        int | None,
+        Key(
+            valuetypes.SIZE,
+            "Memory for responses of apps with cache, in all processes together; by default a "
+            "sixteenth of the machine's.",
+            needs=Needs.NOTHING,
+            for_edges=True,
+            per_machine=True,
+        ),
+    ] = None
+    acme_agree_tos: Annotated[
+        bool | None,
+        Key(
+            valuetypes.BOOLEAN,
+            "Whether you accept the CA's terms; without this, no certificates are ordered.",
+            needs=Needs.NOTHING,
+            group=Group.CERTIFICATES,
+        ),
+    ] = None
+    acme_email: Annotated[
+        str | None,
+        Key(EMAIL, "Contact address for the CA.", needs=Needs.NOTHING, group=Group.CERTIFICATES),
+    ] = None
+    acme_directory: Annotated[
+        str,
+        Key(
+            HTTPS_URL,
+            "URL of the CA's ACME directory.",
+            needs=Needs.NOTHING,
+            group=Group.CERTIFICATES,
+        ),
+    ] = LETS_ENCRYPT
+    acme_challenges: Annotated[
+        tuple[str, ...],
+        Key(
+            CHALLENGES,
+            "Validation methods; after a failure, the next one is tried.",
+            needs=Needs.NOTHING,
+            group=Group.CERTIFICATES,
+        ),
+    ] = ("http-01", "tls-alpn-01", "dns-01")
+    acme_dns_hook: Annotated[
+        tuple[str, ...],
+        Key(
+            appvalues.ARGUMENTS,
+            "Command that sets DNS records for dns-01 and wildcards; it gets add or remove, name "
+            "and value.",
+            needs=Needs.NOTHING,
+            group=Group.CERTIFICATES,
+        ),
+    ] = ()
+    acme_profile: Annotated[
+        str | None,
+        Key(
+            valuetypes.TEXT,
+            "Certificate profile, if the CA offers several.",
+            needs=Needs.NOTHING,
+            group=Group.CERTIFICATES,
+        ),
+    ] = None
+    acme_preferred_chain: Annotated[
+        str | None,
+        Key(
+            valuetypes.TEXT,
+            "Issuer of the last certificate in the chain, if the CA offers several chains.",
+            needs=Needs.NOTHING,
+            group=Group.CERTIFICATES,
+        ),
+    ] = None
+    acme_eab_kid: Annotated[
+        str | None,
+        Key(
+            valuetypes.TEXT,
+            "Key ID of your account at the CA, if it requires one.",
+            needs=Needs.NOTHING,
+            group=Group.CERTIFICATES,
+        ),
+    ] = None
+    acme_eab_key_file: Annotated[
+        str | None,
+        Key(
+            valuetypes.ABSOLUTE_PATH,
+            "File with the key of that account; must be readable only by ood's user.",
+            needs=Needs.NOTHING,
+            group=Group.CERTIFICATES,
+        ),
+    ] = None
+    acme_ca_file: Annotated[
+        str | None,
+        Key(
+            valuetypes.ABSOLUTE_PATH,
+            "File with the root certificates for verifying the CA's server.",
+            needs=Needs.NOTHING,
+            group=Group.CERTIFICATES,
+        ),
+    ] = None
+    node_mirror: Annotated[
+        str | None,
+        Key(
+            HTTPS_URL,
+            "Mirror of https://nodejs.org/dist, for downloading versions of Node.",
+            needs=Needs.NOTHING,
+        ),
+    ] = None
+    build_timeout: Annotated[
+        int,
+        Key(
+            valuetypes.DURATION,
+            "Timeout of each command that installs or builds a site; 0 is no limit.",
+            needs=Needs.NOTHING,
+        ),
+    ] = 1_800_000
+    backup_to: Annotated[
+        str | None,
+        Key(
+            PLACE,
+            "Where backups go; ood backup --to sets it, and shows the recovery key.",
+            default_doc="`/var/backups/ood` for the home `/var/lib/ood`, else in its own home",
+            needs=Needs.NOTHING,
+            per_machine=True,
+        ),
+    ] = None
+    backup_daily: Annotated[
+        int,
+        Key(
+            valuetypes.integer(1, COUNT_MAX),
+            "Number of daily backups to keep.",
+            needs=Needs.NOTHING,
+        ),
+    ] = 7
+    backup_weekly: Annotated[
+        int,
+        Key(
+            valuetypes.integer(0, COUNT_MAX),
+            "Number of weekly backups to keep.",
+            needs=Needs.NOTHING,
+        ),
+    ] = 4
+    backup_monthly: Annotated[
+        int,
+        Key(
+            valuetypes.integer(0, COUNT_MAX),
+            "Number of monthly backups to keep.",
+            needs=Needs.NOTHING,
+        ),
+    ] = 12
