@@ -131,6 +131,18 @@ class WebPageTests(
         self.page.get_by_label("Find a setting").fill("expBackoffRestartDelay")
         self.assertEqual(self.page.locator(".setting:visible").count(), 1)
 
+    def test_only_settings_for_the_chosen_type_are_offered(self) -> None:
+        self.show("#/apps/shop/all")
+        workers = self.page.locator(".group", has=self.page.get_by_role("heading", name="Workers"))
+        instances = workers.get_by_label("instances", exact=True)
+        fallback = self.page.get_by_label("fallback", exact=True)
+        instances.wait_for()
+        self.assertFalse(fallback.is_visible())
+        self.page.get_by_label("type", exact=True).select_option("static")
+        fallback.wait_for()
+        self.assertFalse(self.page.get_by_label("killTimeout", exact=True).is_visible())
+        self.button("Discard").click()
+
     def test_usual_settings_can_be_set_without_knowing_key_names(self) -> None:
         """Variables, redirects, logins and memory can be set without knowing key names."""
         self.show("#/apps/shop/settings")
