@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from ood.model.document import App
 from ood.model.nodeversions import NodeChoice
 from ood.model.placeholders import DATA, HOSTS, PORT, URL, fill
+
+if TYPE_CHECKING:  # commands that only show releases start faster without the settings
+    from ood.model.document import App
 
 OWN_DIRECTORY = "cwd"
 """Stands for the app's own directory where a release is expected; never a release's name."""
