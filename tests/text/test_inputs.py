@@ -91,7 +91,7 @@ class InputTests(SynchronousTestCase):
                     path.write_bytes(text.replace("\n", end).encode(encoding))
                     self.assertEqual(read(path), wanted, f"{name} in {encoding}, as on {system}")
 
-    def test_typed(self) -> None:
+    def test_password_on_stdin_is_decoded_like_one_in_a_file(self) -> None:
         """A password on stdin is decoded the same way as one in a file."""
         for encoding in ENCODINGS:
             for end in LINE_ENDS.values():

@@ -31,13 +31,13 @@ def calls() -> tuple[tuple[str, int, str, ast.Call], ...]:
 
 
 class OneWayTests(TestCase):
-    def test_standard_input(self) -> None:
+    def test_only_the_input_module_reads_stdin(self) -> None:
         """Only ood.cli.input reads stdin, as piped input needn't use the terminal's encoding."""
         readers = (".stdin.read", ".stdin.readline", ".stdin.buffer.read", ".stdin.buffer.readline")
         found = {module for module, _, called, _ in calls() if called.endswith(readers)}
         self.assertEqual(found, {"cli/input.py"})
 
-    def test_locale(self) -> None:
+    def test_no_text_io_depends_on_the_locale(self) -> None:
         """No text I/O depends on the locale's encoding."""
         found = [
             f"{module}:{line}"

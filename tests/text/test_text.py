@@ -72,40 +72,36 @@ SAMPLE_FAULTS = {
 
 
 class EncodingTests(TestCase):
-    def test_every_encoding(self) -> None:
-        """Every supported encoding decodes to the same text."""
+    def test_every_supported_encoding_decodes_to_the_same_text(self) -> None:
         for encoding in ENCODINGS:
             with self.subTest(encoding):
                 self.assertEqual(decode(TEXT.encode(encoding)), TEXT)
 
-    def test_refused(self) -> None:
+    def test_ambiguous_or_corrupt_encoding_is_rejected(self) -> None:
         """An ambiguous or corrupt encoding is rejected with its position instead of guessed."""
         for data, words in REFUSED:
             with self.subTest(words), self.assertRaises(TextError) as caught:
                 decode(data)
             self.assertIn(words, str(caught.exception))
 
-    def test_line(self) -> None:
-        """A password file is decoded without its BOM or line ending."""
+    def test_password_file_is_decoded_without_bom_or_line_ending(self) -> None:
         for name, password in (("password-bom.txt", "geheim"), ("password-latin1.txt", "Müller")):
             self.assertEqual(decode_line((SAMPLES / name).read_bytes()), password)
 
 
 class JsonTests(TestCase):
-    def test_read(self) -> None:
-        """Comments and trailing commas are accepted."""
+    def test_comments_and_trailing_commas_are_accepted(self) -> None:
         for text, value in READ:
             with self.subTest(text):
                 self.assertEqual(parse_json(text), value)
 
-    def test_faults(self) -> None:
-        """Every syntax error is reported with its position and cause."""
+    def test_syntax_error_is_reported_with_its_position_and_cause(self) -> None:
         for text, words in FAULTS:
             with self.subTest(text[:40]), self.assertRaises(TextError) as caught:
                 parse_json(text)
             self.assertTrue(str(caught.exception).startswith(words), caught.exception)
 
-    def test_samples(self) -> None:
+    def test_each_sample_parses_or_reports_the_position_of_its_error(self) -> None:
         """Each sample file either parses or reports the position of its error."""
         for path in sorted(SAMPLES.glob("*.json")):
             with self.subTest(path.name):
@@ -122,7 +118,7 @@ class JsonTests(TestCase):
         for text in (json.dumps(value), json.dumps(value, ensure_ascii=False, indent=2)):
             self.assertEqual(parse_json(f"{text} // end"), value)
 
-    def test_positions(self) -> None:
+    def test_key_positions_are_indexed_by_path(self) -> None:
         """Key positions are indexed by path, including inside lists."""
         found = positions('{"a": {"b.c": 1,\n "d": [5, {"e": 2}]}}')
         self.assertEqual(found["a.b.c"], (1, 8))
