@@ -37,7 +37,7 @@ class AccessLogTests(SynchronousTestCase):
         self.logs = AccessLogs(self.directory, self.clock, execute)
         self.path = self.directory / "a" / "access" / "current.log"
 
-    def test_flush(self) -> None:
+    def test_lines_are_flushed_in_order_after_a_second(self) -> None:
         """Lines are flushed in order after a second, and no timer is left."""
         log = self.logs.of("a")
         for number in range(3):
@@ -50,21 +50,19 @@ class AccessLogTests(SynchronousTestCase):
         self.assertEqual(self.clock.getDelayedCalls(), [])
         self.assertEqual(self.path.stat().st_mode & 0o027, 0)
 
-    def test_close(self) -> None:
-        """Closing flushes the buffered lines."""
+    def test_closing_flushes_the_buffered_lines(self) -> None:
         self.logs.of("a").write(record(), "json")
         self.successResultOf(self.logs.close())
         self.assertEqual(self.path.read_bytes().count(b"\n"), 1)
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
-    def test_purge(self) -> None:
-        """Buffered lines don't recreate the log of a purged app."""
+    def test_buffered_lines_do_not_recreate_the_log_of_a_purged_app(self) -> None:
         self.logs.of("a").write(record(), "common")
         self.successResultOf(self.logs.purge("a"))
         self.clock.advance(access.FLUSH_SECONDS)
         self.assertFalse(self.path.exists())
 
-    def test_bounded(self) -> None:
+    def test_lines_that_overflow_the_buffer_are_counted_as_lost(self) -> None:
         """Lines that overflow the buffer are counted as lost, and logging resumes after a flush."""
         log = self.logs.of("a")
         self.patch(access, "BUFFER_BYTES_MAX", 300)
@@ -76,7 +74,7 @@ class AccessLogTests(SynchronousTestCase):
         log.write(record(), "common")
         self.assertEqual(log.lost, lost)
 
-    def test_no_disk(self) -> None:
+    def test_lines_for_an_unwritable_file_are_counted_as_lost(self) -> None:
         """Lines for an unwritable file count as lost, and logging resumes once it is fixed."""
         (self.directory / "a").write_text("in the way")
         log = self.logs.of("a")
@@ -90,7 +88,7 @@ class AccessLogTests(SynchronousTestCase):
         self.clock.advance(access.FLUSH_SECONDS)
         self.assertEqual(self.path.read_bytes().count(b"\n"), 1)
 
-    def test_reading(self) -> None:
+    def test_tail_returns_last_lines_and_follow_delivers_new_ones(self) -> None:
         """``tail`` returns the last lines, and ``follow`` delivers new ones until it is stopped."""
         log = self.logs.of("a")
         seen: list[LogLine] = []
@@ -105,7 +103,7 @@ class AccessLogTests(SynchronousTestCase):
         self.assertEqual([line.text.split()[6] for line in tail], ["/4", "/late"])
         self.assertEqual((tail[0].time, tail[0].stream), ("1970-01-01T00:00:01.000Z", "access"))
 
-    def test_settings(self) -> None:
+    def test_app_format_overrides_the_global_setting(self) -> None:
         """An app's format overrides the global setting, and removed apps are forgotten."""
         traffic = Traffic(self.clock, self.logs.of)
         apps = {

@@ -18,8 +18,9 @@ class HistogramTests(SynchronousTestCase):
     """Buckets and quantiles."""
 
     @given(DURATIONS, st.sampled_from([0.01, 0.5, 0.95, 0.99, 1.0]))
-    def test_quantile(self, durations: list[float], share: float) -> None:
-        """The estimated quantile is in the same bucket as the true one."""
+    def test_estimated_quantile_is_in_the_bucket_of_the_true_one(
+        self, durations: list[float], share: float
+    ) -> None:
         counts = [0] * histogram.BUCKETS
         for one in durations:
             counts[bisect_left(histogram.BOUNDS_MS, one)] += 1
@@ -32,15 +33,14 @@ class HistogramTests(SynchronousTestCase):
         upper = bounds[min(index + 1, len(bounds) - 1)]
         self.assertTrue(bounds[index] <= found <= upper, (found, bounds[index], upper))
 
-    def test_nothing(self) -> None:
-        """Without requests there is no quantile."""
+    def test_no_quantile_exists_without_requests(self) -> None:
         self.assertIsNone(histogram.quantile([0] * histogram.BUCKETS, 0.5))
 
 
 class TallyTests(SynchronousTestCase):
     """Counting requests over a sliding window."""
 
-    def test_window(self) -> None:
+    def test_requests_expire_from_the_window_while_totals_are_kept(self) -> None:
         """Requests expire from the window, even without new ones, while the totals are kept."""
         tally = RequestCounts()
         for second in range(100):
@@ -55,7 +55,7 @@ class TallyTests(SynchronousTestCase):
         self.assertEqual(tally.size, 1000)
 
     @given(st.lists(st.tuples(st.floats(0, 3), st.sampled_from([200, 404, 503])), max_size=60))
-    def test_bounds(self, steps: list[tuple[float, int]]) -> None:
+    def test_window_is_accurate_to_one_second(self, steps: list[tuple[float, int]]) -> None:
         """The window covers the last ``WINDOW_SECONDS``, to within one second."""
         tally, now, all_times = RequestCounts(), 0.0, []
         for pause, status in steps:
@@ -67,7 +67,7 @@ class TallyTests(SynchronousTestCase):
         beyond = sum(time >= now - WINDOW_SECONDS for time in all_times)
         self.assertTrue(within <= sum(counts) <= beyond, (within, sum(counts), beyond))
 
-    def test_together(self) -> None:
+    def test_several_tallies_are_combined(self) -> None:
         """Several tallies are combined into one app's statistics."""
         one, two = RequestCounts(), RequestCounts()
         one.count(0.0, 200, 0.001, 0)

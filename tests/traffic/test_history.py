@@ -58,8 +58,7 @@ class HistoryTests(SynchronousTestCase):
     def history(self, hours: int = 1, app: str = "shop") -> History:
         return self.successResultOf(self.keeper.history(app, hours))
 
-    def test_minutes(self) -> None:
-        """Each point covers only the requests of its own minute."""
+    def test_each_point_covers_only_its_own_minute(self) -> None:
         self.minute((200, 0.004), (500, 0.004), (200, 3))
         self.minute()
         self.minute(*[(200, 0.02)] * 60)
@@ -73,14 +72,13 @@ class HistoryTests(SynchronousTestCase):
         self.assertEqual((third.requests_per_second, third.errors_per_second), (1, 0))
         self.assertEqual((third.cpu_percent, third.memory_bytes), (5, 100))
 
-    def test_nothing_runs(self) -> None:
-        """Nothing is recorded for a stopped app without requests."""
+    def test_nothing_is_recorded_for_a_stopped_app_without_requests(self) -> None:
         self.memory.clear()
         self.minute()
         self.assertEqual(self.history().points, ())
         self.assertEqual(self.history(app="other").points, ())
 
-    def test_days(self) -> None:
+    def test_minutes_are_aggregated_before_they_expire(self) -> None:
         """Minutes are aggregated before they expire, and the aggregates expire eventually too."""
         self.minute((200, 0.1), (200, 0.1))
         self.memory["shop"] = 900
@@ -118,7 +116,7 @@ class HistoryTests(SynchronousTestCase):
         for hours, step in STEPS_SECONDS:
             self.assertLessEqual(hours * 3600 / step, 400)
 
-    def test_removed_app(self) -> None:
+    def test_history_of_a_removed_app_is_deleted(self) -> None:
         """A removed app's history is deleted, so a new app with its name starts afresh."""
         self.minute()
         self.traffic.converge(Document())
@@ -133,8 +131,7 @@ class HistoryTests(SynchronousTestCase):
         self.minute(*[(500, 0.02)] * 30)
         self.assertEqual([one.errors_per_second for one in self.history().points], [0, 0.5])
 
-    def test_many(self) -> None:
-        """Many apps are sampled in batches, each exactly once."""
+    def test_many_apps_are_sampled_in_batches_each_exactly_once(self) -> None:
         for number in range(3 * APPS_A_TURN + 1):
             self.memory[f"app-{number}"] = 1
             self.traffic.of(f"app-{number}")
@@ -143,22 +140,21 @@ class HistoryTests(SynchronousTestCase):
             found = database.execute("SELECT count(*) FROM past").fetchone()
         self.assertEqual(found, (3 * APPS_A_TURN + 2,))
 
-    def test_next_run(self) -> None:
-        """The history survives a restart of the service."""
+    def test_history_survives_a_restart(self) -> None:
         self.minute()
         self.successResultOf(self.keeper.stopService())
         self.begin()
         self.minute()
         self.assertEqual(len(self.history().points), 2)
 
-    def test_broken(self) -> None:
+    def test_corrupt_database_is_moved_aside_and_replaced(self) -> None:
         """A corrupt database is moved aside and replaced with a new one."""
         self.path.write_text("not a database at all, and long enough to be looked at" * 30)
         self.minute()
         self.assertEqual(len(self.history().points), 1)
         self.assertTrue(self.path.with_name(self.path.name + BROKEN_SUFFIX).exists())
 
-    def test_disk(self) -> None:
+    def test_unusable_file_loses_only_that_minute(self) -> None:
         """An unusable file loses only that minute, and queries fail with a clear error."""
         self.path.mkdir()
         self.minute()

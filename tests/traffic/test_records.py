@@ -42,7 +42,7 @@ def record(**fields: object) -> RequestRecord:
 class FormatTests(SynchronousTestCase):
     """Each format matches that of other web servers."""
 
-    def test_combined(self) -> None:
+    def test_combined_format_is_the_standard_one(self) -> None:
         """The combined format is the standard one that log analysers read."""
         self.assertEqual(
             records.combined(record()),
@@ -50,22 +50,21 @@ class FormatTests(SynchronousTestCase):
             b'"http://r/" "Mozilla/4.08 [en]"\n',
         )
 
-    def test_common(self) -> None:
+    def test_common_format_omits_referer_and_user_agent(self) -> None:
         """The common format omits referer and user agent, and writes zero bytes as a dash."""
         self.assertEqual(
             records.common(record(size=0, status=304)),
             b'10.0.0.1 - - [10/Oct/2000:20:55:36 +0000] "GET /a?b=c HTTP/1.1" 304 -\n',
         )
 
-    def test_user(self) -> None:
+    def test_authenticated_user_appears_escaped(self) -> None:
         """The authenticated user appears, escaped, in the common and combined formats."""
         for user, shown in (("ann", b"ann"), ('a b"\n', b"a\\x20b\\x22\\x0A")):
             start = b"10.0.0.1 - %b [10/Oct/2000:" % shown
             for write in (records.common, records.combined):
                 self.assertTrue(write(record(user=user)).startswith(start))
 
-    def test_json(self) -> None:
-        """The JSON format includes every field."""
+    def test_json_format_includes_every_field(self) -> None:
         self.assertEqual(
             json.loads(records.as_json(record())),
             {
@@ -88,7 +87,7 @@ class FormatTests(SynchronousTestCase):
             },
         )
 
-    def test_time(self) -> None:
+    def test_timestamp_can_be_read_back_from_any_format(self) -> None:
         """The timestamp can be read back from a line of any format, but not from garbage."""
         for write in records.WRITERS.values():
             self.assertEqual(records.time_of(write(record()))[:19], "2000-10-10T20:55:36")
@@ -100,7 +99,9 @@ class InjectionTests(SynchronousTestCase):
     """Client-supplied values can't break out of their fields."""
 
     @given(st.text(), st.text(), st.text(), st.text(), st.text())
-    def test_one_line(self, target: str, referer: str, agent: str, client: str, user: str) -> None:
+    def test_record_is_always_one_line_of_printable_ascii(
+        self, target: str, referer: str, agent: str, client: str, user: str
+    ) -> None:
         """A record is always one line of printable ASCII with intact quoting."""
         one = record(target=target, referer=referer, agent=agent, client="x" + client, user=user)
         self.assertRegex(records.combined(one), COMBINED)
@@ -113,8 +114,7 @@ class InjectionTests(SynchronousTestCase):
         """JSON round-trips any text."""
         self.assertEqual(json.loads(records.as_json(record(agent=text)))["userAgent"], text)
 
-    def test_escapes(self) -> None:
-        """Bytes are escaped as nginx does."""
+    def test_bytes_are_escaped_as_nginx_does(self) -> None:
         self.assertEqual(records.escape('a"b\\c\n\x1b\xe9 d'), "a\\x22b\\x5Cc\\x0A\\x1B\\xE9 d")
 
 
