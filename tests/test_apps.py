@@ -32,7 +32,7 @@ class AppsTests(SynchronousTestCase):
         self.files = App(type=STATIC, port=3001, cwd="/", running=True)
         self.apps.converge(Document(apps={"api": self.api, "files": self.files}))
 
-    def test_interfaces(self) -> None:
+    def test_apps_and_doubles_provide_their_interfaces(self) -> None:
         """The real apps and the test doubles provide their interfaces."""
         memory = MemoryMonitor()
         memory.converge(Document(apps={"files": self.files}))
@@ -42,19 +42,16 @@ class AppsTests(SynchronousTestCase):
         verifyObject(IApp, self.apps.find("api"))
         verifyObject(IBackends, FakeWorkerPool().backends("site"))
 
-    def test_status(self) -> None:
-        """Each app reports its state, type and URLs."""
+    def test_each_app_reports_its_state_type_and_urls(self) -> None:
         files = self.apps.find("files").status()
         self.assertEqual((files.state, files.type), ("online", STATIC))
         self.assertIn("http://127.0.0.1:3001", files.urls)
         self.assertEqual(self.apps.find("api").status().state, "stopped")
 
-    def test_another_type(self) -> None:
-        """Changing an app's type replaces it with an app of the new type."""
+    def test_changing_the_type_replaces_the_app(self) -> None:
         self.apps.converge(Document(apps={"api": self.files}))
         self.assertEqual(self.apps.find("api").status().type, STATIC)
 
-    def test_unknown(self) -> None:
-        """An app that is gone is not found."""
+    def test_app_that_is_gone_is_not_found(self) -> None:
         self.apps.converge(Document())
         self.assertRaises(NotFoundError, self.apps.find, "api")

@@ -17,7 +17,7 @@ class ReplaceTests(SynchronousTestCase):
         self.directory.mkdir()
         self.path = self.directory / "file"
 
-    def test_replaced(self) -> None:
+    def test_file_gets_its_content_and_mode_and_no_temporary_remains(self) -> None:
         """The file gets the requested content and mode, and no temporary file remains."""
         self.path.write_text("old")
         self.path.chmod(0o666)
@@ -29,7 +29,7 @@ class ReplaceTests(SynchronousTestCase):
         self.assertEqual(self.path.read_bytes(), b"newer")
         self.assertEqual(list(self.directory.iterdir()), [self.path])
 
-    def test_remedy(self) -> None:
+    def test_full_disk_hint_overrides_the_default_hint(self) -> None:
         """For a full disk or quota, the hint to free space overrides the default hint."""
         for number, wanted in (
             (errno.ENOSPC, "free some disk space"),

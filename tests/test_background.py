@@ -15,16 +15,14 @@ class ToTheEndTests(SynchronousTestCase):
         work = Deferred()
         return work, Deferred.fromCoroutine(to_the_end(value_of(work), **options))
 
-    def test_cancelled(self):
-        """Cancellation takes effect only after the work has finished."""
+    def test_cancellation_takes_effect_after_the_work_has_finished(self):
         work, waiting = self.begin()
         waiting.cancel()
         self.assertNoResult(waiting)
         work.callback("done")
         self.failureResultOf(waiting, CancelledError)
 
-    def test_too_late(self):
-        """With ``final``, the result is delivered despite the cancellation."""
+    def test_final_result_is_delivered_despite_the_cancellation(self):
         work, waiting = self.begin(final=True)
         waiting.cancel()
         work.callback("done")

@@ -131,7 +131,7 @@ class BoundaryTests(SynchronousTestCase):
         idle = {*allowed} - {one for patterns in listed.values() for one in patterns}
         self.assertEqual(idle, set(), "these need no exception any more")
 
-    def test_files(self) -> None:
+    def test_site_directories_are_opened_with_the_rights_of_their_owners(self) -> None:
         """Modules that handle sites' directories open them with the rights of their owners."""
         found = {
             name
@@ -141,7 +141,7 @@ class BoundaryTests(SynchronousTestCase):
         }
         self.check(found, OWN_FILES, "ood.common.userfiles")
 
-    def test_programs(self) -> None:
+    def test_only_listed_modules_start_programs(self) -> None:
         """Only listed modules start programs, with an explicit user, cwd and environment."""
         found = {name for name, module in modules("ood") if starts_programs(module)}
         self.check(found, STARTERS, "ood.common.programs or ood.system.runner")

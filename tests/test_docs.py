@@ -189,7 +189,7 @@ class ReferenceTests(SynchronousTestCase):
 
 
 class DocumentationTests(SynchronousTestCase):
-    def test_package(self) -> None:
+    def test_no_page_says_pip_install_ood(self) -> None:
         """No page says ``pip install ood``: that PyPI package is a different project."""
         for page in PAGES:
             self.assertNotRegex(page.read_text(), r"pip install[^`\n]* ['\"]?ood\b", str(page))
@@ -200,8 +200,7 @@ class DocumentationTests(SynchronousTestCase):
         for page in MANUAL:
             self.assertIn(f"(docs/{page.name})", readme)
 
-    def test_security(self) -> None:
-        """Every row of the security table names tests that exist."""
+    def test_security_table_names_tests_that_exist(self) -> None:
         page = (ROOT / "docs" / "security.md").read_text()
         rows = [line for line in page.splitlines() if line.startswith("|")][2:]
         self.assertTrue(rows)
@@ -211,7 +210,7 @@ class DocumentationTests(SynchronousTestCase):
             for file, test in found:
                 self.assertIn(f" def {test}(self", (ROOT / file).read_text(), row)
 
-    def test_dependencies(self) -> None:
+    def test_every_dependency_is_justified(self) -> None:
         """Every dependency in setup.cfg is justified in docs/dependencies.md."""
         setup = configparser.ConfigParser()
         setup.read(ROOT / "setup.cfg")
@@ -222,7 +221,7 @@ class DocumentationTests(SynchronousTestCase):
             assert match is not None
             self.assertRegex(told, rf"(?m)^\|[^|]*\b{re.escape(match[0])}\b", line)
 
-    def test_backup(self) -> None:
+    def test_backup_commands_fail_on_a_tar_error_but_not_a_changed_file(self) -> None:
         """The documented backup commands fail on a tar error, but not on a changed file."""
         page = (ROOT / "docs" / "service.md").read_text()
         commands = page.split("## Backups")[1].split("```")[1].removeprefix("sh")
@@ -231,7 +230,7 @@ class DocumentationTests(SynchronousTestCase):
             done = subprocess.run(["sh", "-ec", script], check=False)
             self.assertEqual(done.returncode, expected, f"tar ends with status {of_tar}")
 
-    def test_layers(self) -> None:
+    def test_architecture_page_shows_the_enforced_layers(self) -> None:
         """The architecture page shows the layers that import-linter enforces."""
         setup = configparser.ConfigParser()
         setup.read(ROOT / "setup.cfg")

@@ -39,46 +39,42 @@ class GuardTests(TestCase):
         out, err, status = await getProcessOutputAndValue(node, arguments, env=env)
         return f"{node} {name}\n{out.decode()}\n{err.decode()}" if status else ""
 
-    def test_join(self) -> Deferred[None]:
+    def test_processes_join_and_follow_the_protocol(self) -> Deferred[None]:
         """Processes join, follow the protocol, and acknowledge or refuse each connection."""
         return Deferred.fromCoroutine(self._passes("join"))
 
-    def test_listen(self) -> Deferred[None]:
-        """``listen()`` behaves for the app as it does in plain Node."""
+    def test_listen_behaves_as_in_plain_node(self) -> Deferred[None]:
         return Deferred.fromCoroutine(self._passes("listen"))
 
-    def test_requests(self) -> Deferred[None]:
+    def test_requests_for_other_hosts_go_back_to_ood(self) -> Deferred[None]:
         """Requests for other hosts go back to ood, and client addresses are correct."""
         return Deferred.fromCoroutine(self._passes("requests"))
 
-    def test_drain(self) -> Deferred[None]:
-        """A draining worker drops no connections."""
+    def test_draining_worker_drops_no_connections(self) -> Deferred[None]:
         return Deferred.fromCoroutine(self._passes("drain"))
 
-    def test_idle(self) -> Deferred[None]:
+    def test_visitors_are_told_from_health_checks(self) -> Deferred[None]:
         """A process tells visitors from health checks, and reports its background work."""
         return Deferred.fromCoroutine(self._passes("idle"))
 
-    def test_rebalance(self) -> Deferred[None]:
+    def test_connections_are_returned_without_losing_requests(self) -> Deferred[None]:
         """A process returns connections for a share of its load without losing requests."""
         return Deferred.fromCoroutine(self._passes("rebalance"))
 
-    def test_life(self) -> Deferred[None]:
+    def test_readiness_statistics_and_exit_are_reported(self) -> Deferred[None]:
         """Readiness, statistics, and process exit."""
         return Deferred.fromCoroutine(self._passes("life"))
 
-    def test_traffic(self) -> Deferred[None]:
+    def test_requests_are_counted_and_logged(self) -> Deferred[None]:
         """Requests are counted, and reported individually if there is an access log."""
         return Deferred.fromCoroutine(self._passes("traffic"))
 
-    def test_flight(self) -> Deferred[None]:
-        """A process's in-flight requests can be read after its death."""
+    def test_in_flight_requests_can_be_read_after_a_death(self) -> Deferred[None]:
         return Deferred.fromCoroutine(self._passes("flight"))
 
-    def test_uploads(self) -> Deferred[None]:
-        """A request body may take any time as long as it makes progress."""
+    def test_body_may_take_any_time_as_long_as_it_makes_progress(self) -> Deferred[None]:
         return Deferred.fromCoroutine(self._passes("uploads"))
 
-    def test_stress(self) -> Deferred[None]:
+    def test_clients_survive_several_worker_replacements(self) -> Deferred[None]:
         """All kinds of clients survive several worker replacements without an error or close."""
         return Deferred.fromCoroutine(self._passes("stress"))

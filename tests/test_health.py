@@ -8,15 +8,14 @@ from ood.health import health_request, is_check, read_status
 
 
 class HttpTests(SynchronousTestCase):
-    def test_request(self) -> None:
-        """The request is complete and asks to close the connection."""
+    def test_request_is_complete_and_asks_to_close_the_connection(self) -> None:
         asked = health_request("/up", "example.com")
         self.assertTrue(asked.startswith(b"GET /up HTTP/1.1\r\nHost: example.com\r\n"))
         self.assertTrue(asked.endswith(b"Connection: close\r\n\r\n"))
         piped = health_request("/up", "example.com", piped=True)
         self.assertTrue(piped.endswith(b"\r\nX-Ood-Peer: 127.0.0.1 1 80\r\n\r\n"))
 
-    def test_status(self) -> None:
+    def test_status_is_known_once_its_line_is_complete(self) -> None:
         """The status is known once its line is complete; a non-HTTP response gives 0."""
         self.assertIsNone(read_status(b"HTTP/1.1 20"))
         self.assertEqual(read_status(b"HTTP/1.1 204 No Content\r\n"), 204)
@@ -24,13 +23,13 @@ class HttpTests(SynchronousTestCase):
         for wrong in (b"SSH-2.0\r\n", b"HTTP/1.1 2000 \r\n", b"\n", b"x" * 5000):
             self.assertEqual(read_status(wrong), 0, wrong)
 
-    def test_interim(self) -> None:
+    def test_interim_responses_are_skipped(self) -> None:
         """Interim (1xx) responses are skipped."""
         hints = b"HTTP/1.1 103 Early Hints\r\nLink: </a.css>\r\n"
         for more, status in ((b"", None), (b"\r\n", None), (b"\r\nHTTP/1.1 200 OK\r\n", 200)):
             self.assertEqual(read_status(hints + more), status)
 
-    def test_checks(self) -> None:
+    def test_monitors_are_distinguished_from_visitors(self) -> None:
         """Monitors are distinguished from visitors by User-Agent or by the health path."""
         for agent, found in (
             (b"Mozilla/5.0+(compatible; UptimeRobot/2.0)", True),

@@ -44,7 +44,7 @@ def _is_safe(part: ast.FormattedValue) -> bool:
 
 
 class HintTests(SynchronousTestCase):
-    def test_quoted(self) -> None:
+    def test_every_part_of_a_command_is_quoted(self) -> None:
         """Every part of a command goes through shlex.quote."""
         found = []
         for path in {*SOURCES.rglob("*.py")} - CONFIGURATION:
@@ -56,7 +56,6 @@ class HintTests(SynchronousTestCase):
                     found += [f"{where}: {ast.unparse(part)}" for part in unquoted(node)]
         self.assertEqual(found, [])
 
-    def test_choices(self) -> None:
-        """A repository's directory name is quoted in the hint."""
+    def test_directory_name_is_quoted_in_the_hint(self) -> None:
         error = QuestionError("which one?", "directory", (Choice("apps/$(id)", ""),))
         self.assertEqual(error.hint, "answer with --directory 'apps/$(id)'")

@@ -31,7 +31,7 @@ class Opening(SynchronousTestCase):
     def mode(self, path):
         return stat.S_IMODE(path.stat().st_mode)
 
-    def test_modes(self):
+    def test_files_of_the_home_are_private(self):
         """Logs are private; other users can reach the sockets only if ood runs as root."""
         previous = os.umask(0)
         self.addCleanup(os.umask, previous)
@@ -42,7 +42,7 @@ class Opening(SynchronousTestCase):
             [passage, passage, 0o700],
         )
 
-    def test_one_service(self):
+    def test_second_service_on_the_same_home_fails(self):
         """A second service on the same home fails with the first one's pid."""
         self.home.open()
         self.home.announce(2016)
@@ -55,7 +55,7 @@ class Opening(SynchronousTestCase):
         second.open()
         second.close()
 
-    def test_announcement(self):
+    def test_api_port_is_announced_only_while_the_service_runs(self):
         """The CLI finds the API's port while the service runs, and only then."""
         self.home.open()
         self.home.announce(2017)
@@ -126,7 +126,7 @@ class Opening(SynchronousTestCase):
         self.assertIn("certs: Permission denied", error.message)
         self.assertIn(f"chown -R --reference={path} {path}", error.hint)
 
-    def test_hidden_home(self):
+    def test_apps_are_kept_out_of_hidden_directories(self):
         """Apps are kept out of hidden directories, where Express won't serve files."""
         (self.path / ".ood" / "apps" / "shop").mkdir(parents=True)  # left by an earlier ood
         (self.path / "ood-apps" / "shop").mkdir(parents=True)  # the user's own
@@ -150,7 +150,7 @@ class Opening(SynchronousTestCase):
         home.close()
         self.assertEqual(home.apps, self.path / "ood-apps")
 
-    def test_default(self):
+    def test_home_comes_from_the_environment_or_depends_on_the_user(self):
         """The home is OOD_HOME, or else depends on the user who runs ood."""
         self.patch(os, "environ", {**os.environ, "OOD_HOME": "/srv/ood"})
         self.assertEqual(default_home(), Path("/srv/ood"))

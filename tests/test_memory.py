@@ -79,7 +79,7 @@ class ImportTests(SynchronousTestCase):
         self.assertEqual(done.returncode, 0, done.stderr)
         return done.stdout.split()
 
-    def test_idle_service(self) -> None:
+    def test_idle_service_imports_nothing_that_is_loaded_on_demand(self) -> None:
         home = Path(self.mktemp()).absolute()
         ports = {"http": 0, "https": 0, "api": free_port()}
         options = [f"--{name}-port={port}" for name, port in ports.items()]

@@ -42,8 +42,7 @@ def exported() -> set[str]:
 
 
 class ExampleTests(SynchronousTestCase):
-    def test_alerts(self) -> None:
-        """Alert rules use documented metrics."""
+    def test_alert_rules_use_documented_metrics(self) -> None:
         text = (EXAMPLES / "alerts.yml").read_text()
         expressions = "\n".join(re.findall(r"expr: (.*?)\n\s+(?:for|labels):", text, re.DOTALL))
         names = used(expressions)
@@ -51,7 +50,7 @@ class ExampleTests(SynchronousTestCase):
         self.assertIn("ood_upstream_online", names)
         self.assertLessEqual(names, documented())
 
-    def test_dashboard(self) -> None:
+    def test_panels_use_documented_metrics_and_do_not_overlap(self) -> None:
         """Dashboard panels use documented metrics and don't overlap."""
         dashboard = json.loads((EXAMPLES / "grafana-dashboard.json").read_text())
         places = set()
@@ -70,8 +69,7 @@ class ExampleTests(SynchronousTestCase):
         for name in exported():
             self.assertTrue({name, f"{name}_total"} & documented(), name)
 
-    def test_promtool(self) -> None:
-        """promtool accepts the alert rules."""
+    def test_promtool_accepts_the_alert_rules(self) -> None:
         promtool = shutil.which("promtool")
         if promtool is None:
             raise SkipTest("promtool is not installed (prometheus)")

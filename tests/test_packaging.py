@@ -112,8 +112,7 @@ def native_classes(module: str) -> Iterator[type]:
 
 
 class NativeClassTests(SynchronousTestCase):
-    def test_subclasses(self) -> None:
-        """A compiled class with interpreted subclasses must explicitly allow them."""
+    def test_compiled_class_must_allow_its_interpreted_subclasses(self) -> None:
         compiled = compiled_modules()
         for module in pkgutil.walk_packages(ood.__path__, "ood."):
             import_module(module.name)
@@ -126,7 +125,7 @@ class NativeClassTests(SynchronousTestCase):
                     )
                     self.assertIn(said, source.read_text(), f"{heir} inherits from it")
 
-    def test_messages(self) -> None:
+    def test_edge_messages_use_no_compiled_classes(self) -> None:
         """Edge messages use no compiled classes, since mypyc drops their type annotations."""
         compiled = compiled_modules()
         for message in vars(messages).values():

@@ -12,7 +12,7 @@ class PeriodicTests(SynchronousTestCase):
         self.calls = []
         self.work = Periodic(self.clock, 10, lambda: self.calls.append(self.clock.seconds()))
 
-    def test_intervals(self):
+    def test_calls_come_at_each_interval_or_on_demand(self):
         """Calls come at each interval, and ``now()`` calls at once and restarts the interval."""
         self.work.start()
         self.clock.pump([5] * 5)
@@ -21,7 +21,7 @@ class PeriodicTests(SynchronousTestCase):
         self.clock.pump([5] * 4)
         self.assertEqual(self.calls, [10, 20, 25, 35, 45])
 
-    def test_stop(self):
+    def test_stopping_leaves_no_timer(self):
         """Stopping leaves no timer, even from within the call itself."""
         self.work.start()
         self.work.stop()
@@ -35,8 +35,7 @@ class PeriodicTests(SynchronousTestCase):
         self.clock.advance(10)
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
-    def test_failure(self):
-        """Calls continue after one raises."""
+    def test_calls_continue_after_one_raises(self):
         failing = Periodic(self.clock, 10, lambda: self.calls.append(1 / len(self.calls)))
         failing.start()
         self.assertRaises(ZeroDivisionError, self.clock.advance, 10)

@@ -15,7 +15,7 @@ from ood.common.userfiles import Identity, user_of
 
 
 class ProgramTests(SynchronousTestCase):
-    def test_environment(self) -> None:
+    def test_program_gets_a_clean_environment_and_directory(self) -> None:
         """A program gets a clean environment and directory, not the caller's."""
         self.patch(os, "environ", {**os.environ, "LD_PRELOAD": "/nowhere.so"})
         done = run_program(["sh", "-c", "cat; env | sort; pwd"], text="given\n", timeout=20)
@@ -24,7 +24,7 @@ class ProgramTests(SynchronousTestCase):
         self.assertEqual(done.stdout.splitlines()[-1], "/")
 
     @skipUnless(os.geteuid() == 0, "only root becomes somebody else")
-    def test_owner(self) -> None:
+    def test_file_that_another_user_can_change_runs_as_that_user(self) -> None:
         """A file that another user can change runs as that user, in a cwd they can enter."""
         top = Path(tempfile.mkdtemp())
         self.addCleanup(shutil.rmtree, top)

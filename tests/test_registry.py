@@ -47,27 +47,24 @@ class RegistryTests(SynchronousTestCase):
         importlib.invalidate_caches()
         return importlib.import_module(name)
 
-    def test_found(self) -> None:
+    def test_plugins_are_found_by_name_in_all_modules(self) -> None:
         """Plugins are found by name in all modules; an aliased object counts once."""
         package = self.package(one=GOOD.format(name="hello"), two=GOOD.format(name="bye"))
         self.assertEqual(set(plugins(IGreeting, package)), {"hello", "bye"})
         self.assertEqual(plugin(IGreeting, "bye", package).name, "bye")
 
-    def test_missing(self) -> None:
-        """The error for an unknown name lists the available plugins."""
+    def test_error_for_an_unknown_name_lists_the_available_plugins(self) -> None:
         package = self.package(one=GOOD.format(name="hello"))
         error = self.assertRaises(PluginError, plugin, IGreeting, "ciao", package)
         self.assertIn("ciao", error.message)
         self.assertIn("hello", error.hint)
 
-    def test_doubled(self) -> None:
-        """Two plugins with the same name are refused as ambiguous."""
+    def test_two_plugins_with_the_same_name_are_refused(self) -> None:
         package = self.package(one=GOOD.format(name="hello"), two=GOOD.format(name="hello"))
         error = self.assertRaises(PluginError, plugins, IGreeting, package)
         self.assertIn("two plugins hello", error.message)
 
-    def test_broken(self) -> None:
-        """A module that can't be imported is named with the reason."""
+    def test_module_that_cannot_be_imported_is_named_with_the_reason(self) -> None:
         package = self.package(one="import no_such_module_anywhere")
         error = self.assertRaises(PluginError, plugins, IGreeting, package)
         self.assertIn(f"{package.__name__}.one", error.message)

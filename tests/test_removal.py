@@ -9,8 +9,7 @@ from ood.common.userfiles import remove_tree
 
 
 class RemovalTests(SynchronousTestCase):
-    def test_links(self) -> None:
-        """Symlinks are removed without touching their targets."""
+    def test_symlinks_are_removed_without_touching_their_targets(self) -> None:
         top = Path(self.mktemp())
         (top / "tree/inner").mkdir(parents=True)
         (top / "kept").mkdir()
@@ -23,7 +22,7 @@ class RemovalTests(SynchronousTestCase):
             [str(one.relative_to(top)) for one in top.glob("**/*")], ["kept", "kept/file"]
         )
 
-    def test_interrupted(self) -> None:
+    def test_interrupted_removal_leaves_the_rest(self) -> None:
         ending, top = Event(), Path(self.mktemp())
         (top / "inner").mkdir(parents=True)
         ending.set()

@@ -24,8 +24,7 @@ class RetriesTests(SynchronousTestCase):
         self.assertEqual((quick, slow), ([], []))
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
-    def test_stopped(self) -> None:
-        """Stopping the service cancels pending retries."""
+    def test_stopping_the_service_cancels_pending_retries(self) -> None:
         self.retries.add("never", lambda: succeed(False))
         self.clock.advance(RETRY_SECONDS)
         self.successResultOf(self.retries.stopService())

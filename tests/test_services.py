@@ -64,10 +64,10 @@ class EveryService(TestCase):
     def check(self, make: Callable[[], Any]) -> Deferred[None]:
         return Deferred.fromCoroutine(self.keeps_its_promise(make))
 
-    def test_logs(self) -> Deferred[None]:
+    def test_logs_stop_cleanly(self) -> Deferred[None]:
         return self.check(lambda: Logs(self.directory, self.clock, execute))
 
-    def test_process_monitor(self) -> Deferred[None]:
+    def test_process_monitor_stops_cleanly(self) -> Deferred[None]:
 
         def make() -> ProcessMonitor:
             logs = Logs(self.directory / "logs", self.clock, execute)
@@ -75,7 +75,7 @@ class EveryService(TestCase):
 
         return self.check(make)
 
-    def test_reverse_proxy(self) -> Deferred[None]:
+    def test_reverse_proxy_stops_cleanly(self) -> Deferred[None]:
         """The reverse proxy with a listening socket."""
 
         def make() -> ProxyAlone:
@@ -84,7 +84,7 @@ class EveryService(TestCase):
 
         return self.check(make)
 
-    def test_remotes(self) -> Deferred[None]:
+    def test_external_apps_stop_cleanly(self) -> Deferred[None]:
         """External upstreams, with a health check and a DNS lookup in progress."""
 
         def make() -> ExternalApps:
@@ -98,7 +98,7 @@ class EveryService(TestCase):
 
         return self.check(make)
 
-    def test_api(self) -> Deferred[None]:
+    def test_api_stops_cleanly(self) -> Deferred[None]:
 
         def make() -> ApiService:
             site = ApiSite(
@@ -109,7 +109,7 @@ class EveryService(TestCase):
 
         return self.check(make)
 
-    def test_notifier(self) -> Deferred[None]:
+    def test_notifier_stops_cleanly(self) -> Deferred[None]:
         """The notifier, while it is running a command."""
 
         def make() -> Notifier:
@@ -122,7 +122,7 @@ class EveryService(TestCase):
 
         return self.check(make)
 
-    def test_balancer(self) -> Deferred[None]:
+    def test_balancer_stops_cleanly(self) -> Deferred[None]:
         """The balancer with a service on the relay."""
         service = {"host": "127.0.0.1", "port": free_ports(1)[0]}
         document = json.dumps({"services": [service]})
@@ -146,7 +146,7 @@ class EveryService(TestCase):
 
         return self.check(make)
 
-    def test_certificates(self) -> Deferred[None]:
+    def test_certificate_manager_stops_cleanly(self) -> Deferred[None]:
         """The certificate manager, while it is contacting a CA that doesn't answer."""
         (port,) = free_ports(1)
         url = f"https://127.0.0.1:{port}/dir"
@@ -162,7 +162,7 @@ class EveryService(TestCase):
 
         return self.check(make)
 
-    def test_everything(self) -> Deferred[None]:
+    def test_whole_service_stops_cleanly_and_releases_its_home(self) -> Deferred[None]:
         """The whole service, twice, to show that it releases its home."""
 
         def make() -> IService:

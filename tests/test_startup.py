@@ -34,7 +34,7 @@ class StartupTests(SynchronousTestCase):
         self.assertEqual(self.path.read_text(), text)
         return started.listening
 
-    def test_falls_back(self) -> None:
+    def test_last_working_document_is_the_fallback(self) -> None:
         """If the document doesn't work for any reason, the last working one is used."""
         worked = Settings(http_port=81)
         WorkingDocument(self.home).keep(Document(settings=Settings(http_port=90)), worked)
@@ -55,8 +55,7 @@ class StartupTests(SynchronousTestCase):
         error = self.assertRaises(OodError, self.start, "{")
         self.assertIn("{ begins here", error.message)
 
-    def test_options(self) -> None:
-        """A port conflict is harmless if an option overrides the port."""
+    def test_port_conflict_is_harmless_if_an_option_overrides_the_port(self) -> None:
         http, _ = Settings().ports(root=os.geteuid() == 0)
         text = f'{{"settings": {{"httpsPort": {http}}}}}'
         self.assertRaises(OodError, self.start, text)

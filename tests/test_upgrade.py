@@ -38,7 +38,7 @@ class RenewalTests(SynchronousTestCase):
             last=[],
         )
 
-    def test_twice(self) -> None:
+    def test_concurrent_requests_cause_a_single_handover(self) -> None:
         """Concurrent requests all succeed and cause a single handover."""
         become = Mock()
         self.patch(inplace, "exec_next", become)
@@ -48,7 +48,7 @@ class RenewalTests(SynchronousTestCase):
         become.assert_called_once()
         self.assertEqual(self.signals, [])
 
-    def test_half_way(self) -> None:
+    def test_failure_half_way_exits_so_that_ood_gets_restarted(self) -> None:
         """After a failure with parts already stopped, ood exits so that it gets restarted."""
         for failing in (self.edges.listening, self.edges.retire):
             failing.side_effect = RuntimeError("broken")
@@ -57,7 +57,7 @@ class RenewalTests(SynchronousTestCase):
             self.assertEqual(self.signals.pop(), signal.SIGTERM)
             self.assertEqual(len(self.flushLoggedErrors(RuntimeError)), 1)
 
-    def test_stopped_meanwhile(self) -> None:
+    def test_service_told_to_stop_during_the_handover_stops(self) -> None:
         """A service that is told to stop during the handover stops, instead of starting anew."""
         become = Mock()
         self.patch(inplace, "exec_next", become)

@@ -62,7 +62,7 @@ class Trees(SynchronousTestCase):
 
 
 class OrdinaryTests(Trees):
-    def test_own_files(self) -> None:
+    def test_own_links_relative_paths_and_new_files_work_as_usual(self) -> None:
         """Links, relative paths and new files work as without this module, for every user."""
         site = self.directory("site", os.geteuid())
         self.file("site/page", os.geteuid(), 0o600)
@@ -89,7 +89,7 @@ class OrdinaryTests(Trees):
             error = self.assertRaises(OSError, userfiles.open_file, path)
             self.assertEqual((error.errno, error.filename), (number, str(path)))
 
-    def test_special_files(self) -> None:
+    def test_special_files_are_refused_without_blocking(self) -> None:
         """FIFOs, devices and directories are refused, without blocking."""
         os.mkfifo(self.top / "pipe")
         self.assertRaises(IsADirectoryError, userfiles.open_file, self.top)
@@ -118,7 +118,7 @@ class RightsTests(Trees):
         for path in ("home/file", "home/directory/secret", "home/same", "made-by-root"):
             self.refused(self.top / path)
 
-    def test_who_counts(self) -> None:
+    def test_access_uses_the_rights_of_the_directory_owner(self) -> None:
         """Access uses the directory owner's rights, or the parent's owner's if that is root."""
         self.directory("home/bob", BOB, 0o700)
         self.file("home/bob/page", BOB, 0o600)
@@ -144,7 +144,7 @@ class RightsTests(Trees):
         self.file("closed/site/page", ANN, 0o600)
         self.assertEqual(self.read(self.top / "closed/site/page"), "closed/site/page")
 
-    def test_shared_directories(self) -> None:
+    def test_owner_of_each_entry_counts_in_a_shared_directory(self) -> None:
         """In a shared writable directory, each entry's owner counts, including root."""
         for name, mode in (("sticky", 0o1777), ("group", 0o2775)):
             shared = self.directory(name, 0, mode)
@@ -156,7 +156,7 @@ class RightsTests(Trees):
             with userfiles.directory(shared) as handle:
                 self.assertRaises(PermissionError, os.open, "own", os.O_RDONLY, dir_fd=handle)
 
-    def test_new_files(self) -> None:
+    def test_new_file_belongs_to_the_owner_and_cannot_be_redirected(self) -> None:
         """A new file belongs to the directory's owner and can't be redirected by a symlink."""
         (self.home / "out").symlink_to(self.top)
         flags = os.O_WRONLY | os.O_CREAT
@@ -164,8 +164,7 @@ class RightsTests(Trees):
         self.assertEqual((self.home / "log").stat().st_uid, ANN)
         self.assertRaises(PermissionError, userfiles.open_file, self.home / "out/log", flags)
 
-    def test_swapped_meanwhile(self) -> None:
-        """An open directory stays the same even if it is swapped for a symlink."""
+    def test_open_directory_stays_the_same_when_swapped_for_a_symlink(self) -> None:
         (self.home / "site").mkdir()
         os.chown(self.home / "site", ANN, ANN)
         with userfiles.entry(self.home / "site/secret") as (above, name):
@@ -173,7 +172,7 @@ class RightsTests(Trees):
             (self.home / "site").symlink_to(self.top)
             self.assertRaises(FileNotFoundError, os.stat, name, dir_fd=above)
 
-    def test_one_thread(self) -> None:
+    def test_user_is_switched_for_one_thread_only(self) -> None:
         """``acting_as`` switches user and groups for one thread only, then restores them."""
         identity = userfiles.Identity(ANN, ANN, (BOB,))
         self.file("for-bob", 0, 0o640)
@@ -199,7 +198,7 @@ class RightsTests(Trees):
         thread.join()
         self.assertEqual((seen, os.getgroups()), (["secret"], before))
 
-    def test_sockets(self) -> None:
+    def test_socket_is_reached_with_the_rights_of_its_owner(self) -> None:
         """A socket is reached by its short name in an open directory, with its owner's rights."""
         with socket.socket(socket.AF_UNIX) as server, socket.socket(socket.AF_UNIX) as client:
             server.bind(str(self.top / "server"))
@@ -212,7 +211,7 @@ class RightsTests(Trees):
             with userfiles.entry(self.top / "server") as (above, name):
                 client.connect(f"/proc/self/fd/{above}/{name}")
 
-    def test_keys(self) -> None:
+    def test_key_of_root_in_a_user_directory_is_readable_but_no_other_file(self) -> None:
         """A key that root created in a user's directory is readable; other root files aren't."""
         ssl = self.directory("home/ssl", 0, 0o700)
         self.file("home/ssl/key", 0, 0o600)
@@ -230,7 +229,7 @@ class RightsTests(Trees):
         self.refused(ssl / "key")
 
     @skipUnless(shutil.which("setpriv"), "there is no setpriv")
-    def test_without_rights(self) -> None:
+    def test_files_are_read_as_their_owner_without_root_overrides(self) -> None:
         """Without root's overrides, as on NFS, files are read with the owner's rights."""
         self.directory("home/site", ANN, 0o700)
         self.file("home/site/page", ANN, 0o600)
