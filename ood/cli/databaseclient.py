@@ -9,6 +9,7 @@ from __future__ import annotations
 import fcntl
 import os
 import pwd
+import re
 import resource
 import secrets
 import select
@@ -17,7 +18,7 @@ import stat
 import subprocess
 import termios
 import tty
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from typing import Any
 
@@ -37,9 +38,20 @@ NO_FILES = ("PSQLRC", "PSQL_HISTORY", "MYSQL_HISTFILE", "REDISCLI_HISTFILE", "RE
 SQL_CLIENTS = ("psql", "mariadb", "mysql")
 """Clients with commands that start programs, such as ``\\!``."""
 READ_BYTES = 1 << 16
+REDIS_CLIENTS = ("redis-cli", "valkey-cli")
+REDIS_ERROR = re.compile(
+    rb"\n(?:(?:ERR|WRONGTYPE|WRONGPASS|NO(?:AUTH|PERM|SCRIPT|GROUP|REPLICAS)|BUSY(?:KEY|GROUP)?|OOM"
+    rb"|MISCONF|READONLY|EXECABORT|LOADING|MOVED|CROSSSLOT|MASTERDOWN) .*\n\n"
+    rb"|Invalid argument\(s\)\n)"
+)
+"""How these clients print a failed command of their input; they exit with 0 all the same."""
+REDIS_ERROR_BYTES_MAX = 1024
+"""Output to keep for an error that arrives in two pieces."""
 
 Program = Mapping[str, Any]
 """A :class:`~ood.model.logins.ClientProgram` as the API returns it."""
+Watch = Callable[[int, bytes], None]
+"""Is called with each piece of a client's output, after the descriptor that it goes to."""
 
 
 class ProgramError(OodError):
@@ -54,7 +66,7 @@ def run_shell(program: Program) -> None:
     :raises ProgramError: it has failed, and has shown why.
     """
     try:
-        status = _run_on_terminal(program) if os.isatty(0) else _run(program, 0, 1, 2)
+        status = _run_on_terminal(program) if os.isatty(0) else _run_script(program)
     except BrokenPipeError:
         raise
     except OSError as error:
@@ -123,7 +135,24 @@ def _replacing(file: str) -> Iterator[int]:
             os.unlink(name, dir_fd=above)
 
 
-def _run(program: Program, stdin: int, stdout: int, stderr: int) -> int:
+def _run_script(program: Program) -> int:
+    """Run a client on this process's standard input; return its status."""
+    if os.path.basename(program["arguments"][0]) not in REDIS_CLIENTS:
+        return _run(program, 0, 1, 2)
+    tail, failed = b"\n", False
+
+    def watch(target: int, data: bytes) -> None:
+        nonlocal tail, failed
+        failed |= target == 2 or REDIS_ERROR.search(tail + data) is not None
+        tail = (tail + data)[-REDIS_ERROR_BYTES_MAX:]
+
+    status = _run(program, 0, 1, 2, watch)
+    if failed and not status:
+        raise ProgramError("a command has failed, and Redis's client went on with the others")
+    return status
+
+
+def _run(program: Program, stdin: int, stdout: int, stderr: int, watch: Watch | None = None) -> int:
     """Run a client without a terminal; return its status. One for SQL can't start programs.
 
     This process writes the output, because clients overlook errors such as a full disk.
@@ -142,7 +171,7 @@ def _run(program: Program, stdin: int, stdout: int, stderr: int) -> int:
     ) as client:
         assert client.stdout is not None and client.stderr is not None, "they were asked for"
         targets = {client.stdout.fileno(): stdout, client.stderr.fileno(): stderr}
-        _relay(targets, {*targets})
+        _relay(targets, {*targets}, watch)
         return client.wait()
 
 
@@ -213,7 +242,7 @@ def _run_on_terminal(program: Program) -> int:
         return client.wait()
 
 
-def _relay(targets: dict[int, int], awaited: set[int]) -> None:
+def _relay(targets: dict[int, int], awaited: set[int], watch: Watch | None = None) -> None:
     """Copy from descriptors to their ``targets``, until the ``awaited`` ones have ended."""
     unwritten: dict[int, bytes] = {}
     while awaited & targets.keys():
@@ -231,6 +260,8 @@ def _relay(targets: dict[int, int], awaited: set[int]) -> None:
                 data = os.read(source, READ_BYTES)
             if data:
                 unwritten[source] = data
+                if watch is not None:
+                    watch(targets[source], data)
             else:
                 del targets[source]
 

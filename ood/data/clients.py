@@ -225,6 +225,10 @@ class DatabaseError(OodError):
     stderr = ""
 
 
+class UncertainError(DatabaseError):
+    """A load was cut off, and its transaction may have been committed."""
+
+
 class TakenError(ConflictError):
     """A database or user with this name exists already."""
 

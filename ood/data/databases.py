@@ -21,7 +21,7 @@ from ood.common.atomic import replace_file
 from ood.common.background import Background, deferred
 from ood.data.clients import TakenError
 from ood.data.core.gaps import uses
-from ood.data.logins import LOOPBACK, namesake, url_of
+from ood.data.logins import is_same, may_be_same, namesake, url_of
 from ood.errors import ConflictError, NotFoundError, OodError, StartupError, UnavailableError
 from ood.interfaces.data import IDatabaseEngine, IDatabases
 from ood.model.document import App
@@ -172,7 +172,7 @@ class Databases(Service):
 
         :raises OodError: its server isn't running.
         """
-        if any(_is_same(login, other) for other in (*self._all(), *self._in_use)):
+        if any(may_be_same(login, other) for other in (*self._all(), *self._in_use)):
             return False
         if login in self._known.temporary:
             return True
@@ -327,11 +327,7 @@ class Databases(Service):
             name
             for name, site in sorted(self._apps().items())
             if name != app
-            if uses(site.env, login)
-            or any(
-                _is_same(login, other) and _host(other) == _host(login)
-                for other in self.stored(name)
-            )
+            if uses(site.env, login) or any(is_same(login, other) for other in self.stored(name))
         ]
 
     async def remove(self, app: str, engine: str | None = None) -> None:
@@ -360,13 +356,3 @@ class Databases(Service):
                 }
                 found |= {f"{{{login.engine}.{key}}}": text for key, text in values.items()}
         return found
-
-
-def _host(login: Login) -> str:
-    host = login.host.lower()
-    return LOOPBACK if host in {"localhost", "::1"} else host
-
-
-def _is_same(login: Login, other: Login) -> bool:
-    """Whether two logins may lead to one database; a host has many names."""
-    return (login.engine, login.port, login.database) == (other.engine, other.port, other.database)

@@ -52,6 +52,25 @@ def _numbered(plain: str, number: int, longest: int) -> str:
     return plain[: longest - len(end)].rstrip("_") + end
 
 
+def may_be_same(login: Login, other: Login) -> bool:
+    """Whether two logins may lead to one database; a host has many names.
+
+    The numbered databases of a Redis server count as one: they are dumped and replaced together.
+    """
+    if (login.engine, login.port) != (other.engine, other.port):
+        return False
+    return login.engine == "redis" or login.database == other.database
+
+
+def is_same(login: Login, other: Login) -> bool:
+    return may_be_same(login, other) and _host(login) == _host(other)
+
+
+def _host(login: Login) -> str:
+    host = login.host.lower()
+    return LOOPBACK if host in {"localhost", "::1"} else host
+
+
 def url_of(scheme: str, login: Login) -> str:
     host = f"[{login.host}]" if ":" in login.host else login.host
     userinfo = f"{quote(login.user, safe='')}:{quote(login.password, safe='')}"

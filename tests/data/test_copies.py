@@ -115,6 +115,21 @@ class UndoTests(SiteDataCase):
         self.assertEqual(self.machine.state()["database"], [NEW])
         self.assertEqual(self.machine.store.document.app("shop").env, app.env)
 
+    def test_commands_say_what_their_copy_of_a_database_lacks(self) -> None:
+        dump = self.engine.dump
+
+        async def inexact(login: Login, directory: Path) -> list[str]:
+            await dump(login, directory)
+            return ["values are rounded"]
+
+        self.patch(self.engine, "dump", inexact)
+        for command in (
+            self.sites.keep_database("shop", "lines"),
+            self.sites.load_dump("shop", "lines", self.saved / "databases/0"),
+            self.sites.load("shop", self.saved),
+        ):
+            self.assertIn("values are rounded", " ".join(self.done(command).notes))
+
     def test_undo_brings_back_what_a_deleted_site_had_left(self) -> None:
         self.machine.write(self.machine.apps / f"shop/releases/{NEW}/upload", "unshared")
         self.sites.remember("shop", self.machine.store.document.app("shop"))

@@ -38,6 +38,17 @@ class DatabasesTests(TestCase):
         await self.check_unfinished()
         await self.check_namesake_is_mentioned()
         await self.check_clients_run_as_the_site()
+        await self.check_redis_is_shared_whatever_the_number()
+
+    async def check_redis_is_shared_whatever_the_number(self):
+        for name, address in (
+            ("web", "127.0.0.1:7/0"),
+            ("job", "localhost:7"),
+            ("no", "localhost:8"),
+        ):
+            self.apps[name] = App()
+            await self.databases.keep(name, parse_url("redis", 0, f"redis://{address}"))
+        self.assertEqual(self.databases.sharing("web", *self.databases.of("web")), ["job"])
 
     async def check_namesake_is_mentioned(self):
         """A database that an earlier installation has left is mentioned; another site's isn't."""

@@ -275,6 +275,15 @@ class RestoreTests(MariadbTestCase):
         for view in ("a", "theirs", "z"):
             self.assertIn(f"the view {view} is left out", remarks)
         self.assertEqual(await self.sql("SHOW TABLES", stranger), ["own"])
+        await self.engine.compare(stranger, saved)
+
+    async def test_comparison_notices_a_missing_view(self):
+        await self.sql(ORDERS + "CREATE VIEW few AS SELECT o.id FROM orders o JOIN orders")
+        saved = await self.dumped()
+        await self.sql("DROP VIEW few")
+        self.assertIn(
+            "view few is missing", await self.refusal(self.engine.compare(self.site, saved))
+        )
 
     async def test_history_that_cannot_be_saved_is_named(self):
         await self.sql(

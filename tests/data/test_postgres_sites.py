@@ -5,34 +5,108 @@ from __future__ import annotations
 import shutil
 import tempfile
 from pathlib import Path
+from typing import Any
 
 from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
+from ood.data import clients
 from ood.data.databases import Databases
+from ood.data.engines import postgresprogram
 from ood.errors import OodError
+from ood.model.logins import Login
+from ood.system.process import RootProcess
 from tests.data.support import NEW, Machine
 from tests.support.databases import NO_POSTGRES, postgres, psql
 
 
 class PostgresSitesTests(TestCase):
-    """All machines and steps share one server, since starting one takes a second."""
+    """All machines of a test share one server, since starting one takes a second."""
 
     skip = NO_POSTGRES or None
     timeout = 120
 
+    def setUp(self) -> None:
+        self.top = Path(tempfile.mkdtemp(prefix="ood-", dir="/tmp"))
+        self.addCleanup(shutil.rmtree, self.top)
+        self.top.chmod(0o711)
+        self.engine = postgres(self)
+
+    def machine(self, name: str) -> Machine:
+        databases = Databases(
+            self.top / f"{name}.json",
+            self.top,
+            lambda: {"postgres": lambda: self.engine},
+            lambda: machine.store.document.apps,
+        )
+        machine = Machine(self.top / name, databases)
+        return machine
+
+    async def with_url(self, *names: str) -> tuple[Machine, Login]:
+        """Return a machine whose apps all have one database by its URL."""
+        machine, login = self.machine("only"), await self.engine.login("shop")
+        await self.engine.create(login)
+        await psql(login, "CREATE TABLE notes AS SELECT 'saved' AS text")
+        for number, name in enumerate(names):
+            machine.make(name, port=3001 + number)
+            await machine.databases.keep(name, replace(login, external=True))
+            await machine.sites.save(name, self.top / name)
+        await psql(login, "UPDATE notes SET text = 'today'")
+        return machine, login
+
+    async def test_shared_database_is_restored_once_while_all_its_apps_are_paused(self) -> None:
+        names = ("shop", "api")
+        machine, login = await self.with_url(*names)
+        running, load = [], self.engine.load
+
+        async def watched(login: Login, directory: Path) -> None:
+            running.append([machine.store.document.app(name).running for name in names])
+            await load(login, directory)
+
+        self.patch(self.engine, "load", watched)
+        occasion = machine.sites.occasion("the restore", apps=names)
+        for name in names:
+            await machine.sites.load(name, self.top / name, occasion=occasion)
+        self.assertEqual(await psql(login, "TABLE notes"), "saved\n")
+        undone = await machine.sites.take_back("shop", [(name, occasion.name) for name in names])
+        self.assertEqual((await psql(login, "TABLE notes"), undone.notes), ("today\n", ()))
+        self.assertEqual(running, [[False, False]] * 2)
+        self.assertTrue(all(app.running for app in machine.store.document.apps.values()))
+
+    async def test_load_that_is_cut_off_at_its_commit_is_undone(self) -> None:
+        machine, login = await self.with_url("shop")
+        (self.top / "dump").mkdir()
+        # ANALYZE follows the commit. It waits here, so that the loader can be ended meanwhile.
+        (self.top / "dump" / self.engine.file).write_text(
+            "CREATE FUNCTION slow(int) RETURNS int IMMUTABLE LANGUAGE sql AS $$ SELECT 1 FROM "
+            "pg_catalog.pg_sleep((current_query() LIKE 'ANALYZE%')::int * 600) $$;"
+            "CREATE TABLE other AS SELECT 1 AS id; CREATE INDEX ON other (slow(id));"
+        )
+        processes, spawn = [], clients.spawn
+
+        def noted(
+            reactor: Any, process: RootProcess, command: Any, *more: Any, **named: Any
+        ) -> None:
+            if postgresprogram.__name__ in " ".join(command.argv):
+                processes.append(process)
+            spawn(reactor, process, command, *more, **named)
+
+        self.patch(clients, "spawn", noted)
+        loading = Deferred.fromCoroutine(
+            machine.sites.load_dump("shop", "postgres", self.top / "dump")
+        )
+        sleeping = "FROM pg_stat_activity WHERE wait_event = 'PgSleep'"
+        while not await psql(login, f"SELECT pid {sleeping}"):
+            self.assertNoResult(loading)
+        processes[-1].transport.signalProcess("KILL")
+        await psql(login, f"SELECT pg_terminate_backend(pid) {sleeping}")
+        await self.assertFailure(loading, OodError)
+        self.assertEqual(await psql(login, "TABLE notes"), "today\n")
+
     async def test_rows_are_restored_here_and_elsewhere(self) -> None:
         """Rows are restored, both in place and into a new database on another machine."""
-        top = Path(tempfile.mkdtemp(prefix="ood-", dir="/tmp"))
-        self.addCleanup(shutil.rmtree, top)
-        top.chmod(0o711)
-        engine = postgres(self)
-
-        def machine(name: str) -> Machine:
-            databases = Databases(top / f"{name}.json", top, lambda: {"postgres": lambda: engine})
-            return Machine(top / name, databases)
-
+        top, engine, machine = self.top, self.engine, self.machine
         first = machine("first")
         first.make()
         login = await first.databases.provide("shop", "postgres")

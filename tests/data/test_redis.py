@@ -6,9 +6,11 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
+from ood.data import serverprocess
 from ood.data.clients import DatabaseError
 from ood.data.engines.redis import BEFORE, CONFIGURATION, SNAPSHOT
 from ood.data.serverprocess import DATA, LOG
+from ood.errors import UnavailableError
 from tests.support.databases import NO_REDIS, redis, redis_cli, server_directory
 
 
@@ -56,15 +58,19 @@ class RedisTests(TestCase):
         self.assertIn("Starting BGSAVE for SYNC", log)
         self.assertNotIn("Delay next BGSAVE", log)
 
-    async def test_external_server_without_a_password_is_dumped(self):
+    async def test_server_without_a_password_is_dumped_only_if_it_is_external(self):
+        """Another one may have taken the port of a site's."""
         engine, login, directory = await self.site("SET state dumped")
         await engine.end()
         configuration = self.servers / str(login.port) / CONFIGURATION
         configuration.write_text(configuration.read_text().replace("requirepass", "#"))
         engine = redis(self, self.servers)
-        await engine.check(login := replace(login, password=""))
         (directory / engine.file).unlink()
-        await engine.dump(replace(login, external=True), directory)
+        self.patch(serverprocess, "READY_SECONDS_MAX", 1)
+        await self.refused(engine.dump(login, directory), UnavailableError)
+        while await redis_cli(engine, login, "PING") != ["PONG"]:
+            pass
+        await engine.dump(replace(login, password="", external=True), directory)
         self.assertIn(b"dumped", (directory / engine.file).read_bytes())
 
     async def test_unreadable_dump_is_refused_by_its_cause(self):

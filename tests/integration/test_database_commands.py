@@ -99,6 +99,12 @@ class CommandTests(SynchronousTestCase):
         self.undo(service.ood(*loading, "--overwrite"))
         self.assertIn("kept", self.shell("TABLE orders").stdout)
 
+    def test_failed_command_for_redis_fails_the_shell(self) -> None:
+        self.service.ood("database", "add", "shop", "redis")
+        self.assertEqual(self.shell("SET text 'ERR is a word'\nGET text\nPING").returncode, 0)
+        for wrong in ("LPUSH text 1", "NONSENSE", "GET 'text"):
+            self.assertEqual(self.shell(f"{wrong}\nPING").returncode, 1, wrong)
+
     def test_printed_undo_of_a_load_and_of_a_removal_brings_the_data_back(self) -> None:
         service, dump = self.service, self.service.directory / "shop.rdb"
         service.ood("database", "add", "shop", "redis")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from shlex import quote
@@ -10,12 +10,17 @@ from shlex import quote
 from ood.data.clients import NotLoadableError
 from ood.data.contents.checking import scratch_database
 from ood.data.contents.saved import SavedDatabase
+from ood.data.logins import is_same
 from ood.errors import ConflictError, MissingPackagesError, NotFoundError, OodError
 from ood.interfaces.data import IDatabases, IStagingEngine
 from ood.model.logins import Login
 
 UNLOADED = ("redis",)
 """Engines whose external servers take no dumps."""
+
+
+def takes_dumps(login: Login) -> bool:
+    return not (login.external and login.engine in UNLOADED)
 
 
 @dataclass
@@ -114,13 +119,28 @@ class Loads:
         engine = self.databases.engine(login.engine)
         return not IStagingEngine.providedBy(engine) or IStagingEngine(engine).transactional
 
+    def replaced(self) -> list[Login]:
+        """Return the existing databases that get other content."""
+        logins = (load.login for load in self.loads if load.dump is not None)
+        return [login for login in logins if login is not None and takes_dumps(login)]
+
+    def spare(self, restored: Mapping[Login, str]) -> None:
+        """Leave the databases alone that a command has already restored.
+
+        A second copy would have the restored content, and its undo would overwrite the first one's.
+
+        :param restored: the app with which each of them came back.
+        """
+        for load in self.loads:
+            for login, app in restored.items():
+                if load.dump is not None and load.login is not None and is_same(load.login, login):
+                    load.dump = None
+                    self.notes.append(f"{_described(login)} came back with {app}, which shares it")
+
     def sharing_risks(self, replaced: Collection[str]) -> list[str]:
         """Return why the loads would affect more than the apps in ``replaced``."""
         risks = []
-        for load in self.loads:
-            login = load.login
-            if login is None or load.dump is None or (login.external and login.engine in UNLOADED):
-                continue
+        for login in self.replaced():
             sharing = self.databases.sharing(self.name, login)
             if others := ", ".join(other for other in sharing if other not in replaced):
                 risks.append(

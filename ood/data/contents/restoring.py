@@ -23,18 +23,20 @@ from ood.common.background import to_the_end
 from ood.data import namedfiles
 from ood.data.appdata.release import ASIDE as SET_ASIDE
 from ood.data.appdata.store import rescue
+from ood.data.clients import UncertainError
 from ood.data.contents.claims import Claims, has_content
 from ood.data.contents.copies import Copies
 from ood.data.contents.directories import ReplaceableDirectory
 from ood.data.contents.interruption import Interruption
 from ood.data.contents.journal import COMMITTED, PREPARING, REPLACING, Journals, Replacement
-from ood.data.contents.loads import Loads
+from ood.data.contents.loads import Loads, takes_dumps
 from ood.data.contents.plan import Planned, Planner, is_new_here, with_databases_of
 from ood.data.contents.recovery import Recovery
 from ood.data.contents.replacing import Replacer
 from ood.data.contents.saved import Owners, SavedDirectory
 from ood.data.contents.saving import Saver
 from ood.data.inventory import CWD, DATA, RELEASE, Inventory
+from ood.data.logins import is_same
 from ood.errors import OodError, UnavailableError, UnsafeError
 from ood.model.copies import Gap, Occasion, Replaced, rollback_command
 from ood.model.document import App, to_plain
@@ -85,7 +87,7 @@ class Restoration:
     """One command's replacement.
 
     :param overwrite: whether the user has accepted its risks.
-    :ivar neighbours: other apps whose directories overlap with those that are replaced.
+    :ivar neighbours: other apps that use the directories or databases that are replaced.
     """
 
     def __init__(
@@ -97,10 +99,31 @@ class Restoration:
         self._occasion = occasion
         self._overwrite = overwrite
         self._risks: list[str] = []
-        self._shares_database = False
         self.neighbours: set[str] = set()
         for target in targets:
             self._claim_directory(target)
+            self._claim_databases(target)
+
+    def _claim_databases(self, target: Target) -> None:
+        """Find the apps whose writes between the copy and the switch would be lost."""
+        saved = () if target.saved is None else target.saved.site().databases
+        engines = [*(load.engine for load in target.loads.loads), *(db.engine for db in saved)]
+        restored = self._restored_databases(target)
+        for login in filter(None, map(target.loads.login, engines)):
+            if takes_dumps(login) and not any(is_same(login, other) for other in restored):
+                sharing = self._replacer.databases.sharing(target.name, login)
+                self.neighbours |= {*sharing} - {other.name for other in self._targets}
+
+    def _restored_databases(self, target: Target) -> dict[Login, str]:
+        """Return the databases that this command has restored with other apps, and these apps."""
+        others = (app for app in self._occasion.apps if app != target.name)
+        return {
+            login: app
+            for app in others
+            if (work := self._tools.loaded.read(app)) and work.occasion == self._occasion.name
+            for login in self._replacer.databases.of(app)
+            if login.engine in work.staged and takes_dumps(login)
+        }
 
     def _claim_directory(self, target: Target) -> None:
         tools, names = self._tools, {target.name for target in self._targets}
@@ -130,9 +153,9 @@ class Restoration:
                     )
                 for number, database in enumerate(target.saved.site().databases):
                     await target.loads.add(database, target.saved.dump(number))
+            target.loads.spare(self._restored_databases(target))
             await target.loads.prove()
             shared = target.loads.sharing_risks({*names, *self._occasion.apps})
-            self._shares_database |= bool(shared)
             self._risks += (*target.loads.risks, *shared)
         if self._risks and not self._overwrite:
             raise UnsafeError("; ".join(self._risks))
@@ -190,7 +213,7 @@ class Restoration:
             made=tuple(made for path in own for made in namedfiles.missing_directories(path)),
             spared=spared,
             records=plan.records,
-            staged=tuple(load.engine for load in loads),
+            staged=tuple(load.engine for load in loads if load.dump is not None),
             overwritten=(),
             created=tuple(load.engine for load in loads if load.is_new),
             occasion=self._occasion.name,
@@ -257,7 +280,13 @@ class Restoration:
         assert target.plan is not None and target.work is not None, "it is prepared first"
         name, plan, app = target.name, target.plan, self._former(target)
         inventory = await self._saver.inventory(name, app)
-        old = [login for login in inventory.databases if login.engine not in target.work.created]
+        restored = self._restored_databases(target)  # their previous content is in another copy
+        old = [
+            login
+            for login in inventory.databases
+            if login.engine not in target.work.created
+            if not any(is_same(login, other) for other in restored)
+        ]
         becomes_proxy = is_new_here(plan.app) and not is_new_here(target.before)
         if not plan.trees and not becomes_proxy:  # only a whole copy brings a site's kind back
             loaded = [login for login in old if login.engine in target.work.staged]
@@ -286,6 +315,8 @@ class Restoration:
         )
         tools.copies.label(copy.path, self._occasion)
         await self._saver.complete(copy, site, app)
+        for database in site.databases:
+            target.notes += database.remarks() if database.engine in target.work.staged else ()
         if DATA in inventory.trees:  # what was set aside there is about to be in the copy alone
             live, kept = (f"{top}/{SET_ASIDE}" for top in (inventory.trees[DATA], copy.tree(DATA)))
             target.notes = [note.replace(live, kept) for note in target.notes]
@@ -311,8 +342,8 @@ class Restoration:
             self._record(target, state=REPLACING, overwritten=overwritten)
             try:
                 is_loaded = await target.loads.overwrite(login, dump)
-            except OodError:
-                if target.loads.is_atomic(login):
+            except OodError as error:
+                if target.loads.is_atomic(login) and not isinstance(error, UncertainError):
                     target.work = before
                 raise
             if not is_loaded and target.saved is None:
@@ -383,8 +414,7 @@ class Restoration:
         if not copies:
             return Replaced(notes=notes)
         site = self._occasion.apps[0] if len(self._targets) > 1 else self._targets[0].name
-        is_shared = self.neighbours or self._shares_database
-        undo = rollback_command(site, copies[0].name) + (" --overwrite" if is_shared else "")
+        undo = rollback_command(site, copies[0].name) + (" --overwrite" if self.neighbours else "")
         return Replaced(copy=copies[0].name, undo=undo, notes=notes)
 
     def _unchanged(self, target: Target) -> list[str]:
@@ -392,10 +422,11 @@ class Restoration:
         if target.plan is None or not target.plan.trees:
             return []
         loaded = {load.engine for load in target.loads.loads}
+        shared = [login for other in self._targets for login in other.loads.replaced()]
         return [
             f"its database {login.database} wasn't saved with that, and keeps its present content"
             for login in self._replacer.databases.of(target.name)
-            if login.engine not in loaded
+            if login.engine not in loaded and not any(is_same(login, other) for other in shared)
         ]
 
 

@@ -51,12 +51,18 @@ class SavedDatabase(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """:ivar engine: the name of its engine; ``name`` is the database's name.
     :ivar external: login for an external database, which another machine can use, too.
     :ivar rows: number of rows by table, or of keys, before and after the dump.
+    :ivar omitted: what the dump lacks.
     """
 
     engine: str
     name: str
     rows: Mapping[str, tuple[int, int]]
     external: Login | None = None
+    omitted: tuple[str, ...] = ()
+
+    def remarks(self) -> list[str]:
+        """Return what the user has to know if this dump is all that remains of the database."""
+        return [f"the undo won't bring everything back: {text}" for text in self.omitted]
 
 
 class SavedSite(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

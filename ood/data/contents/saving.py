@@ -126,9 +126,8 @@ class Saver:
         for login in inventory.databases:
             directory = target.dump(len(databases))
             try:
-                database, omitted = await self._dump(login, directory, interrupt)
-                databases.append(database)
-                gaps += [Gap(app=name, text=text) for text in omitted]
+                databases.append(await self._dump(login, directory, interrupt))
+                gaps += [Gap(app=name, text=text) for text in databases[-1].omitted]
             except NoRoomError:
                 raise
             except OodError as error:
@@ -161,23 +160,20 @@ class Saver:
                     shutil.copyfile(file, target.path / RECORDS / kept)
         return list(namedfiles.save(name, inventory.files, target.path))
 
-    async def _dump(
-        self, login: Login, directory: Path, interrupt: Interruption
-    ) -> tuple[SavedDatabase, Sequence[str]]:
-        """Dump a database; return its description, and what the dump lacks."""
+    async def _dump(self, login: Login, directory: Path, interrupt: Interruption) -> SavedDatabase:
         engine = self.databases.engine(login.engine)
         directory.mkdir(parents=True, mode=0o700)
         counted = not IStagingEngine.providedBy(engine)  # others compare the content
         before = await interrupt.run(engine.counts, login) if counted else {}
         omitted = await interrupt.run(write_dump, engine, login, directory, self.clock)
         after = await interrupt.run(engine.counts, login) if counted else {}
-        database = SavedDatabase(
+        return SavedDatabase(
             engine=login.engine,
             name=login.database,
             rows={table: (count, after.get(table, 0)) for table, count in before.items()},
             external=login.stored() if login.external else None,
+            omitted=tuple(omitted),
         )
-        return database, omitted
 
     @staticmethod
     def _described(

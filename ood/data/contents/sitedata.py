@@ -395,7 +395,9 @@ class SiteData(TaskService):
             app = self._store.document.app(name)
             copy = await self._keep(name, app, inventory, self.occasion("the database's removal"))
             await self._in_thread(self._copies.prune, name)
-            return Replaced(copy=copy.name, undo=rollback_command(name, copy.name))
+            (database,) = SavedDirectory(self._copies.find(name, copy.name)).site().databases
+            undo = rollback_command(name, copy.name)
+            return Replaced(copy=copy.name, undo=undo, notes=tuple(database.remarks()))
 
     async def forget(self, app: str, copy: str) -> None:
         await self._in_thread(self._copies.remove, self._copies.find(app, copy))

@@ -62,9 +62,12 @@ class Content:
     """Digests of a dump that mariadb-dump wrote, each by the title of its object.
 
     The digests of rows are added up, so that their order doesn't matter.
+
+    :ivar reads_others: whether a view reads another database.
     """
 
     server: bytes = b""
+    reads_others: bool = False
     definitions: dict[str, int] = field(default_factory=dict)
     rows: Counter[str] = field(default_factory=Counter)
     counts: Counter[str] = field(default_factory=Counter)
@@ -90,9 +93,16 @@ def content_of(read: Callable[[int], bytes]) -> Content:
             if definition.verb == b"CREATE":
                 text = _normalised(statement, definition, database)
                 content.definitions[definition.title] = _digest(text)
+                if definition.kind == b"VIEW":
+                    content.reads_others |= _names_other(list(statement.tokens()), database)
         elif len(head := statement.head()) > 3 and head[1].key == b"SETVAL":
             content.rows[f"sequence {shown(head[3].value)}"] = _digest(head[5].text)
     return content
+
+
+def _names_other(tokens: Sequence[Token], database: bytes) -> bool:
+    names = {token.value for token, after in pairwise(tokens) if after.key == b"."}
+    return any(next(qualifiers(tokens, name), None) for name in names - {database})
 
 
 def _normalised(statement: Statement, definition: Definition, database: bytes) -> bytes:
@@ -112,7 +122,9 @@ def differences(saved: Content, found: Content, *, only_counted: list[str]) -> I
     :param only_counted: tables whose rows get new values when they are loaded.
     """
     for title in saved.definitions.keys() - found.definitions.keys():
-        yield f"the {title} is missing"
+        # A test may not read other databases, so it lacks those views, and all that use them.
+        if not (saved.reads_others and title.startswith("view ")):
+            yield f"the {title} is missing"
     for title in found.definitions.keys() - saved.definitions.keys():
         yield f"the {title} isn't in the dump"
     for title, digest in saved.definitions.items():

@@ -14,6 +14,7 @@ from ood.data.clients import (
     LOCK_SECONDS,
     Clients,
     DatabaseError,
+    UncertainError,
     client_user,
     open_dump,
 )
@@ -132,7 +133,13 @@ class Dump:
             arguments=separate(postgresprogram.__name__, account).argv,
             secret=msgspec.json.encode(job).decode(),
         )
-        output = await self._clients.run(command, stdin=stdin)
+        try:
+            output = await self._clients.run(command, stdin=stdin)
+        except DatabaseError as error:
+            if job.load is None or not job.load.in_place:
+                raise
+            why = " ".join(error.stderr.split()) or error.message
+            raise UncertainError(f"the load was cut off: {why}") from None
         answer = msgspec.json.decode(output, type=Answer)  # noqa: TID251 - our program's answer
         if answer.error is not None:
             raise DatabaseError(*answer.error)

@@ -117,7 +117,10 @@ class Loader:
         self._server.run("SET CONSTRAINTS ALL IMMEDIATE")
         self._server.run("RESET ALL")  # a connection pool hands the session to the site
         if self._load.in_place:
-            self._server.run("COMMIT")
+            try:
+                self._server.run("COMMIT")
+            except ServerError as error:  # no answer, because it would mean that nothing changed
+                raise SystemExit(str(error)) from None
         with suppress(ServerError):  # the content is complete
             # Each removal takes a lock, so thousands of them don't fit into one transaction.
             for number in self._old_large_objects:

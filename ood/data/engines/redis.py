@@ -155,9 +155,10 @@ class RedisEngine:
         await self._server(login).ready(partial(self._responds, login))
 
     async def _responds(self, login: Login) -> bool:
+        """Whether a server is ready, and isn't one without a password that has taken its port."""
         with suppress(DatabaseError):
-            lines = await self._query(login, "PING")
-            return bool(lines) and not lines[0].startswith("LOADING")
+            lines = await self._query(login, f"AUTH {login.password}\nPING")
+            return bool(lines) and not any(line.startswith(("LOADING", "ERR")) for line in lines)
         return False
 
     # -- databases
@@ -262,7 +263,7 @@ class RedisEngine:
             staged.replace(snapshot)
             sync_directory(snapshot.parent)
             sync_directory(server_directory)
-        await self._ready(login)
+        await self.check(login)
         return str(kept[-1]) if keep_old and kept else ""
 
     async def compare(self, login: Login, directory: Path) -> None:
