@@ -17,13 +17,10 @@ import stat
 from collections.abc import Callable, Sequence
 
 from ood.common.clock import REAL_TIMES_BEGIN
-from ood.proxy.core.static.paths import is_public
 
 ABSENT = frozenset((errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENAMETOOLONG))
 """Errors that mean a missing file; any other is a server error."""
 READ_FLAGS = os.O_RDONLY | os.O_NONBLOCK | os.O_NOCTTY | os.O_CLOEXEC
-PNPM_PACKAGES = b"node_modules/.pnpm/"
-"""The only hidden directory that links may lead into: pnpm installs all packages there."""
 
 Ask = Callable[[bytes], tuple[int, bytes]]
 
@@ -126,10 +123,12 @@ class Root:
             status = os.fstat(handle)
             real = _real(handle)
             below = real[len(self._real) + 1 :]
-            if not (real + b"/").startswith(self._real + b"/") or _is_hidden(below):
+            if not (real + b"/").startswith(self._real + b"/"):
                 raise FileNotFoundError(path)
             if stat.S_ISDIR(status.st_mode):
                 return None
+            if _is_hidden(below):
+                raise FileNotFoundError(path)
             if not stat.S_ISREG(status.st_mode):
                 raise FileNotFoundError(path)
             if not (_public(status) and _enterable(self._real, os.path.dirname(real))):
@@ -175,7 +174,11 @@ class Root:
 
 
 def _is_hidden(path: bytes) -> bool:
-    return not is_public(path.replace(PNPM_PACKAGES, b"node_modules/").split(b"/"))
+    """Whether a link must not show a file. Other hidden directories, such as ``.releases``,
+    ``.output`` and pnpm's ``.pnpm``, are usual targets.
+    """
+    names = path.split(b"/")
+    return b".git" in names or names[-1].startswith(b".")
 
 
 def _is_older(variant: File, original: File) -> bool:

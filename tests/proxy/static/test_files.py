@@ -79,7 +79,7 @@ class RootTests(SynchronousTestCase):
     def test_link_does_not_show_a_hidden_file(self) -> None:
         for number, name in enumerate((".env", ".git/config", "node_modules/.pnpm/a/.npmrc")):
             self.assertRaises(FileNotFoundError, self.open, self.linked(name, f"link{number}"))
-        for number, name in enumerate((".well-known/a.txt", "node_modules/.pnpm/a/a.js")):
+        for number, name in enumerate((".releases/2/a.txt", "node_modules/.pnpm/a/a.js")):
             self.assertEqual(name.encode(), self.content(self.linked(name, f"public{number}")))
 
     def linked(self, name: str, link: str) -> str:
