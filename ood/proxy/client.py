@@ -8,7 +8,8 @@ from typing import Final
 from ood.net.connect import keep_alive
 from ood.net.stream import FilePart
 from ood.proxy import limits
-from ood.proxy.connections import NEVER, ClientStream
+from ood.proxy.clientstream import ClientStream
+from ood.proxy.connections import NEVER
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import forward, localreply
 from ood.proxy.core.framing import UNTIL_CLOSE, Body, encode_chunk, new_body

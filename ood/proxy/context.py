@@ -15,6 +15,7 @@ from ood.interfaces import Backend, IBackendsByApp, ICertificates, IPushHooks
 from ood.model.apptypes import NODE
 from ood.model.document import Document
 from ood.proxy import limits
+from ood.proxy.bufferbudget import BufferBudget
 from ood.proxy.cache.repeated import RepeatedResponses
 from ood.proxy.cache.sites import CachedSites
 from ood.proxy.cache.store import CacheStore
@@ -28,13 +29,12 @@ from ood.proxy.core.retry import RetryPolicy
 from ood.proxy.core.route import Table
 from ood.proxy.counters import ProxyCounters, TlsCounters
 from ood.proxy.errorlog import AppLog, ErrorLog
-from ood.proxy.http2.buffers import BufferBudget
 from ood.proxy.httpspolicy import HttpsPolicy
 from ood.proxy.opener import Opener
 from ood.proxy.ruleengine import RuleEngine
 from ood.proxy.static.answers import StaticSite, frontends, statics
 from ood.proxy.sticky import Stickiness
-from ood.proxy.upstream import UpstreamPool
+from ood.proxy.upstreampool import UpstreamPool
 from ood.traffic.traffic import Traffic
 
 if TYPE_CHECKING:
@@ -107,7 +107,7 @@ class ProxyContext:
         self.retries = RetryPolicy()
         self.cached_sites = CachedSites()
         self.cache = CacheStore()
-        self.repeated = RepeatedResponses()
+        self.repeated = RepeatedResponses(self.cache, self.counters, traffic)
         self.routes = Table({})
         self.statics: Mapping[str, StaticSite] = {}
         self.frontends: Mapping[str, StaticSite] = {}
@@ -122,7 +122,7 @@ class ProxyContext:
 
     def converge(self, document: Document) -> None:
         apps = document.apps
-        self.repeated.forget(self)
+        self.repeated.forget()
         self.routes = Table(apps)
         self.statics = statics(document, self._opener)
         self.frontends = frontends(document, self._opener)
@@ -144,7 +144,7 @@ class ProxyContext:
         """Drop cached request data, which may include passwords."""
         self.heads.forget()
         self.cache.forget_parsed_fields()
-        self.repeated.forget(self)
+        self.repeated.forget()
 
     def longest_head(self, app: str = "") -> int:
         """Return the maximum size of a request's head, in bytes.

@@ -187,7 +187,8 @@ class ReverseProxy(Service):
         """Stop accepting; fire when all exchanges have finished or hit the drain timeout."""
         super().stopService()  # type: ignore[no-untyped-call]
         self._close_ports()
-        self.context.draining = self.context.upstreams.draining = True
+        self.context.draining = True
+        self.context.upstreams.drain()
         self.context.https_policy.stop()
         self._tls.handshake_queue.stop()
         if self._cluster is not None:

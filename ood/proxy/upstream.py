@@ -1,31 +1,24 @@
-"""Connections to workers, and their keep-alive pool."""
+"""Connections to workers."""
 
 from __future__ import annotations
 
 import errno
 import select
-import socket
-import sys
-from typing import TYPE_CHECKING, Protocol, cast
+from typing import Protocol
 
 from twisted.internet.interfaces import IReactorFDSet
 
 from ood.common.handshake import WriteFirstError
-from ood.interfaces import Backend, BackendConnection, IBackendsByApp
-from ood.net.connect import keep_alive
+from ood.interfaces import Backend, BackendConnection
 from ood.net.stream import DONTWAIT, Stream
 from ood.proxy import limits
 from ood.proxy.connections import NEVER, TICK_SECONDS, ConnectionRegistry
 from ood.proxy.core import localreply
-from ood.proxy.core.forward import may_forward
+from ood.proxy.core.forward import Peer, may_forward
+from ood.proxy.core.heads import Request, Response
+from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.trust import explain_error
 from ood.traffic.traffic import MACHINE, PIPE, TCP
-
-if TYPE_CHECKING:
-    from ood.proxy.core.heads import Request, Response
-    from ood.proxy.core.localreply import LocalReply
-    from ood.proxy.downstream import Downstream
-    from ood.proxy.machines.registry import MachineBackend
 
 
 class UpstreamUser(Protocol):
@@ -44,6 +37,14 @@ class UpstreamUser(Protocol):
         """The connection broke, or could not be made; it is closed."""
 
 
+class UpstreamOwner(Protocol):
+    """A client, which may keep the connection on which it has authenticated."""
+
+    peer: Peer
+
+    def bind(self, upstream: UpstreamConnection) -> bool: ...
+
+
 class UpstreamConnection(Stream):
     """One connection to a worker, used by one request after another.
 
@@ -60,7 +61,6 @@ class UpstreamConnection(Stream):
         "_connections",
         "_handshake",
         "_poll",
-        "_upstreams",
         "bound",
         "deadline",
         "head",
@@ -75,12 +75,11 @@ class UpstreamConnection(Stream):
     )
 
     def __init__(
-        self, upstreams: UpstreamPool, connections: AppConnections, upstream: BackendConnection
+        self, reactor: IReactorFDSet, connections: AppConnections, upstream: BackendConnection
     ) -> None:
         self._handshake = handshake = upstream.handshake
-        reactor, sock = upstreams.reactor, upstream.sock
+        sock = upstream.sock
         super().__init__(reactor, sock, connecting=not upstream.pipe, handshake=handshake)
-        self._upstreams = upstreams
         self._connections = connections
         self._poll = select.poll()  # takes a third of the time of an attempt to read
         self._poll.register(sock.fileno(), select.POLLIN)
@@ -97,7 +96,7 @@ class UpstreamConnection(Stream):
         self.deadline = NEVER
 
     def handshaking(self) -> None:
-        self.deadline = self._upstreams.live.now + limits.UPSTREAM_HANDSHAKE_SECONDS
+        self.deadline = self._connections.live.now + limits.UPSTREAM_HANDSHAKE_SECONDS
 
     def connected(self) -> None:
         self.deadline = NEVER
@@ -128,7 +127,7 @@ class UpstreamConnection(Stream):
 
     def gone(self) -> None:
         self.user = None
-        self._upstreams.gone(self, self._connections)
+        self._connections.gone(self)
 
     def expired(self) -> None:
         """Abort connecting, or close an idle connection."""
@@ -226,7 +225,7 @@ class UpstreamConnection(Stream):
             return False
         return False
 
-    def give_back(self, response: Response, downstream: Downstream, *, clean: bool) -> None:
+    def give_back(self, response: Response, client: UpstreamOwner, *, clean: bool) -> None:
         """Keep the connection for another request if possible.
 
         :param clean: both sides have sent all of this exchange, and nothing else.
@@ -235,7 +234,7 @@ class UpstreamConnection(Stream):
             self.drop()
         elif not self.bound:
             self.release(response.idle_timeout)
-        elif not downstream.peer.from_proxy and downstream.bind(self):
+        elif not client.peer.from_proxy and client.bind(self):
             self.wait(response.idle_timeout, challenged=response.status == 401)
         else:
             self.drop()
@@ -246,7 +245,7 @@ class UpstreamConnection(Stream):
         :param idle_timeout: seconds after which the upstream closes it, if it said so.
         """
         self._become_idle(idle_timeout)
-        self._upstreams.released(self, self._connections)
+        self._connections.released(self)
 
     def wait(self, idle_timeout: int | None, *, challenged: bool) -> None:
         """Stay open for the next request of the client that authenticated on this connection.
@@ -256,7 +255,7 @@ class UpstreamConnection(Stream):
         """
         self._become_idle(idle_timeout)
         if idle_timeout is not None or challenged:
-            self.deadline = self._upstreams.idle_deadline(self)
+            self.deadline = self._connections.idle_deadline(self)
 
     def _become_idle(self, idle_timeout: int | None) -> None:
         self.user = None
@@ -273,170 +272,24 @@ class AppConnections:
     """The connections to one app's workers. Each worker counts its own busy connections.
 
     :ivar grpc: for requests that need HTTP/2.
+    :ivar draining: whether connections are closed after their exchange.
     :ivar http2: whether any of them speaks HTTP/2, which the fast path can't use.
     :ivar idle: idle connections by worker, most recently used last.
     :ivar next_probe: when to open a connection even though idle ones exist.
     """
 
-    __slots__ = ("grpc", "http2", "idle", "next_probe", "total")
+    __slots__ = ("draining", "grpc", "http2", "idle", "live", "next_probe", "total")
 
-    def __init__(self, *, grpc: bool) -> None:
+    def __init__(self, live: ConnectionRegistry, *, grpc: bool, draining: bool) -> None:
+        self.live = live
         self.grpc = grpc
+        self.draining = draining
         self.http2 = False
         self.idle: dict[Backend, list[UpstreamConnection]] = {}
         self.next_probe = 0.0
         self.total = 0
 
-
-class UpstreamPool:
-    """All connections to workers.
-
-    :ivar logins: whether any of them has used connection-based authentication.
-    :ivar descriptors_per_app: one app's share of the descriptors; other apps need some, too.
-    """
-
-    def __init__(
-        self, reactor: IReactorFDSet, live: ConnectionRegistry, apps: IBackendsByApp
-    ) -> None:
-        self.reactor = reactor
-        self.live = live
-        self._backends = apps.backends
-        self._apps: dict[str, AppConnections] = {}
-        self._grpc: dict[str, AppConnections] = {}
-        self._machines: dict[str, AppConnections] = {}
-        self.draining = False
-        self.logins = False
-        self.descriptors_per_app = sys.maxsize
-
-    def take(
-        self,
-        app: str,
-        worker: Backend | None = None,
-        *,
-        fresh: bool = False,
-        grpc: bool = False,
-        once: bool = False,
-    ) -> UpstreamConnection | None:
-        """Return a connection to a worker of ``app``; None if there is none.
-
-        :param worker: the worker to connect to; None is the least busy one.
-        :param fresh: prefer a new connection to an idle one.
-        :param grpc: it is for a request that needs HTTP/2.
-        :param once: the request can't be retried, so avoid connections that may be about to close.
-        """
-        apps = self._grpc if grpc else self._apps
-        if worker is not None and worker.elsewhere:
-            apps, grpc = self._machines, False  # they always use HTTP/1.1
-        connections = apps.get(app)
-        if connections is None:
-            connections = apps[app] = AppConnections(grpc=grpc)
-        if worker is not None:
-            found = None if fresh else self._idle(connections, worker, once)
-            return found or self._connect(app, connections, worker)
-        if fresh or self.live.now >= connections.next_probe:
-            connections.next_probe = self.live.now + limits.PROBE_SECONDS
-            return self._connect(app, connections) or self._reuse(connections, once)
-        return self._reuse(connections, once) or self._connect(app, connections)
-
-    def idle(self, app: str, *, once: bool) -> UpstreamConnection | None:
-        """Return an idle HTTP/1.1 connection; None if there is none.
-
-        Also returns None when it is time to open a new one.
-
-        :param once: as in :meth:`take`.
-        """
-        connections = self._apps.get(app)
-        if connections is None or connections.http2 or self.live.now >= connections.next_probe:
-            return None
-        connection = self._reuse(connections, once)
-        if connection is not None and connection.stale():
-            connection.close()
-            return None
-        return connection
-
-    def _reuse(self, connections: AppConnections, once: bool) -> UpstreamConnection | None:
-        best: Backend | None = None
-        leaving: Backend | None = None
-        for worker in connections.idle:
-            if not worker.accepting:
-                leaving = worker
-            elif best is None or worker.busy < best.busy:
-                best = worker
-        if leaving is not None:
-            for connection in list(connections.idle[leaving]):
-                connection.close()
-        return None if best is None else self._idle(connections, best, once)
-
-    def _idle(
-        self, connections: AppConnections, worker: Backend, once: bool
-    ) -> UpstreamConnection | None:
-        """Return the most recently used idle connection."""
-        idle = connections.idle.get(worker)
-        while idle:
-            connection = idle[-1]
-            if connection.deadline > self.live.now and not (once and self._is_old(connection)):
-                idle.pop()
-                connection.deadline = NEVER
-                worker.busy += 1
-                return connection
-            connection.close()
-        return None
-
-    def _is_old(self, connection: UpstreamConnection) -> bool:
-        """Whether the upstream might close an idle connection just as a request arrives."""
-        idle_seconds = self.live.now - connection.idle_since
-        return not connection.pipe and idle_seconds >= limits.SAFE_IDLE_SECONDS
-
-    def _connect(
-        self, app: str, connections: AppConnections, wanted: Backend | None = None
-    ) -> UpstreamConnection | None:
-        if connections.total >= min(limits.UPSTREAMS_PER_APP_MAX, self.descriptors_per_app):
-            return None
-        if wanted is not None and wanted.elsewhere:
-            upstream = cast("MachineBackend", wanted).connect()
-        else:
-            upstream = self._backends(app).connect(wanted)
-        if upstream is None:
-            return None
-        connections.idle.setdefault(upstream.worker, [])
-        return self._open(upstream, connections)
-
-    def _open(self, upstream: BackendConnection, connections: AppConnections) -> UpstreamConnection:
-        kind, http2 = UpstreamConnection, upstream.worker.http2
-        if http2 is None:
-            http2 = connections.grpc and not upstream.pipe
-        if http2:
-            from ood.proxy.http2.upstream import Http2Upstream  # noqa: PLC0415 - a subclass
-
-            kind, connections.http2 = Http2Upstream, True
-            if upstream.handshake is not None:
-                upstream.handshake.http2 = True
-        elif upstream.worker.elsewhere:
-            from ood.proxy.machines.upstream import MachineUpstream  # noqa: PLC0415 - clusters only
-
-            kind = MachineUpstream
-        connection = kind(self, connections, upstream)
-        if upstream.pipe:
-            connection.resume_reading()
-        else:
-            if upstream.sock.family != socket.AF_UNIX:
-                upstream.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            if upstream.worker.remote:
-                keep_alive(upstream.sock)
-            near = upstream.worker.elsewhere
-            seconds = limits.MACHINE_CONNECT_SECONDS if near else limits.CONNECT_SECONDS
-            connection.deadline = self.live.now + seconds
-        upstream.worker.pipes += 1
-        upstream.worker.busy += 1
-        connections.total += 1
-        self.live.add(connection)
-        return connection
-
-    def bind(self, connection: UpstreamConnection) -> None:
-        """Pin a connection to its current client, which may have authenticated on it."""
-        connection.bound = self.logins = True
-
-    def released(self, connection: UpstreamConnection, connections: AppConnections) -> None:
+    def released(self, connection: UpstreamConnection) -> None:
         """Take back a connection whose exchange is complete."""
         worker = connection.worker
         if self.draining or not worker.accepting:
@@ -445,22 +298,22 @@ class UpstreamPool:
         worker.busy -= 1
         connection.idle_since = self.live.now
         connection.deadline = self.idle_deadline(connection)
-        connections.idle[worker].append(connection)
+        self.idle[worker].append(connection)
 
     def idle_deadline(self, connection: UpstreamConnection) -> float:
         """Return the expiry time of a connection that becomes idle now."""
         # ``now`` is up to one tick behind when it is compared: be early rather than late
         return self.live.now + connection.idle_limit - TICK_SECONDS
 
-    def gone(self, connection: UpstreamConnection, connections: AppConnections) -> None:
+    def gone(self, connection: UpstreamConnection) -> None:
         self.live.discard(connection)
         worker = connection.worker
-        idle = connections.idle[worker]
-        connections.total -= 1
+        idle = self.idle[worker]
+        self.total -= 1
         worker.pipes -= 1
         if connection in idle:
             idle.remove(connection)
         else:
             worker.busy -= 1
         if not worker.busy and not idle:
-            del connections.idle[worker]
+            del self.idle[worker]

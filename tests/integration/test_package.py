@@ -20,7 +20,7 @@ BUILD_SECONDS_MAX = 1200
 WHERE = "import ood.proxy.client as client; print(client.__file__)"
 CLASSES = """
 from ood.net.stream import Stream
-from ood.proxy.connections import ClientStream
+from ood.proxy.clientstream import ClientStream
 print(Stream.write, ClientStream.write)
 """
 """One class is native, and the other inherits from it in another module."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ood.proxy import limits
-from ood.proxy.http2.buffers import BufferBudget
+from ood.proxy.bufferbudget import BufferBudget
 from tests.proxy.external import GET, HOST, POST, RemoteTestCase
 from tests.proxy.support import Wire
 

@@ -10,10 +10,10 @@ from twisted.internet.task import Clock
 from twisted.internet.threads import deferToThread
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.proxy.bufferbudget import BufferBudget
 from ood.proxy.core import minrate
 from ood.proxy.core.minrate import FRAMING_BYTES_MAX, FRAMING_BYTES_PER_SECOND, FrameFlood
 from ood.proxy.http2 import connection
-from ood.proxy.http2.buffers import BufferBudget
 from ood.proxy.http2.connection import Http2Connection
 from ood.proxy.http2.session import Http2Session
 from ood.proxy.listener import EntryPoint, UnreadConnection

@@ -8,23 +8,18 @@ time, and take longer than the I/O.
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ood.proxy.cache.sites import STEERING
-from ood.proxy.cache.store import Entry
-from ood.proxy.core import forward
+from ood.proxy.cache.store import CacheStore, Entry
 from ood.proxy.core.caching.sharing import is_anonymous
 from ood.proxy.core.caching.stored import IMPLIED
 from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.route import is_forwarded, is_loopback
+from ood.proxy.counters import ProxyCounters
+from ood.proxy.listener import EntryPoint
 from ood.traffic import histogram
-from ood.traffic.records import OFF
-from ood.traffic.traffic import CACHE, CLASSES
-
-if TYPE_CHECKING:
-    from ood.proxy.context import ProxyContext
-    from ood.proxy.core.routed import RoutedRequest
-    from ood.proxy.listener import EntryPoint
+from ood.traffic.traffic import CACHE, CLASSES, Traffic
 
 RESPONSES_MAX: Final = 128
 """Maximum number of entries, which take eight megabytes at most."""
@@ -71,11 +66,17 @@ class RepeatedResponse:
 
 
 class RepeatedResponses:
-    """:ivar by_request: the responses by ``id()`` of their request."""
+    """Hits are added to the statistics of ``cache``, ``counters`` and ``traffic`` in batches.
 
-    __slots__ = ("_by_key", "_hosts", "by_request")
+    :ivar by_request: the responses by ``id()`` of their request.
+    """
 
-    def __init__(self) -> None:
+    __slots__ = ("_by_key", "_cache", "_counters", "_hosts", "_traffic", "by_request")
+
+    def __init__(self, cache: CacheStore, counters: ProxyCounters, traffic: Traffic) -> None:
+        self._cache = cache
+        self._counters = counters
+        self._traffic = traffic
         self.by_request: dict[int, RepeatedResponse] = {}
         self._by_key: dict[_Key, RepeatedResponse] = {}
         self._hosts: set[bytes | None] = set()
@@ -106,70 +107,46 @@ class RepeatedResponses:
         found.hits += 1
         return found
 
-    def remember(
-        self,
-        context: ProxyContext,
-        routed: RoutedRequest,
-        original: Request,
-        entry: Entry,
-        head: Response,
-    ) -> None:
-        """Remember a response, if it depends neither on the client nor on the time."""
-        stored, eligible = entry.stored, context.cached_sites.client_independent
-        before = self.by_request.get(id(original))
+    def make_room(self, request: Request, entry: Entry) -> bool:
+        """Drop an outdated response to ``request``; return whether ``entry`` can be added."""
+        before = self.by_request.get(id(request))
         if before is not None:
             if not before.entry.gone:
-                return
-            _count(context, before)
-            del self.by_request[id(original)]
-        if (
-            len(self.by_request) >= RESPONSES_MAX
-            or len(stored.body) > BODY_BYTES_MAX
-            or routed.app not in eligible
-            or (routed.site or routed.app) not in eligible
-            or stored.freshness.lifetime - (context.clock.seconds() - stored.created)
-            < FRESH_SECONDS
-            or context.draining
-            or context.sites.behind_proxy
-            or context.upstreams.logins
-            or context.traffic.of(routed.app).form != OFF  # the access log needs every request
-        ):
-            return
-        fields = context.heads.response_fields(head)
-        close = not original.keep_alive
-        encoded = forward.response_head(head, chunked=False, close=close, fields=fields)
-        port = routed.peer.local_port
-        answer = RepeatedResponse(original, port, entry, head, encoded + stored.body)
-        answer.local = context.routes.is_local(original.host)
-        self.by_request[id(original)] = answer
-        if all(name in SELECTING for name, _ in stored.selecting):
-            self._by_key[_key_of(original)] = answer
-            self._hosts.add(original.host)
+                return False
+            self._count(before)
+            del self.by_request[id(request)]
+        return len(self.by_request) < RESPONSES_MAX and len(entry.stored.body) <= BODY_BYTES_MAX
 
-    def forget(self, context: ProxyContext) -> None:
+    def add(self, answer: RepeatedResponse) -> None:
+        request = answer.request
+        self.by_request[id(request)] = answer
+        if all(name in SELECTING for name, _ in answer.entry.stored.selecting):
+            self._by_key[_key_of(request)] = answer
+            self._hosts.add(request.host)
+
+    def forget(self) -> None:
         """Drop all entries, and add their hits to the request counts."""
         by_request, self.by_request = self.by_request, {}
         self._by_key.clear()
         self._hosts.clear()
         for answer in by_request.values():
-            _count(context, answer)
+            self._count(answer)
+
+    def _count(self, answer: RepeatedResponse) -> None:
+        """Add an entry's hits to the request counts."""
+        stored, hits = answer.entry.stored, answer.hits
+        if not hits:
+            return
+        self._cache.use(stored.app).hits += hits
+        self._counters.statuses[stored.status] += hits
+        classes, buckets = [0] * CLASSES, [0] * histogram.BUCKETS
+        classes[min(stored.status // 100, CLASSES - 1)] = buckets[0] = hits
+        traffic = self._traffic
+        tally, size = traffic.of(stored.app).tally(CACHE), hits * len(stored.body)
+        tally.add(traffic.now(), classes, buckets, seconds=0.0, size=size)
 
 
 def _key_of(request: Request) -> _Key:
     """Return the key that requests with the same response share."""
     relevant = tuple(_RELEVANT_FIELDS.findall(b"\n" + request.fields))
     return request.host, request.method, request.target, request.keep_alive, relevant
-
-
-def _count(context: ProxyContext, answer: RepeatedResponse) -> None:
-    """Add an entry's hits to the request counts."""
-    stored, hits = answer.entry.stored, answer.hits
-    if not hits:
-        return
-    context.cache.use(stored.app).hits += hits
-    context.counters.statuses[stored.status] += hits
-    classes, buckets = [0] * CLASSES, [0] * histogram.BUCKETS
-    classes[min(stored.status // 100, CLASSES - 1)] = buckets[0] = hits
-    traffic = context.traffic
-    tally, size = traffic.of(stored.app).tally(CACHE), hits * len(stored.body)
-    tally.add(traffic.now(), classes, buckets, seconds=0.0, size=size)

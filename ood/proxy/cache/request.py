@@ -6,14 +6,17 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from ood.proxy import limits
+from ood.proxy.cache.repeated import FRESH_SECONDS, RepeatedResponse
 from ood.proxy.cache.store import Entry, ParsedFields
 from ood.proxy.context import ProxyContext
+from ood.proxy.core import forward
 from ood.proxy.core.caching import reuse
 from ood.proxy.core.caching.sharing import BROWSER_FIELDS
 from ood.proxy.core.caching.stored import Stored
 from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.routed import RoutedRequest
 from ood.proxy.downstream import Downstream, Handler
+from ood.traffic.records import OFF
 from ood.traffic.traffic import CACHE
 
 Forwarding = Callable[[ProxyContext, Downstream, RoutedRequest, Request], Handler]
@@ -87,8 +90,32 @@ class CachedRequest:
         if head is None or second != entry.second:
             head, _, _ = reuse.answer(stored, self.fields, now, get=True, status=HIT)
             entry.second, entry.head = second, head
-        context.repeated.remember(context, self.routed, self.original, entry, head)
+        if context.repeated.make_room(self.original, entry):
+            self._remember(entry, head)
         StoredBody(client, stored.body, 0, len(stored.body)).send(head)
+
+    def _remember(self, entry: Entry, head: Response) -> None:
+        """Keep a response for repeating, if it depends neither on the client nor on the time."""
+        context, routed, original = self.context, self.routed, self.original
+        stored, eligible = entry.stored, context.cached_sites.client_independent
+        if (
+            routed.app not in eligible
+            or (routed.site or routed.app) not in eligible
+            or stored.freshness.lifetime - (context.clock.seconds() - stored.created)
+            < FRESH_SECONDS
+            or context.draining
+            or context.sites.behind_proxy
+            or context.upstreams.logins
+            or context.traffic.of(routed.app).form != OFF  # the access log needs every request
+        ):
+            return
+        fields = context.heads.response_fields(head)
+        close = not original.keep_alive
+        encoded = forward.response_head(head, chunked=False, close=close, fields=fields)
+        port = routed.peer.local_port
+        answer = RepeatedResponse(original, port, entry, head, encoded + stored.body)
+        answer.local = context.routes.is_local(original.host)
+        context.repeated.add(answer)
 
     def answer(self, client: Downstream, stored: Stored, now: float, status: bytes) -> None:
         """Answer with a stored response, or with the part of it that the client needs.

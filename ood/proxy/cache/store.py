@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterator, Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final, Protocol
 
 from twisted.internet.defer import Deferred
 
@@ -14,9 +14,6 @@ from ood.proxy.core.caching.stored import Stored
 from ood.proxy.core.forward import request_fields
 from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.localreply import LocalReply
-
-if TYPE_CHECKING:
-    from ood.proxy.cache.neighbours import CacheNeighbours
 
 VARIANTS_MAX: Final = 32
 """Maximum number of variants stored for one URL."""
@@ -30,6 +27,18 @@ UNCACHEABLE_MAX: Final = 4_096
 """Maximum number of such requests to remember."""
 PARSED_MAX: Final = 256
 """Maximum number of parsed request heads to cache; many clients send the same fields."""
+
+
+class Neighbours(Protocol):
+    """The other edges' caches, which are told of each change to this one."""
+
+    def kept(self, stored: Stored, requested_at: float) -> None: ...
+
+    def dropped(self, key: bytes, now: float) -> None: ...
+
+    def flight_began(self, key: bytes) -> None: ...
+
+    def flight_ended(self, key: bytes, *, shared: bool) -> None: ...
 
 
 class Flight:
@@ -117,7 +126,7 @@ class CacheStore:
         self.incoming = 0
         self.flights: dict[bytes, Flight] = {}
         self.uses: dict[str, AppUse] = {}
-        self.neighbours: CacheNeighbours | None = None
+        self.neighbours: Neighbours | None = None
         self._entries: dict[bytes, list[Entry]] = {}
         self._parsed: dict[bytes, ParsedFields] = {}
         self._uncacheable: dict[bytes, float] = {}

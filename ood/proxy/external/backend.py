@@ -5,12 +5,13 @@ from __future__ import annotations
 import errno
 import math
 import socket
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import Any, Protocol
 
 from twisted.internet.defer import TimeoutError
-from twisted.internet.interfaces import IDelayedCall
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.internet.task import deferLater
 
 from ood.common.background import Background
@@ -18,6 +19,8 @@ from ood.common.clock import Throttle
 from ood.common.handshake import Handshake
 from ood.health import HEALTHY, NoAnswerError, Probe, probe_status
 from ood.interfaces import Backend, BackendConnection
+from ood.model import upstreams
+from ood.model.document import App
 from ood.model.health import Health
 from ood.model.status import UpstreamStatus
 from ood.net.connect import has_failed
@@ -25,11 +28,8 @@ from ood.proxy import messages as m
 from ood.proxy.core.forward import loop_mark
 from ood.proxy.core.trust import explain_error
 from ood.proxy.external.resolver import Address, begin, literal_addresses, resolve_name
-
-if TYPE_CHECKING:
-    from ood.model import upstreams
-    from ood.proxy.external.loadbalancer import LoadBalancer
-
+from ood.proxy.opener import Opener
+from ood.proxy.tls.upstream import UpstreamTlsContexts
 
 EVENT = "health"
 """Kind of the event published when an upstream goes down or recovers."""
@@ -40,6 +40,30 @@ LOST_SECONDS = 10.0
 """Minimum interval between log messages about lost requests; one shows the reason."""
 LOOP_REPORTED_SECONDS = 60.0
 """How long the status reports a request loop through a server."""
+
+
+class EdgeResources(Protocol):
+    """Shared by all external servers of an edge; ``ExternalApps`` describes the attributes."""
+
+    reactor: Any
+    clock: IReactorTime
+    send: Callable[[m.FromEdge], None]
+    secret: bytes
+    opener: Opener | None
+    chance: Callable[[], float]
+    checks: bool
+    tls: UpstreamTlsContexts
+
+
+class ServerGroup(Protocol):
+    """The servers of one app."""
+
+    name: str
+    app: App
+    shared: EdgeResources
+
+    def changed(self) -> None:
+        """One of the servers has become available or unavailable."""
 
 
 class ExternalBackend(Backend):
@@ -53,7 +77,7 @@ class ExternalBackend(Backend):
     :ivar failures: requests that it lost, and failed connections.
     """
 
-    def __init__(self, owner: LoadBalancer, instance: int, server: upstreams.Upstream) -> None:
+    def __init__(self, owner: ServerGroup, instance: int, server: upstreams.Upstream) -> None:
         super().__init__(owner.name, instance, accepting=False, remote=True)
         self._owner = owner
         self._shared = shared = owner.shared

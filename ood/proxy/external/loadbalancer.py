@@ -23,7 +23,7 @@ from ood.model.health import Health
 from ood.model.status import AppStatus
 from ood.proxy import messages as m
 from ood.proxy.core import balance
-from ood.proxy.external.backend import ExternalBackend
+from ood.proxy.external.backend import EdgeResources, ExternalBackend
 from ood.proxy.opener import Opener
 from ood.proxy.tls.upstream import UpstreamTlsContexts
 
@@ -39,7 +39,7 @@ class LoadBalancer:
     :ivar shared: what all such apps of the edge share.
     """
 
-    def __init__(self, shared: ExternalApps, name: str, app: App) -> None:
+    def __init__(self, shared: EdgeResources, name: str, app: App) -> None:
         self.shared = shared
         self.name = name
         self.app = app

@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from ood.net.connect import keep_alive
 from ood.proxy import limits
-from ood.proxy.connections import ClientStream
+from ood.proxy.clientstream import ClientStream
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import localreply
 from ood.proxy.core.grammar import MalformedError

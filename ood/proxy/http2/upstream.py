@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from twisted.internet.interfaces import IReactorFDSet
+
 from ood.interfaces import BackendConnection
 from ood.net.stream import DONTWAIT, READ_BYTES, WRITE_HIGH_BYTES, WRITE_LOW_BYTES
 from ood.proxy.core.framing import Body, encode_chunk, encode_end, new_body
@@ -10,7 +12,7 @@ from ood.proxy.core.h2 import StreamError, request_list, response_lines, trailer
 from ood.proxy.core.heads import parse_request
 from ood.proxy.http2.fast import ClientSession
 from ood.proxy.http2.session import Closed, Data, Ended, Head, Http2Error, SessionEvent, Trailers
-from ood.proxy.upstream import AppConnections, UpstreamConnection, UpstreamPool
+from ood.proxy.upstream import AppConnections, UpstreamConnection
 
 _OWN_FIELDS_BYTES = 4_096
 """Upper bound of the fields that ood adds to a request's head."""
@@ -36,9 +38,9 @@ class Http2Upstream(UpstreamConnection):
     )
 
     def __init__(
-        self, upstreams: UpstreamPool, connections: AppConnections, upstream: BackendConnection
+        self, reactor: IReactorFDSet, connections: AppConnections, upstream: BackendConnection
     ) -> None:
-        super().__init__(upstreams, connections, upstream)
+        super().__init__(reactor, connections, upstream)
         self.pipe = False  # no guard reads X-Ood-Peer in HTTP/2, so send forwarding fields
         self._session = ClientSession()
         self._stream = 0
