@@ -16,8 +16,7 @@ from ood.data.clients import Clients, DatabaseError, TakenError
 from ood.data.engines import mariadb
 from ood.data.engines.mariadb import BEFORE, MariadbEngine
 from ood.data.engines.mariadb_dumps import Session, client
-from ood.data.engines.mariadb_server import ManagedMariadb
-from tests.support.databases import NO_MARIADB, clock, managed
+from tests.support.databases import NO_MARIADB, SmallMariadb, clock, managed
 from tests.support.mariadb import MariadbTestCase, system_server
 
 EVERYTHING = """
@@ -89,7 +88,7 @@ class ManagedServerTests(TestCase):
 
     async def test_sites_are_isolated_and_time_zones_are_known(self):
         """A server that ood runs keeps sites apart, and knows time zones by name."""
-        server, clients = managed(self, ManagedMariadb), Clients(reactor)
+        server, clients = managed(self, SmallMariadb), Clients(reactor)
         engine = MariadbEngine(clients, server, server.directory, clock)
         self.addCleanup(lambda: Deferred.fromCoroutine(engine.leave()))
         wiki = await engine.login("a.b")

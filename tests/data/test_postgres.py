@@ -8,10 +8,10 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
 from ood.data.clients import Clients, DatabaseError, TakenError
-from ood.data.engines.postgres import ManagedPostgres, PostgresEngine, program
+from ood.data.engines.postgres import PostgresEngine, program
 from ood.data.serverprocess import LOG
 from ood.model.logins import ClientProgram
-from tests.support.databases import NO_POSTGRES, as_debian, managed, psql
+from tests.support.databases import NO_POSTGRES, SmallPostgres, as_debian, managed, psql
 
 TABLES = """
 CREATE EXTENSION pgcrypto;
@@ -42,7 +42,7 @@ class PostgresTests(TestCase):
 
     async def test_sites_are_isolated_and_loading_a_dump_is_atomic(self):
         """Sites are isolated from each other, and loading a dump is atomic."""
-        self.server = managed(self, ManagedPostgres)
+        self.server = managed(self, SmallPostgres)
         self.engine = PostgresEngine(Clients(reactor), self.server)
         self.wiki = await self.engine.login("wiki.example")
         await self.engine.create(self.wiki)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import tempfile
+from collections.abc import Sequence
 from pathlib import Path
 from typing import TypeVar, cast
 
@@ -16,6 +17,7 @@ from twisted.trial.unittest import TestCase
 from ood.common.clock import MonotonicClock
 from ood.data.clients import Clients, unprivileged
 from ood.data.engines import redis as redis_module
+from ood.data.engines.mariadb_server import ManagedMariadb
 from ood.data.engines.postgres import PROGRAMS, ManagedPostgres, PostgresEngine, SystemPostgres
 from ood.data.engines.redis import RedisEngine
 from ood.data.engines.shared import ManagedServer
@@ -32,6 +34,29 @@ MEMORY = Path("/dev/shm")
 clock = MonotonicClock(reactor)  # type: ignore[arg-type]
 
 S = TypeVar("S", bound=ManagedServer)
+
+
+class SmallPostgres(ManagedPostgres):
+    """A server with small log files, so that four at a time fit into a small tmpfs."""
+
+    def init_command(self) -> tuple[str, ...]:
+        return (*super().init_command(), "--wal-segsize=1")
+
+
+class SmallMariadb(ManagedMariadb):
+    """Like :class:`SmallPostgres`. By default, an empty server takes 150 MB."""
+
+    sizes = (
+        "--innodb-log-file-size=8M",
+        "--innodb-temp-data-file-path=ibtmp1:2M:autoextend",
+        "--aria-log-file-size=8M",
+    )
+
+    def init_command(self) -> tuple[str, ...]:
+        return (*super().init_command(), *self.sizes)
+
+    def command(self) -> Sequence[str]:
+        return (*super().command(), *self.sizes)
 
 
 def server_directory(case: TestCase) -> Path:
@@ -57,7 +82,7 @@ def managed(case: TestCase, kind: type[S]) -> S:
 
 
 def postgres(case: TestCase) -> PostgresEngine:
-    return PostgresEngine(Clients(reactor), managed(case, ManagedPostgres))
+    return PostgresEngine(Clients(reactor), managed(case, SmallPostgres))
 
 
 def as_debian(server: ManagedPostgres) -> PostgresEngine:

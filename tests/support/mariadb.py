@@ -1,4 +1,4 @@
-"""A real MariaDB server, shared by the tests of a run because it takes seconds to set up."""
+"""A real MariaDB server, shared by the tests of a process because it takes seconds to set up."""
 
 from __future__ import annotations
 
@@ -21,11 +21,18 @@ from twisted.trial.unittest import TestCase
 from ood.data.clients import Clients, DatabaseError
 from ood.data.engines.mariadb import MariadbEngine
 from ood.data.engines.mariadb_dumps import Session
-from ood.data.engines.mariadb_server import Administrator, ManagedMariadb, SystemMariadb
+from ood.data.engines.mariadb_server import Administrator, SystemMariadb
 from ood.data.serverprocess import make_data
 from ood.errors import OodError
 from ood.model.logins import Login
-from tests.support.databases import MEMORY, NO_MARIADB, clock, server_directory, server_user
+from tests.support.databases import (
+    MEMORY,
+    NO_MARIADB,
+    SmallMariadb,
+    clock,
+    server_directory,
+    server_user,
+)
 from tests.support.ood import wait_until
 from tests.support.ports import free_port
 
@@ -36,7 +43,7 @@ def system_server() -> SystemMariadb:
     directory = Path(tempfile.mkdtemp(prefix="ood-db", dir=MEMORY if MEMORY.is_dir() else None))
     directory.chmod(0o755)
     atexit.register(shutil.rmtree, directory)
-    model = ManagedMariadb(reactor, clock, directory, server_user())
+    model = SmallMariadb(reactor, clock, directory, server_user())
     make_data(directory, model.user)
     (directory / "port").write_text(str(free_port()))
     quiet: dict[str, Any] = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
