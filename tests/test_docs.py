@@ -117,7 +117,7 @@ class ReferenceTests(SynchronousTestCase):
                     broken.append(f"{page.name}: {file}#{anchor}")
         self.assertEqual(broken, [])
 
-    def test_paths_exist(self) -> None:
+    def test_paths_in_the_pages_exist(self) -> None:
         missing = [
             f"{page.name}: {path}"
             for page in PAGES
@@ -211,12 +211,11 @@ class DocumentationTests(SynchronousTestCase):
                 self.assertIn(f" def {test}(self", (ROOT / file).read_text(), row)
 
     def test_every_dependency_is_justified(self) -> None:
-        """Every dependency in setup.cfg is justified in docs/dependencies.md."""
         setup = configparser.ConfigParser()
         setup.read(ROOT / "setup.cfg")
         told = (ROOT / "docs" / "dependencies.md").read_text()
         lists = [setup["options"]["install_requires"], *setup["options.extras_require"].values()]
-        for line in "\n".join(lists).split():
+        for line in filter(None, "\n".join(lists).splitlines()):
             match = _PACKAGE.match(line)
             assert match is not None
             self.assertRegex(told, rf"(?m)^\|[^|]*\b{re.escape(match[0])}\b", line)
