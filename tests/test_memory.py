@@ -33,7 +33,7 @@ ON_DEMAND = (
 SERVICE_ONLY = (
     "ood.api",
     "ood.backups",
-    "ood.certs",
+    "ood.certs.part",
     "ood.control",
     "ood.data",
     "ood.detect",
