@@ -550,6 +550,19 @@ class OwnDirectoryTests(HandoverCase):
         self.update()
         self.assert_has("uploads/a.png")
 
+    def test_return_to_cwd_keeps_and_names_what_the_release_wrote(self) -> None:
+        put(self.update("img/logo.png"), "uploads/a.png", *MANY)
+        before, self.app = self.app, replace(self.app, release=None)
+        notes = "\n".join(self.successResultOf(self.keeper.gather("shop", self.app, before)))
+        self.assertIn("its own directory: uploads", notes)
+        self.assertIn(f"its own directory: {MANY[0]}", notes)
+        for path in ("uploads/a.png", f"{ASIDE}/{before.release}/{MANY[0]}"):
+            self.assertEqual((self.data / path).read_text(), "written")
+        self.assertEqual(self.successResultOf(self.keeper.gather("shop", self.app)), [])
+        for number in (1, self.build("img/logo.png")):
+            self.switch(number)
+            self.assert_has("uploads/a.png", *MANY)
+
     def test_shared_code_that_was_edited_after_a_return_to_cwd_is_named(self) -> None:
         put(self.cwd, "pages/a.md", "pages/same.md")
         self.app = replace(self.app, shared=("pages",))

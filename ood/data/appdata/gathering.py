@@ -18,7 +18,7 @@ from twisted.logger import Logger
 from ood.common.background import Background, to_the_end
 from ood.common.clock import Condition
 from ood.common.userfiles import acting_as
-from ood.data.appdata import carrying, owndirectory
+from ood.data.appdata import carrying, owndirectory, sharing
 from ood.data.appdata.release import ReleaseTree, SiteFiles
 from ood.deploy.core.releases import began_ns
 from ood.errors import ReleaseError, WorkerError
@@ -131,7 +131,10 @@ def _gather(home: Path, app: App, before: App | None, *, tell: bool) -> _Pass:
                 lingering += _leave_directory(before, current)
             if pending.releases:
                 lingering += _gather_into(current, static=not app.is_program)
-        failed = bool(lingering and pending.releases.keys() - {pending.replaced})
+        elif app.release is None and app.is_program:
+            lingering += _leave_releases(site)
+        others = pending.releases.keys() - {pending.replaced}
+        failed = bool(lingering and others and app.release is not None)
         notes = site.take_notes()
         if not tell:
             pending.notes, notes = notes, [note for note in notes if note not in earlier]
@@ -160,6 +163,18 @@ def _gather_into(current: ReleaseTree, *, static: bool) -> list[Process]:
     current.save()
     site.forget_removed()
     return lingering
+
+
+def _leave_releases(site: SiteFiles) -> list[Process]:
+    """Keep what the last release has written, if the site has returned to its own directory."""
+    name = site.pending.replaced
+    if name is None or not site.has(name):
+        return []
+    directory = site.pending.releases[name]
+    running = _processes_in(site, site.home / "releases" / name)
+    carrying.follow_renames(site.release(name, directory))
+    sharing.leave(site.release(name, directory))
+    return running
 
 
 def _leave_directory(before: App, current: ReleaseTree) -> list[Process]:

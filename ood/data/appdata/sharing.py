@@ -22,6 +22,8 @@ from ood.data.core.written import (
 )
 from ood.model.written import CODE, Version
 
+NOT_IN_CWD = "because the site doesn't see them in its own directory"
+
 
 def set_aside_abandoned(release: ReleaseTree, current: ReleaseTree) -> None:
     """Take out of an earlier release the data that a restore has left behind in it."""
@@ -31,6 +33,22 @@ def set_aside_abandoned(release: ReleaseTree, current: ReleaseTree) -> None:
         tree, inner = current.resolve(current.counterpart(path, release))
         if not tree.has_same(inner, release.tree, path):
             release.site.set_aside(release.tree, path, ABANDONED, move=True)
+
+
+def leave(release: ReleaseTree) -> None:
+    """Bring what an app wrote into the data directory when no other release takes it over.
+
+    Copies, backups and moves contain no release of an app that runs in its own directory.
+    """
+    site, changes = release.site, release.changes
+    Sharing(release, release, (), ()).take_from(release)
+    for key in map(release.key, changes.shared):
+        site.tell(f"kept in {site.data.path} for its next release, {NOT_IN_CWD}", key)
+    for path in sorted(changes.files):
+        is_left = release.resolve(path.rstrip("/"))[0] is release.tree
+        if is_left and not release.is_settled(path) and release.tree.version(path) is not None:
+            release.set_aside(path, NOT_IN_CWD)
+    release.save()
 
 
 class Sharing:
@@ -81,12 +99,7 @@ class Sharing:
         """:param along: paths in the old release to carry, besides all other data that it has."""
         old, new = self._old, self._new
         if old is not None:
-            forget_deleted(old)
-            for key in (path.rstrip("/") for path in self._paths):
-                for place in reversed(
-                    old.places(key)
-                ):  # the server's own file comes last, and wins
-                    self._absorb(old, place, key, found=key in self._found)
+            self.take_from(old)
             old.handover.carried, old.handover.aside = {}, {}
             old.save()
             self._drop_passed_on()
@@ -100,6 +113,13 @@ class Sharing:
         new.save()
 
     # -- from the old release to the data directory
+
+    def take_from(self, old: ReleaseTree) -> None:
+        """Move the shared paths to the data directory, and leave links to them."""
+        forget_deleted(old)
+        for key in (path.rstrip("/") for path in self._paths):
+            for place in reversed(old.places(key)):  # the server's own file comes last, and wins
+                self._absorb(old, place, key, found=key in self._found)
 
     def _absorb(self, old: ReleaseTree, place: str, key: str, *, found: bool) -> None:
         data = self._data
