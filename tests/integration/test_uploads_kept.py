@@ -27,7 +27,7 @@ require('http').createServer(async (request, response) => {
     fs.writeFileSync(`${place}/${name}`, name);
   }
   const files = places.map((place) => (fs.existsSync(place) ? fs.readdirSync(place) : []));
-  response.end(JSON.stringify({ version: VERSION, files }));
+  response.end(JSON.stringify({ version: VERSION, files, key: process.env.SESSION_SECRET }));
 }).listen(process.env.PORT);
 for (const signal of ['SIGINT', 'SIGTERM']) {
   process.on(signal, () => fs.writeFile('public/last-words-VERSION', '', () => process.exit()));
@@ -53,6 +53,7 @@ class UploadTests(SynchronousTestCase):
         self.site.mkdir()
         scripts = {"build": "sh build.sh", "start": "node .next/standalone/server.js"}
         (self.site / "package.json").write_text(json.dumps({"scripts": scripts}))
+        (self.site / ".env.example").write_text("SESSION_SECRET=\n")
         (self.site / "build.sh").write_text(BUILD)
         self.acknowledged: set[str] = set()
         self.write_version(1)
@@ -122,13 +123,15 @@ class UploadTests(SynchronousTestCase):
             uploads = {name for name in files if name.endswith(".png")} - {"logo.png"}
             self.assertEqual(uploads, {"kept.png", "later.png"})
 
-    def test_site_that_is_added_again_has_its_uploads(self) -> None:
+    def test_site_that_is_added_again_has_its_uploads_and_secrets(self) -> None:
         self.upload("shared.png")
         self.write_version(2)
         self.service.ood("update", HOST)
         self.upload("late.png")
+        key = self.answer()["key"]
         self.service.ood("delete", HOST, "--yes")
         self.assertIn("data of the deleted", self.service.ood("init", HOST, str(self.site)))
         self.service.ood("start", HOST)
         for files in self.answer()["files"]:
             self.assertLessEqual({"shared.png", "late.png"}, set(files))
+        self.assertEqual(self.answer()["key"], key)

@@ -75,19 +75,21 @@ async def provide_variables(
 ) -> Provided:
     """Give a new site its secrets, default values, address and data directories.
 
-    A site that already has a release keeps its values.
+    A site that already has a release keeps its values. One that inherits a deleted site's data
+    keeps that site's secrets, with which the data may be encrypted.
 
-    :param before: variables of the current release.
+    :param before: variables of the current release, or else of the last one that had this name.
     :param filled: replaces the placeholders in variables.
     """
-    site, kept, is_new = SiteDatabases(project), {**before, **app.env}, app.release is None
+    site, is_new = SiteDatabases(project), app.release is None
+    random = {*site.secrets(), *appjson.generated_secrets(project)}
+    kept = {name: before[name] for name in before if not is_new or name in random} | dict(app.env)
     usual = site.usual_values()
     wanted = {**usual, **dict.fromkeys(addresses_in(project), URL)}
     data_paths = site.data_paths() if app.source is not None else {}
     wanted |= {name: DATA + path for name, path in data_paths.items()}
     file = site.variable_of_file() if app.source is not None else ""
     wanted |= {file: FILE} if file else {}
-    random = {*site.secrets(), *appjson.generated_secrets(project)}
     wanted |= {name: secrets.token_hex(SECRET_BYTES) for name in sorted(random)}
     env = {name: kept.get(name, text) for name, text in wanted.items() if is_new or name in kept}
     new = [name for name in env if name not in kept and name != file and name not in data_paths]

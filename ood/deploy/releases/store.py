@@ -315,7 +315,9 @@ class ReleaseStore(TaskService):
             return {key: resolved[key] for key in env}
 
         before = self._detected(name, app)
-        own = await provide_variables(app, before.get("env", {}), project, steps, filled)
+        last = (record.found for record in self.listed(name, None) if "env" in record.found)
+        earlier = next(last, {}) if app.release is None else before
+        own = await provide_variables(app, earlier.get("env", {}), project, steps, filled)
         found = Provided()
         if self._databases is not None:
             found = await provide(name, app, order, project, steps, databases=self._databases)
