@@ -120,6 +120,28 @@ class LoadTests(SiteDataCase):
         text = self.refused(self.machine.sites.load("shop", self.saved, spent=True), UnsafeError)
         self.assertIn(f"lacks its directory {app.cwd}", text)
 
+    def test_directory_from_a_private_home_stays_closed_on_another_machine(self) -> None:
+        home = self.top / "ann"
+        self.machine.write(home / "site/.env", "PASSWORD=1")
+        self.machine.give(home)
+        self.machine.make(release=None, source=None, cwd=str(home / "site"))
+        for home_mode, mode in ((0o700, 0o750), (0o711, 0o755)):
+            home.chmod(home_mode)
+            (home / "site").chmod(0o755)
+            self.save()
+            shutil.rmtree(home)
+            self.done(Machine(self.top / f"other-{mode}").sites.load("shop", self.saved))
+            self.assertEqual((home / "site").stat().st_mode & 0o777, mode)
+            shutil.rmtree(self.saved)
+
+    def test_restore_names_the_saved_settings_that_the_site_does_not_get(self) -> None:
+        self.machine.make(release=NEW, env={"KEY": "secret", "A": "1"}, deny=("192.0.2.0/24",))
+        self.save()
+        self.machine.make(release=None, env={"A": "1"}, port=3005)
+        (note,) = self.done(self.machine.sites.load("shop", self.saved, spent=True)).notes
+        self.assertIn("other values for deny, env.KEY;", note)
+        self.assertNotIn("secret", note)
+
     def test_portless_program_stays_portless(self) -> None:
         """A portless program stays portless, even next to other portless programs."""
         self.machine.make(release=NEW, port=0, type=WORKER)

@@ -45,6 +45,12 @@ def opened(path: str) -> Iterator[int]:
         os.close(fd)
 
 
+def has_closed_parent(path: str) -> bool:
+    """Whether a directory above ``path``, such as a private home, keeps other users out."""
+    parents = reversed(Path(os.path.realpath(path)).parents)
+    return any(not parent.stat().st_mode & stat.S_IXOTH for parent in parents)
+
+
 class ReplaceableDirectory:
     """A directory whose whole content can be replaced; all methods block on the disk.
 
@@ -76,11 +82,13 @@ class ReplaceableDirectory:
         interrupt: Event,
         *,
         spent: bool = False,
+        closed: bool = False,
     ) -> None:
         """Prepare the next content.
 
         :param copy: None leaves the directory empty.
         :param spent: whether the files of ``copy`` aren't needed afterwards.
+        :param closed: whether to keep other users out, whatever the mode of ``copy`` is.
         :raises OodError: there isn't enough space, or something can't be replaced.
         """
         real = os.readlink(f"/proc/self/fd/{self._fd}")
@@ -99,6 +107,9 @@ class ReplaceableDirectory:
                 with opened(str(copy)) as source:
                     work = TreeCopy(None, owner=owner, interrupt=interrupt, spent=spent)
                     work.copy(source, f"/proc/self/fd/{staging}/{COPYING}", str(copy))
+            if closed:
+                mode = stat.S_IMODE(os.stat(COPYING, dir_fd=staging).st_mode)
+                os.chmod(COPYING, mode & ~stat.S_IRWXO, dir_fd=staging)
             sync_disk(staging)
             os.rename(COPYING, NEW, src_dir_fd=staging, dst_dir_fd=staging)
 

@@ -43,6 +43,11 @@ REBUILDING = "rebuilding"
 SOURCES = "sources"
 SHAPE = fields_where(App, lambda key: key.shape)
 """Settings that say what a site is, and where its files are."""
+INCIDENTAL = frozenset(
+    {"running", "maintenance", "port", "user", "group", "machines"}
+    | {"release", "origins", "shared", "nodeChoice"}
+)
+"""Keys that ood maintains, or adapts to the machine; nobody misses their saved values."""
 
 Merged = Callable[[str, App, Release | None], App]
 """``merged(name, app, release)`` returns an existing app with another release."""
@@ -309,6 +314,21 @@ def _remarks(name: str, app: App, saved: SavedDirectory) -> Iterator[str]:
         yield (
             f"its source {source} isn't on this machine; for the next update: "
             f"ood deploy {quote(name)} SOURCE"
+        )
+
+
+def unrestored_settings(name: str, app: App, saved: SavedDirectory) -> Iterator[str]:
+    """Name the saved settings that an existing site doesn't get, but no values: some are secret."""
+    now, then = to_plain(app), to_plain(saved.app(saved.site().name))
+    keys = [key for key in then if key not in {*INCIDENTAL, "env"} and then[key] != now.get(key)]
+    keys += (
+        f"env.{key}" for key, value in then.get("env", {}).items() if value != app.env.get(key)
+    )
+    if keys:
+        yield (
+            f"it keeps its present settings, though the backup has other values for "
+            f"{', '.join(keys)}; they are in config.json after: ood restore {quote(name)} --files "
+            "DIRECTORY, with --at for an earlier backup"
         )
 
 

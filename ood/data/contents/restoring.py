@@ -26,11 +26,17 @@ from ood.data.appdata.store import rescue
 from ood.data.clients import UncertainError
 from ood.data.contents.claims import Claims, has_content
 from ood.data.contents.copies import Copies
-from ood.data.contents.directories import ReplaceableDirectory
+from ood.data.contents.directories import ReplaceableDirectory, has_closed_parent
 from ood.data.contents.interruption import Interruption
 from ood.data.contents.journal import COMMITTED, PREPARING, REPLACING, Journals, Replacement
 from ood.data.contents.loads import Loads, takes_dumps
-from ood.data.contents.plan import Planned, Planner, is_new_here, with_databases_of
+from ood.data.contents.plan import (
+    Planned,
+    Planner,
+    is_new_here,
+    unrestored_settings,
+    with_databases_of,
+)
 from ood.data.contents.recovery import Recovery
 from ood.data.contents.replacing import Replacer
 from ood.data.contents.saved import Owners, SavedDirectory
@@ -201,6 +207,8 @@ class Restoration:
             plan = await tools.planner.plan(name, saved, target.directory, target.notes)
         if saved is not None:
             plan = replace(plan, app=with_databases_of(plan.app, saved, target.loads))
+            if target.spent and not is_new_here(before):
+                target.notes += unrestored_settings(name, plan.app, saved)
         target.plan, loads = plan, target.loads.loads
         own = [target.directory] if target.directory else []
         spared = tools.claims.spared(target.directory, self._occasion.apps) if own else ()
@@ -249,12 +257,24 @@ class Restoration:
         for tree, path in plan.trees.items():
             with ReplaceableDirectory(path) as directory:
                 copy = saved.tree(tree) if saved.tree(tree).is_dir() else None
-                directory.prepare(copy, owners, self._tools.interrupt, spent=target.spent)
+                closed = tree == CWD and self._has_to_close(target, saved, plan.app)
+                interrupt = self._tools.interrupt
+                directory.prepare(copy, owners, interrupt, spent=target.spent, closed=closed)
+                if closed:
+                    target.notes.append(f"{path} is closed to other users, as its parent was")
         aside = self._tools.copies.directory.with_name(ASIDE)
         if saved.path.parent.parent != self._tools.copies.directory:  # not for a rollback
             target.notes += namedfiles.restore(saved.path, aside, owners)
         if is_new_here(target.before):
             target.notes += self._saver.secrets.restore(target.name, plan.app, saved.path)
+
+    def _has_to_close(self, target: Target, saved: SavedDirectory, app: App) -> bool:
+        """Whether a new site's directory lacks the private parent that protected its files."""
+        path, apps = target.directory, self._replacer.store.document.apps
+        if not is_new_here(target.before) or not saved.site().closed or has_closed_parent(path):
+            return False
+        neighbours = self._tools.claims.neighbours(target.name, path)
+        return all(apps[other].user in {None, app.user} for other in neighbours)
 
     async def _pause(self, target: Target) -> None:
         if target.before is not None and target.work is not None:

@@ -74,6 +74,7 @@ class SavedSite(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar size: in bytes.
     :ivar outside: targets of links to other files of the site, which aren't included.
     :ivar directory: the original path of the tree ``cwd``; not in the oldest copies.
+    :ivar closed: whether a parent of that directory kept other users out.
     :ivar partial: whether only databases were saved.
     :ivar gaps: what the site needs, but wasn't saved.
     """
@@ -90,6 +91,7 @@ class SavedSite(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     databases: tuple[SavedDatabase, ...] = ()
     outside: tuple[str, ...] = ()
     directory: str = ""
+    closed: bool = False
     partial: bool = False
     gaps: tuple[Gap, ...] = ()
     format: int = FORMAT

@@ -21,7 +21,7 @@ from ood.common.background import InThread
 from ood.common.clock import Periodic, stamp, wall_time
 from ood.data import namedfiles
 from ood.data.contents.copying import EarlierCopy, NoRoomError, Reader, TreeCopy
-from ood.data.contents.directories import STAGING, opened, sync_disk
+from ood.data.contents.directories import STAGING, has_closed_parent, opened, sync_disk
 from ood.data.contents.interruption import Interruption, check_interrupted
 from ood.data.contents.saved import (
     DATABASES,
@@ -198,6 +198,7 @@ class Saver:
             size=sum(copy.size for copy in copies) + dumps,
             outside=tuple(sorted({path for copy in copies for path in copy.outside})),
             directory=trees[CWD] if CWD in present else "",
+            closed=CWD in present and has_closed_parent(trees[CWD]),
             partial=not trees,
         )
 
