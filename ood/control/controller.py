@@ -31,7 +31,7 @@ from ood.control.pushes import push_hook
 from ood.control.statuses import AppStatuses
 from ood.errors import ConflictError, OodError
 from ood.interfaces import IController, ILogs, Notified
-from ood.model.apptypes import NODE
+from ood.model.apptypes import NODE, PROXY
 from ood.model.copies import KeptCopy, Replaced
 from ood.model.death import DeathList
 from ood.model.document import App, Document
@@ -279,8 +279,21 @@ class Controller:
         names = (name, *self._store.document.parts(name))
         if purge:
             self._check_databases_unshared(names)
+            self._check_parts_have_moved(name)
         for app in names:
             await self._delete(app, purge=purge)
+
+    def _check_parts_have_moved(self, name: str) -> None:
+        """Refuse to purge what is left of a moved site while that includes a part's only data."""
+        sites, document = self._parts.sites, self._store.document
+        if sites is None or self._app(name).type != PROXY or sites.former(name) is None:
+            return
+        for part in (part for part in document.parts(name) if document.apps[part].type != PROXY):
+            raise ConflictError(
+                f"{name} has moved, but its part {part} and its data are still on this machine",
+                f"move it (ood move {quote(part)} USER@SERVER), keep it here (ood config -a "
+                f"{quote(part)} --unset partOf), or remove it (ood delete {quote(part)} --purge)",
+            )
 
     def _check_databases_unshared(self, names: Sequence[str]) -> None:
         databases = self._parts.databases

@@ -254,6 +254,12 @@ class MoveTests(SynchronousTestCase):
             self.successResultOf(side)
         self.assertFalse(self.new.store.document.inherits_guards("shop"))
 
+    def test_moved_worker_is_not_started_again_with_its_former_site(self) -> None:
+        self.old.make("front", port=3002)
+        self.old.make(release=NEW, part_of="front", type="worker", port=0)
+        self.moved(self.old, self.new)
+        self.assertFalse(self.old.store.document.parts("front"))
+
     def test_target_removes_the_partial_site_if_the_cli_goes_silent(self) -> None:
         """If the CLI goes silent, the target times out and removes the partial site."""
         *_, arriving = self.moved(self.old, self.new, last=5)

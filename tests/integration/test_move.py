@@ -133,6 +133,22 @@ class MoveTests(MoveCase):
         self.assertEqual(self.types(), ["node", "node"])
         self.assertLess(int(self.ask(self.old).split()[0]), len(written))
 
+    def test_part_that_stays_behind_is_named_and_not_purged_with_its_site(self) -> None:
+        self.old.ood("init", "pages", "--static", str(self.old.directory / "source"))
+        self.old.ood("config", "-a", "pages", "-s", "partOf", HOST)
+        said = self.old.ood("move", HOST, f"other:{self.new.home}")
+        self.assertIn("Its part pages is still on this machine", said)
+        refused = self.old.run("delete", HOST, "--purge")
+        self.assertIn("its part pages", refused.stderr)
+        self.old.ood("config", "-a", "pages", "--unset", "partOf")
+        self.old.ood("delete", HOST, "--purge")
+
+    def test_move_says_how_to_get_back_the_data_of_a_deleted_namesake(self) -> None:
+        self.new.ood("init", HOST, str(self.old.directory / "source"), *AS, "--database", "none")
+        self.new.ood("delete", HOST)
+        said = self.old.ood("move", HOST, f"other:{self.new.home}")
+        self.assertIn(f"to get that back: ood rollback {HOST} --copy", said)
+
     def test_forwarding_admits_nobody_whom_the_site_refused(self) -> None:
         """The new machine doesn't trust the address from which the visitors are forwarded."""
         rules = ("-s", "rules./office", "deny=127.0.0.1", "-s", "basicAuth.ann", HASH)

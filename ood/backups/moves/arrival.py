@@ -118,6 +118,8 @@ class Arrival(MoveSide):
         self._record(occasion=occasion.name)
         loaded = await self.context.data.load(self.name, last, spent=True, occasion=occasion)
         notes = (*loaded.notes, *await self._leave_site())
+        if loaded.undo:
+            notes += (f"its earlier data there is replaced; to get that back: {loaded.undo}",)
         app = self.context.store.document.app(self.name)
         if app.running and app.type != JOB:  # a job that starts now would run twice
             await self.context.start(self.name)

@@ -29,7 +29,8 @@ def forwarding(name: str, app: App, upstream: str) -> App:
     Address rules stay, since the new machine may take every visitor for this one.
     """
     if not app.is_site:
-        return msgspec.structs.replace(app, running=False)
+        # As a part, it would be started again with its site.
+        return msgspec.structs.replace(app, running=False, part_of=None)
     implicit = {name, f"{name}.localhost"}
     kept = {
         **{key: getattr(app, key) for key in KEPT},

@@ -396,6 +396,11 @@ async def _show_result(
     show_gaps(output, copy["gaps"], NOT_MOVED)
     for note in copy["notes"]:
         output.sentence(f"On {host}: {note}")
+    for part in status["parts"]:
+        output.sentence(
+            f"Its part {part} is still on this machine, and would be deleted with {app}. To move "
+            f"it as well: ood move {quote(part)} {quote(host)}"
+        )
     if status["upstreams"]:
         output.sentence(
             f"This machine sends its visitors there. Point its DNS records to {peer.address}, and "
