@@ -135,8 +135,8 @@ class SameMachineTests(RestoreCase):
         self.old.ood("deploy", "shop")
         self.back_up()
         (release,) = self.old.home.glob("apps/shop/releases/*/")
-        (release / "orders").write_text("tea")
         self.old.ood("rollback", "shop", "cwd")
+        (release / "orders").write_text("tea")
         told = re.search(r"set aside in (\S+), .*orders", self.old.ood("restore", "shop", "--yes"))
         self.assertEqual(Path(told[1], "orders").read_text(), "tea")
 

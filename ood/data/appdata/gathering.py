@@ -131,7 +131,7 @@ def _gather(home: Path, app: App, before: App | None, *, tell: bool) -> _Pass:
                 lingering += _leave_directory(before, current)
             if pending.releases:
                 lingering += _gather_into(current, static=not app.is_program)
-        elif app.release is None and app.is_program:
+        elif app.release is None and app.is_program and before is not None and before.release:
             lingering += _leave_releases(site)
         others = pending.releases.keys() - {pending.replaced}
         failed = bool(lingering and others and app.release is not None)
