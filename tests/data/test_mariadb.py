@@ -13,9 +13,10 @@ from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import TestCase
 
 from ood.data.clients import Clients, DatabaseError, TakenError
+from ood.data.core.mariadb_translation import Events
 from ood.data.engines import mariadb
 from ood.data.engines.mariadb import BEFORE, MariadbEngine
-from ood.data.engines.mariadb_dumps import Session, client
+from ood.data.engines.mariadb_dumps import Session, client, work_on
 from tests.support.databases import NO_MARIADB, SmallMariadb, clock, managed
 from tests.support.mariadb import MariadbTestCase, system_server
 
@@ -200,6 +201,29 @@ class RestoreTests(MariadbTestCase):
         await self.engine.load(external, saved)
         await self.engine.compare(external, saved)
         await self.assert_works(external, answers)
+
+    async def test_client_ends_with_its_load(self):
+        """It would run the statements that it has been sent, after the load has been undone."""
+
+        async def is_sleeping():
+            return await self.sql(
+                "SELECT 1 FROM information_schema.processlist WHERE state = 'User sleep'"
+            )
+
+        async def has_ended():
+            return not await is_sleeping()
+
+        clients, directory = (
+            Clients(reactor),
+            self.directory_with(b"DO SLEEP(3600); " + ORDERS.encode()),
+        )
+        job = await Session(clients, self.site).loading([], Events.KEEP)
+        with (directory / self.engine.file).open("rb") as dump:
+            loading = Deferred.fromCoroutine(work_on(clients, dump, job))
+        await until(is_sleeping)
+        loading.cancel()
+        self.failureResultOf(loading)
+        await until(has_ended)
 
     async def test_broken_view_is_named_and_stops_neither_dump_nor_restore(self):
         await self.sql(ORDERS + "CREATE VIEW recent AS SELECT id FROM orders")

@@ -12,6 +12,7 @@ import sys
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from functools import partial
 from itertools import chain
 from pathlib import Path
 from typing import IO
@@ -25,6 +26,7 @@ from ood.data.core.mariadb_rows import content_of, differences
 from ood.data.core.mariadb_script import Script, Transcript, programs
 from ood.data.core.mariadb_survey import survey
 from ood.data.core.mariadb_translation import Events, Target, Translator
+from ood.data.engines.lifetime import end_with
 from ood.model.logins import SECRET_FILE, ClientProgram
 
 SECRET_DESCRIPTOR = 3
@@ -170,4 +172,5 @@ def _start(
         user=user and user[0],
         group=user and user[1],
         extra_groups=None if user is None else (),
+        preexec_fn=partial(end_with, os.getpid()),  # noqa: PLW1509 - there are no threads yet
     )

@@ -6,9 +6,7 @@ It gets a dump as its standard input, and a :class:`Job` as its secret. It print
 
 from __future__ import annotations
 
-import ctypes
 import os
-import signal
 import stat
 import subprocess
 import sys
@@ -20,11 +18,11 @@ from ood.common.bootstrap import become
 from ood.data.core.postgresdigest import digest
 from ood.data.core.postgreslexer import DumpError, Item, Lexer
 from ood.data.core.postgresoutline import Outline, Summary
+from ood.data.engines.lifetime import end_with
 from ood.data.engines.postgreslibpq import ServerError
 from ood.data.engines.postgresloader import Load, Loader
 from ood.model.logins import SECRET_FILE
 
-PR_SET_PDEATHSIG = 1
 HEADER_BYTES = 512
 """Size of a header of tar, which also covers that of pg_dump's own format."""
 ERROR_BYTES_MAX = 1000
@@ -62,9 +60,7 @@ def main(user: str) -> int:
     if user:
         parent = os.getppid()
         become(user)
-        ctypes.CDLL(None).prctl(PR_SET_PDEATHSIG, signal.SIGKILL)  # a change of user clears it
-        if os.getppid() != parent:
-            return 1
+        end_with(parent)
     try:
         answer = _do(job)
     except DumpError as error:
