@@ -20,7 +20,7 @@ from tests.integration.promises.model import (
     Undo,
     describe,
 )
-from tests.integration.promises.plan import BESIDE, TWICE
+from tests.integration.promises.plan import BESIDE, KILL, TWICE
 from tests.integration.promises.server import Server
 from tests.integration.promises.shapes import LINKED, plain_dump
 from tests.integration.promises.sites import Site
@@ -116,7 +116,7 @@ class Actions:
             self._history.failed_update(before, [], damaged=False)
         if self._terminal.trouble not in {"", BESIDE}:
             self._history.replaced(seen.saved_late(before.label), None)
-        seen.expect(*self._allowed(outcome, self._running(version)))
+        seen.expect(*self._switched(outcome, version))
         self._terminal.require(outcome)
 
     def _allowed(self, outcome: Outcome, wanted: Sequence[State]) -> Sequence[State]:
@@ -124,6 +124,13 @@ class Actions:
         if outcome.ok:
             return wanted
         return [UNCHANGED, *wanted] if self._terminal.interrupted else [UNCHANGED]
+
+    def _switched(self, outcome: Outcome, *versions: int) -> Sequence[State]:
+        """Return the states after a switch of releases; a kill can come between a site's apps."""
+        wanted = self._running(*versions)
+        if not outcome.ok and self._terminal.trouble == KILL:
+            wanted += [state.only([store]) for state in wanted for store in state.stores]
+        return self._allowed(outcome, wanted)
 
     def break_build(self) -> Action:
         yield from self._fail_update("build")
@@ -153,7 +160,7 @@ class Actions:
         outcome = self._run("rollback", self._name)
         seen = (yield)[self._name]
         self._history.lose_track()
-        seen.expect(*self._allowed(outcome, self._running(*self._site.versions)))
+        seen.expect(*self._switched(outcome, *self._site.versions))
 
     # -- commands that replace data
 
