@@ -1,4 +1,4 @@
-"""Build directories and optional compilation. Everything else is in setup.cfg.
+"""The version, build directories and optional compilation. Everything else is in setup.cfg.
 
 By default setuptools builds in the checkout's ``build/`` and installs whatever it finds there,
 including stale files that an update moved or removed. After an installation by root, other users
@@ -10,6 +10,7 @@ With ``OOD_COMPILE=1``, mypyc compiles the modules listed under ``[mypyc]`` in s
 
 import atexit
 import os
+import runpy
 import shutil
 import sys
 import sysconfig
@@ -21,11 +22,15 @@ from pathlib import Path
 from setuptools import Extension, setup
 from setuptools.command.build import build
 from setuptools.command.build_ext import build_ext
+from setuptools.command.build_py import build_py
 from setuptools.command.egg_info import egg_info
+from setuptools.command.sdist import sdist
 
 ROOT = Path(__file__).parent
 config = ConfigParser()
 config.read(ROOT / "setup.cfg", encoding="utf-8")
+versioning = runpy.run_path(str(ROOT / "ood/version.py"))
+VERSION = versioning["version_of"](ROOT)
 
 
 def fresh_directory() -> str:
@@ -42,6 +47,32 @@ class Build(build):
         """Build in a temporary directory."""
         super().initialize_options()
         self.build_base = fresh_directory()
+
+
+def write_version(tree: str) -> None:
+    """Record the version in a copy of the source."""
+    stamp = Path(tree, versioning["STAMP"])
+    stamp.unlink(missing_ok=True)  # may be a hard link to the checkout's file
+    stamp.write_text(f"{VERSION}\n", "ascii")
+
+
+class BuildPython(build_py):
+    """Records the version in a wheel. An editable install keeps following its checkout."""
+
+    def run(self) -> None:
+        """Copy the source, then record the version."""
+        super().run()
+        if not self.editable_mode:
+            write_version(self.build_lib)
+
+
+class SourceDistribution(sdist):
+    """Records the version in a source distribution."""
+
+    def make_release_tree(self, base_dir: str, files: list[str]) -> None:
+        """Copy the source, then record the version."""
+        super().make_release_tree(base_dir, files)
+        write_version(base_dir)
 
 
 class EggInfo(egg_info):
@@ -112,6 +143,13 @@ def compiling() -> dict[str, object]:
 
 
 setup(
-    cmdclass={"build": Build, "build_ext": BuildExtensions, "egg_info": EggInfo},
+    version=VERSION,
+    cmdclass={
+        "build": Build,
+        "build_ext": BuildExtensions,
+        "build_py": BuildPython,
+        "egg_info": EggInfo,
+        "sdist": SourceDistribution,
+    },
     **compiling(),
 )

@@ -9,7 +9,6 @@ from typing import Any, TypeVar
 
 import click
 
-from ood import __version__
 from ood.cli.help import OodCommand, OodGroup
 from ood.cli.session import Invocation, invocation_of
 
@@ -34,6 +33,14 @@ def _set_host(ctx: click.Context, _: click.Parameter, value: str | None) -> None
 def _set_json(ctx: click.Context, _: click.Parameter, value: bool) -> None:
     if value:
         invocation_of(ctx).output.json = True
+
+
+def _show_version(ctx: click.Context, _: click.Parameter, value: bool) -> None:
+    if value and not ctx.resilient_parsing:
+        from ood import __version__
+
+        click.echo(__version__)
+        ctx.exit()
 
 
 def common(function: F) -> F:
@@ -86,7 +93,14 @@ def common(function: F) -> F:
     options_metavar="",
     subcommand_metavar="[command]",
 )
-@click.version_option(__version__, message="%(version)s")
+@click.option(
+    "--version",
+    is_flag=True,
+    is_eager=True,
+    expose_value=False,
+    callback=_show_version,
+    help="Show the version and exit.",
+)
 @common
 @click.pass_context
 def ood(ctx: click.Context) -> None:
