@@ -8,6 +8,7 @@ import re
 import shutil
 import subprocess
 import sys
+import zipfile
 from collections.abc import Iterator
 from configparser import ConfigParser
 from importlib import import_module
@@ -16,10 +17,14 @@ from pathlib import Path
 from unittest import SkipTest
 
 import msgspec.inspect
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
 from twisted.trial.unittest import SynchronousTestCase
 
 import ood
+from ood.cli.commands import SECTIONS
 from ood.proxy import messages
+from ood.version import SERIES, STAMP
 
 ROOT = Path(__file__).parent.parent
 DIRECTORIES = ("ood", "twisted")
@@ -49,6 +54,22 @@ class BuildTests(SynchronousTestCase):
         done = self.run_python("setup.py", "-q", "egg_info", "build")
         self.assertEqual(done.returncode, 0, done.stderr)
         self.assertEqual(self.files() - before, set())
+
+    def test_version_passes_from_an_archive_through_an_sdist_into_the_wheel(self) -> None:
+        archived = f"1798286400 1798286300 {'abcde' * 8}\n"
+        (self.checkout / STAMP).write_text(archived)
+        version = f"{SERIES}.20261226120000.1798286300+gabcdeab"
+        self.build("sdist")
+        self.assertEqual((self.checkout / STAMP).read_text(), archived)
+        subprocess.run(["tar", "-xf", f"ood-{version}.tar.gz"], cwd=self.checkout, check=True)
+        self.checkout /= f"ood-{version}"
+        self.build("wheel")
+        with zipfile.ZipFile(self.checkout / f"ood-{version}-py3-none-any.whl") as wheel:
+            self.assertEqual(wheel.read(STAMP).decode(), f"{version}\n")
+
+    def build(self, kind: str) -> None:
+        done = self.run_python("-c", f"import setuptools.build_meta as b; b.build_{kind}('.')")
+        self.assertEqual(done.returncode, 0, done.stderr)
 
     def run_python(self, *arguments: str, **environ: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
@@ -80,6 +101,63 @@ class BuildTests(SynchronousTestCase):
         told = "there is no C compiler (no-such-compiler), so ood stays plain Python\n"
         self.assertIn(told, done.stderr)
         self.assertEqual(self.files() - before, set())
+
+
+class LockTests(SynchronousTestCase):
+    def pins(self, name: str) -> list[Requirement]:
+        """Return a lock file's entries, which must be exact versions with hashes."""
+        text = (ROOT / "requirements" / name).read_text().replace("\\\n", "")
+        self.assertNotIn("://", text)
+        lines = [line for line in text.splitlines() if not line.startswith("#")]
+        for line in lines:
+            self.assertRegex(line, r"^[\w.-]+==.* --hash=sha256:")
+        return [Requirement(line.partition(" --hash")[0].strip()) for line in lines]
+
+    def test_locks_satisfy_setup_cfg_on_every_python(self) -> None:
+        config = ConfigParser()
+        config.read(ROOT / "setup.cfg")
+        compression = config["options.extras_require"]["compression"]
+        for name, wanted in (
+            ("package.txt", config["options"]["install_requires"] + compression),
+            ("build.txt", config["mypyc"]["requires"]),
+        ):
+            pins = self.pins(name)
+            for minor in range(10, 14):
+                python = {"python_version": f"3.{minor}", "python_full_version": f"3.{minor}.0"}
+                locked = {
+                    canonicalize_name(pin.name): str(pin.specifier).removeprefix("==")
+                    for pin in pins
+                    if pin.marker is None or pin.marker.evaluate(python)
+                }
+                for requirement in map(Requirement, wanted.split()):
+                    version = locked.get(canonicalize_name(requirement.name))
+                    self.assertTrue(
+                        version and version in requirement.specifier,
+                        f"Python 3.{minor} lacks {requirement}; run: sh scripts/lock",
+                    )
+
+
+class ManualPageTests(SynchronousTestCase):
+    def setUp(self) -> None:
+        self.pages = Path(self.mktemp())
+        self.pages.mkdir()
+        script = ROOT / "scripts/manpages.py"
+        subprocess.run([sys.executable, script, self.pages, "2026-12-26"], check=True)
+
+    def test_every_command_has_a_page(self) -> None:
+        commands = [name for names in SECTIONS.values() for name in names]
+        expected = {"ood", "ood-cert-add", *(f"ood-{name}" for name in commands)}
+        self.assertEqual(expected - {page.stem for page in self.pages.iterdir()}, set())
+
+    def test_pages_show_options_and_examples_as_typed(self) -> None:
+        if shutil.which("groff") is None:
+            raise SkipTest("groff is not installed")
+        command = ["groff", "-man", "-ww", "-Tutf8", "-P-cbou", *self.pages.iterdir()]
+        done = subprocess.run(command, capture_output=True, encoding="utf-8", check=True)
+        self.assertEqual(done.stderr, "")
+        self.assertIn("--password-file FILE", done.stdout)
+        self.assertIn('eval "$(ood completion bash)"', done.stdout)
+        self.assertIn("~/.bashrc", done.stdout)
 
 
 def compiled_modules() -> set[str]:

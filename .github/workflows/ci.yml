@@ -1,0 +1,71 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.head_ref || github.sha }}
+  cancel-in-progress: true
+
+env:
+  DEBIAN_FRONTEND: noninteractive
+  LANG: C.UTF-8
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    container:
+      image: debian:12
+      # Tests create users, mounts and network namespaces, and need an init that reaps orphans.
+      options: --privileged --init
+    steps:
+      - name: Install git
+        run: |
+          apt-get update
+          apt-get install -y --no-install-recommends ca-certificates git
+          git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # upgrade tests check out earlier releases
+          persist-credentials: false
+      - run: sh scripts/test --all
+
+  package:
+    name: package (${{ matrix.system }} ${{ matrix.release }})
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { system: debian, release: "12" }
+          - { system: debian, release: "13" }
+          - { system: ubuntu, release: "24.04" }
+    container: ${{ matrix.system }}:${{ matrix.release }}
+    steps:
+      - name: Install git and lintian
+        run: |
+          apt-get update
+          apt-get install -y --no-install-recommends ca-certificates git lintian
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the history orders commits of the same second
+          persist-credentials: false
+      - run: sh scripts/build
+      - run: lintian --fail-on error dist/ood_*.deb
+      - name: Install the package
+        run: |
+          apt-get install -y --no-install-recommends ./dist/ood_*.deb
+          test "$(ood --version)" = "$(dpkg-deb --field dist/ood_*.deb Version)"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: ood-${{ matrix.system }}-${{ matrix.release }}
+          path: dist/
+          if-no-files-found: error
