@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import shutil
 from pathlib import Path
-from subprocess import DEVNULL
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -54,14 +53,12 @@ class MixedClusterTests(MachinesCase):
     def test_machine_of_another_version_joins_and_is_named(self) -> None:
         current, old = self.machines.values()
         install_old(old)
-        twistd = old.popen(
-            PYTHON, str(PROGRAMS / "twistd"), "-n", "--pidfile=", "ood", stdout=DEVNULL
-        )
-        self.addCleanup(twistd.wait)
-        self.addCleanup(old.kill)
+        twistd = (PYTHON, str(PROGRAMS / "twistd"), "-n", "--pidfile=", "ood")
+        # The fork server has already imported the current ood.
+        self.patch(old, "_started", lambda log: old.popen(*twistd, stdout=log, stderr=log))
+        old.start()
         current.start()
         current.ood("cluster", "create")
-        wait_until((old.home / "run/api.json").exists, "the older service is ready")
         old.join(current)
         wait_until(lambda: current.sees(*self.names), "both machines answer")
         version = current.ood("--version").strip()
