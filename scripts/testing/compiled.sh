@@ -11,7 +11,8 @@ source_digest() {
     {
         echo "$packaged"
         "$python" -VV
-        find ood twisted docs/*.md scripts/build scripts/lib.sh setup.* pyproject.toml README.md LICENSE \
+        find ood twisted docs/*.md requirements scripts/build scripts/lib.sh setup.* pyproject.toml \
+            README.md LICENSE \
             -type f ! -path '*/.*' ! -path '*/__pycache__/*' ! -name '*.so' ! -name 'dropin.cache*' \
             -exec sha256sum {} + | LC_ALL=C sort
     } | sha256sum
