@@ -30,6 +30,7 @@ PLACES = {
     "update": (RELEASES, "Deploy"),
     "rollback": (RELEASES, "Roll back to old"),
     "releases": (RELEASES, "old"),
+    "copies": (RELEASES, "20260102-030405"),
     "log": ("#/apps/shop/log", "Search the log"),
     "why": (APP, "Crashes"),
     "monit": (APP, "Requests per second"),
@@ -109,11 +110,13 @@ BACKUP = {
     "machine": "server1",
     "sites": [{"name": "shop", "bytes": 1}],
 }
+COPY = {"name": "20260102-030405", "time": "2026-01-02T03:04:05Z", "size": 1, "apps": ["shop"]}
 DATABASE = {"app": "shop", "engine": "postgres", "title": "PostgreSQL", "database": "shop_db"}
 SERVER = {"id": "one", "host": "10.0.0.2", "port": 5432, "forwarder": "r", "weight": 1}
 SERVICE = {"id": "db", "type": "tcp", "host": "10.0.0.1", "port": 5432, "scheduler": "wlc"}
 ANSWERS: dict[str, Any] = {
     "**/shop/releases": {"releases": [{"name": "old", "time": "2026-01-02T03:04:05Z"}]},
+    "**/shop/copies": {"copies": [COPY]},
     "**/certificates": {"certificates": [CERTIFICATE]},
     "**/databases": {"databases": [DATABASE]},
     "**/users": {"users": [{"name": "ann", "readOnly": False}]},
