@@ -4,17 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from signal import Signals
+from typing import TYPE_CHECKING
 
 from twisted.internet.defer import Deferred
 from zope.interface import Interface
 
 from ood.interfaces.backends import BackendConnection
 from ood.model.death import DeathList
-from ood.model.document import App, Document
 from ood.model.nodeversions import NodeChoice
 from ood.model.release import Order, Release
 from ood.model.status import AppStatus, History, LogLine
 from ood.model.written import Written
+
+if TYPE_CHECKING:
+    from ood.model.document import App, Document
 
 
 class IApp(Interface):

@@ -4,19 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from twisted.internet.defer import Deferred
 from zope.interface import Attribute, Interface
 
 from ood.model.copies import KeptCopy
 from ood.model.death import DeathList
-from ood.model.document import Document
 from ood.model.nodeversions import NodeUpdate, NodeUse
 from ood.model.pushes import PushHook
 from ood.model.release import Build, OnStep, Order, Release
 from ood.model.rules import Maintenance
 from ood.model.status import AppStatus, CacheStatus, LogLine
+
+if TYPE_CHECKING:
+    from ood.model.document import Document
 
 
 class IStore(Interface):

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from twisted.internet.interfaces import IReactorTime
 from zope.interface import Attribute, Interface
 
 from ood.model.copies import Gap, KeptCopy, Occasion, Replaced
-from ood.model.document import App
 from ood.model.logins import ClientProgram, Connections, Database, Login
+
+if TYPE_CHECKING:
+    from ood.model.document import App
 
 
 class IDatabaseEngine(Interface):

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from ood.model.document import App
+if TYPE_CHECKING:
+    from ood.model.document import App
+
 
 MEMBERS_PORT = 2017
 """Default port for traffic between cluster members."""
