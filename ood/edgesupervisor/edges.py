@@ -396,7 +396,7 @@ class RedactedSites:
         for name, app in document.apps.items():
             entry = before.get(name)
             if entry is None or entry[0] is not app:
-                entry = (app, _only(app, APP_FIELDS))
+                entry = (app, _for_edges(app))
             known[name] = entry
         self._known = known
         settings = _only(document.settings, SETTINGS_FIELDS)
@@ -404,6 +404,13 @@ class RedactedSites:
         for name in self.absent & apps.keys():
             apps[name] = msgspec.structs.replace(apps[name], type=NODE, upstreams=())
         return Document(settings=settings, apps=apps)
+
+
+def _for_edges(app: App) -> App:
+    """Edges also have to tell the administrator's rate limits from the project's."""
+    keys = ("rateLimit", *(f"rules.{path}" for path in app.rules))
+    origins = {key: app.origins[key] for key in keys if key in app.origins}
+    return msgspec.structs.replace(_only(app, APP_FIELDS), origins=origins)
 
 
 def _only(value: S, names: Iterable[str]) -> S:

@@ -9,7 +9,7 @@ from dataclasses import replace
 
 import msgspec
 
-from ood.model.document import App
+from ood.model.document import BY_HAND, App
 from ood.model.rules import GONE, rate_of
 from ood.model.urlpath import ROOT, UrlPath, is_below, read_target
 from ood.proxy.core import localreply
@@ -132,6 +132,7 @@ class SiteRules:
         self.changes = (HeaderChange(app.headers),) if app.headers else ()
         self.by_extension = ByExtension(app.rules)
         self.below = self._parts(before)
+        self._ceilings = self._admin_limits()
         self._by_path = ByPath(self.below.items(), self)
         self.response_seconds = app.response_timeout / 1000 if app.response_timeout else math.inf
         fields = app.request_headers
@@ -173,6 +174,29 @@ class SiteRules:
             found[path] = SiteRules(self.name, app, above if shares else earlier.get(path))
         return found
 
+    def _admin_limits(self) -> dict[SiteRules, SiteRules]:
+        """Return, for rules with a project's rate limit, the same with the administrator's.
+
+        Each limit counts separately, so a project could otherwise multiply the administrator's.
+        """
+        found: dict[SiteRules, SiteRules] = {}
+        origins = self.app.origins
+        own = [
+            (path.rstrip("/").encode(), part)
+            for path, part in reversed(list(self.below.items()))
+            if self.app.rules[path].rate_limit is not None
+            and origins.get(f"rules.{path}", BY_HAND) == BY_HAND
+        ]
+        if origins.get("rateLimit", BY_HAND) == BY_HAND:
+            own.append((b"", self))
+        for path, part in self.below.items():
+            limit = next((rules for prefix, rules in own if is_below(path.encode(), prefix)), part)
+            if limit.rate is not None and limit.rate is not part.rate:
+                rate, burst = _limit(limit.app)
+                app = msgspec.structs.replace(part.app, rate_limit=rate, rate_limit_burst=burst)
+                found[part] = SiteRules(self.name, app, limit)
+        return found
+
     def with_own_limit(self) -> dict[str, SiteRules]:
         """Return the rules for each path whose requests are counted separately."""
         return {path: part for path, part in self.below.items() if self.app.rules[path].rate_limit}
@@ -180,13 +204,16 @@ class SiteRules:
     def use_files(
         self, error_pages: Mapping[str, bytes], listed: ListedRedirects | None, certification: str
     ) -> None:
-        for rules in (self, *self.below.values()):
+        for rules in (self, *self.below.values(), *self._ceilings.values()):
             rules.error_pages, rules.listed = error_pages, listed
             rules.certification = certification
 
     def at(self, path: UrlPath) -> list[SiteRules]:
         """Return the rules for a path, then those that may concern it, which only restrict."""
-        return self._by_path.find(path) if self.below else [self]
+        found = self._by_path.find(path) if self.below else [self]
+        if self._ceilings:
+            found += [self._ceilings[rules] for rules in found if rules in self._ceilings]
+        return found
 
     # Access control, which also applies to requests that another app's routes forward here.
 

@@ -5,10 +5,14 @@ from __future__ import annotations
 import base64
 import math
 
+from ood.edgesupervisor.edges import RedactedSites
 from ood.model import passwords
+from ood.model.document import Document
 from ood.model.passwords import make_hash
 from ood.proxy.core.forward import Peer
 from ood.proxy.core.heads import parse_response
+from ood.proxy.siterules import SiteRules
+from tests.model.test_tightening import deployed
 from tests.proxy.rules.test_site import SiteTestCase
 
 INSIDE = Peer("10.0.0.1", 1, b"http", 80)
@@ -121,6 +125,29 @@ class PathRuleTests(SiteTestCase):
         self.set("site", {"rateLimit": "1/m", "rules./api": "rateLimit=1/m"})
         self.routed("/api")
         self.assertEqual(429, self.page("/api").status)
+
+    def admitted(self, admin: dict[str, str], project: dict[str, object], *targets: str) -> int:
+        document = RedactedSites().redacted(Document(apps={"site": deployed(admin, project)}))
+        self.sites["site"] = SiteRules("site", document.apps["site"])
+        return sum(map(self.is_open, targets))
+
+    def test_limits_of_a_project_do_not_multiply_that_of_the_administrator(self) -> None:
+        project: dict[str, object] = {"rules": dict.fromkeys(("/x/a", "/x/b"), "rateLimit=2/m")}
+        targets = ("/x/a", "/x/a/up", "/x/b", "/x/b", "/x")
+        for admin in (
+            {"rateLimit": "3/m"},
+            {"rateLimit": "1/m", "rules./x": "rateLimit=3/m"},
+            {"rules./": "rateLimit=3/m", "rules./x/a/up": "bodyLimit=1K"},
+        ):
+            self.assertEqual(3, self.admitted(admin, project, *targets), admin)
+            self.assertEqual(2, self.admitted(admin, project, *["/x/a"] * 3), admin)
+            self.assertEqual(3, self.admitted(admin, project, "/x/A", "/x/B", "/x", "/x"), admin)
+
+    def test_limits_of_a_project_count_separately_where_the_administrator_has_none(self) -> None:
+        project: dict[str, object] = {"rateLimit": "1/m", "rules": {"/x/a": "rateLimit=2/m"}}
+        self.assertEqual(3, self.admitted({}, project, "/", "/x/a", "/x/a"))
+        admin = {"rateLimit": "1/m", "rules./x": "rateLimit=off"}
+        self.assertEqual(3, self.admitted(admin, project, "/", "/x/a", "/x/a"))
 
     def test_bodies_and_times(self) -> None:
         deep = "bodyLimit=off responseTimeout=0 requestBuffering=on"
