@@ -19,7 +19,14 @@ from ood.common.background import to_the_end
 from ood.control.checks import check_files, check_has_files, check_index
 from ood.control.datacopies import DataCopies, UpdateCopy
 from ood.control.machines import Machines
-from ood.control.origins import notes, on_release, remembered, with_written, without_release
+from ood.control.origins import (
+    notes,
+    on_release,
+    remembered,
+    with_coming_guards,
+    with_written,
+    without_release,
+)
 from ood.control.parts import Parts, changed
 from ood.errors import (
     ConflictError,
@@ -422,21 +429,51 @@ class Deployments:
         built = msgspec.structs.replace(candidate, node_choice=release.node if release else None)
         node = await self._machines.provide_node(name, built)
         app = self._app(name)  # it may have been started or changed meanwhile
-        if app.running:
-            candidate = msgspec.structs.replace(change(self._store.document), node_choice=node)
-            await self._machines.restart(name, candidate)
-        try:
-            await self._store.update(
-                lambda document: document.with_app(
-                    name, msgspec.structs.replace(change(document), node_choice=node)
+        async with self._guarded_ahead(name, change):
+            if app.running:
+                candidate = msgspec.structs.replace(change(self._store.document), node_choice=node)
+                await self._machines.restart(name, candidate)
+            try:
+                await self._store.update(
+                    lambda document: document.with_app(
+                        name, msgspec.structs.replace(change(document), node_choice=node)
+                    )
                 )
-            )
-        except OodError:
-            if app.running and name in self._store.document.apps:
-                with suppress(OodError):  # the first error is the relevant one
-                    await self._machines.restart(name, app)
-            raise
+            except OodError:
+                if app.running and name in self._store.document.apps:
+                    with suppress(OodError):  # the first error is the relevant one
+                        await self._machines.restart(name, app)
+                raise
         await self._machines.agree(name)
+
+    @asynccontextmanager
+    async def _guarded_ahead(
+        self, name: str, coming: Callable[[Document], App]
+    ) -> AsyncIterator[None]:
+        """Apply a release's guards before its workers answer; undo that if the block fails."""
+
+        def guarded(document: Document) -> Document:
+            app = document.app(name)
+            if app.running and app.has_workers and app.release is not None:
+                with suppress(InvalidError):
+                    tighter = with_coming_guards(name, app, coming(document))
+                    return document if tighter is app else document.with_app(name, tighter)
+            return document
+
+        def undone(document: Document) -> Document:
+            return document.with_app(name, self.as_released(name, document.app(name)))
+
+        if guarded(self._store.document) is self._store.document:
+            yield
+            return
+        try:
+            await self._store.update(guarded)
+            await self._machines.agree(name)
+            yield
+        except BaseException:
+            with suppress(OodError):  # the first error is the relevant one
+                await self._store.update(undone)
+            raise
 
     def _order_made_by(self, name: str, app: App, release: Release | None) -> Order | None:
         """Return the order of an earlier release, if it lacks settings that the app has now."""

@@ -107,6 +107,40 @@ def _tightened(app: App, keys: Iterable[str]) -> App:
     return msgspec.convert({**plain, "origins": origins}, App)
 
 
+def with_coming_guards(name: str, app: App, coming: App) -> App:
+    """Return ``app`` with the passwords and address rules that its next release adds.
+
+    The workers of both releases answer during a switch. The additions count as the release's
+    settings, so that they end with it.
+
+    :raises InvalidError: they conflict with the settings of the present release.
+    """
+    plain, wanted, origins = to_plain(app), to_plain(coming), dict(app.origins)
+    for key, origin in coming.origins.items():
+        old, new = _get(plain, key), _get(wanted, key)
+        added = None if origin == BY_HAND or old == new else _added_guard(app, key, old, new)
+        if added:
+            _set(plain, key, added)
+            origins[key] = origin
+    if coming.basic_auth and app.basic_auth_paths and not coming.basic_auth_paths:
+        _without(plain, {"basicAuthPaths": origins.pop("basicAuthPaths", BY_HAND)})
+    return app if plain == to_plain(app) else _checked(name, plain, origins)
+
+
+def _added_guard(app: App, key: str, old: Any, new: Any) -> Any:
+    """Return a value that admits no client whom ``app`` refuses; None to keep the old one."""
+    head, _ = _split(key)
+    if head == "deny" or (head == "basicAuthPaths" and old):
+        return list(dict.fromkeys((*(old or ()), *new)))
+    if head == "rules":
+        rule = tightened(app, key, new) or {}
+        access = {field: rule[field] for field in ("allow", "deny", "basicAuth") if field in rule}
+        return {**(old or {}), **access}
+    if head in {"basicAuth", "basicAuthPaths", "allow"} and not old:
+        return tightened(app, key, new)
+    return None
+
+
 def with_user_changes(app: App, changes: Mapping[str, Any]) -> App:
     """Return ``app`` after a user's ``changes``, with their origin."""
     if app.release is None:

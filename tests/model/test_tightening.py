@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.control.origins import with_release, with_tight_guards
+from ood.control.origins import with_coming_guards, with_release, with_tight_guards
 from ood.model.document import App, Document, to_plain
 from ood.model.passwords import make_hash
 from ood.model.schema import changed_app
@@ -102,3 +102,45 @@ class TighteningTests(SynchronousTestCase):
         project = {"basicAuth": {"dev": HASH}, "rules": {"/hook": "basicAuth=off"}}
         app = deployed({"deny": "192.0.2.0/24"}, project)
         self.assertEqual((["dev"], ()), (list(app.basic_auth), app.rules["/hook"].basic_auth))
+
+
+class ComingGuardTests(SynchronousTestCase):
+    def during(self, admin: dict[str, Any], old: dict[str, Any], new: dict[str, Any]) -> App:
+        """Return the app during a switch, which must leave no trace whichever way it ends."""
+        app = with_coming_guards("a", deployed(admin, old), deployed(admin, new))
+        for project in (old, new):
+            after = with_release("a", app, release({}, project))[0]
+            self.assertEqual(deployed(admin, project), after)
+        return app
+
+    def test_paths_of_both_releases_need_a_password(self) -> None:
+        users = {"basicAuth": {"dev": HASH}}
+        first, second = ({**users, "basicAuthPaths": [path]} for path in ("/a", "/b"))
+        for old, new, paths in (
+            ({}, first, ("/a",)), (first, {}, ("/a",)), (first, second, ("/a", "/b")),
+            (first, users, ()), (users, first, ()),
+        ):  # fmt: skip
+            app = self.during({}, old, new)
+            self.assertEqual((["dev"], paths), (list(app.basic_auth), app.basic_auth_paths))
+
+    def test_new_rules_close_paths_and_open_none(self) -> None:
+        old = {"basicAuth": {"dev": HASH}, "rules": {"/a": "bodyLimit=1K"}}
+        rules = {"/a": "allow=10.0.0.0/8", "/b": "basicAuth=off", "/c": "basicAuth=eve"}
+        app = self.during(
+            {"deny": "10.1.0.0/16"}, old, {"basicAuth": {"eve": HASH}, "rules": rules}
+        )
+        rule = app.rules["/a"]
+        self.assertEqual(({"10.0.0.1"}, 1024), (admitted(rule.allow, rule.deny), rule.body_limit))
+        self.assertNotIn("/b", app.rules)
+        self.assertEqual((["dev"], ("dev",)), (list(app.basic_auth), app.rules["/c"].basic_auth))
+
+    def test_new_address_lists_apply(self) -> None:
+        new = {"allow": ["10.0.0.0/8"], "deny": ["10.1.1.0/24"]}
+        app = self.during({}, {"deny": ["10.1.0.0/16"]}, new)
+        self.assertEqual({"10.0.0.1"}, admitted(app.allow, app.deny))
+
+    def test_release_without_new_guards_changes_nothing(self) -> None:
+        old = {"basicAuth": {"dev": HASH}, "rules": {"/a": "allow=10.0.0.0/8"}}
+        new = {**old, "instances": 3, "rules": {"/a": "allow=10.0.0.0/8", "/b": "bodyLimit=1K"}}
+        app = deployed({}, old)
+        self.assertIs(app, with_coming_guards("a", app, deployed({}, new)))
