@@ -10,6 +10,7 @@ import socket
 import subprocess
 import sys
 from base64 import b64encode
+from concurrent.futures import ThreadPoolExecutor
 from ipaddress import ip_address
 from pathlib import Path
 
@@ -20,7 +21,7 @@ from ood.model.remarks import EXPOSED
 from ood.net.interfaces import addresses
 from tests.support.apps import nodes
 from tests.support.http import ANSWER_SECONDS, Client, get
-from tests.support.ood import OOD, RunningOod, wait_until
+from tests.support.ood import COMMAND_SECONDS, OOD, RunningOod, wait_until
 from tests.support.ports import free_ports
 
 NAMED = """
@@ -199,6 +200,21 @@ class FileTests(WaysTestCase):
         self.set("shop", {"rules./members.html": "allow=192.0.2.0/24"})
         self.assertEqual(404, self.status("shop.localhost", "/cart", Accept="text/html"))
 
+    def test_new_guard_of_a_fallback_covers_its_cached_copy(self) -> None:
+        self.service.add_script(
+            "shop", "require('http').createServer((_, r) => r.writeHead(404).end())"
+            ".listen(process.env.PORT)"
+        )  # fmt: skip
+        self.files("index.html").rename(self.service.directory / "shop" / "dist")
+        self.set("", {"edges": "1"})
+        self.set(
+            "shop", {"frontend": "dist", "cache": "true", "headers.Cache-Control": "max-age=600"}
+        )
+        for _ in range(3):
+            self.assertEqual(200, self.status("shop.localhost", "/cart", Accept="text/html"))
+        self.set("shop", {"rules./index.html": "allow=192.0.2.0/24"})
+        self.assertEqual(404, self.status("shop.localhost", "/cart", Accept="text/html"))
+
 
 class RuleTests(WaysTestCase):
     def test_preflight_gets_neither_hints_nor_trailers_of_a_protected_site(self) -> None:
@@ -298,6 +314,34 @@ class OwnerTests(WaysTestCase):
         self.assertEqual(403, self.status("stage.localhost", Authorization=ANN))
         self.service.ood("config", "-a", "stage", "--unset", "allow")
         self.assertEqual(401, self.status("stage.localhost"))
+
+    def test_page_is_guarded_as_soon_as_its_release_answers(self) -> None:
+        source = self.service.directory / "source"
+        source.mkdir()
+        server = "require('http').createServer((_, r) => r.end('%s')).listen(process.env.PORT)"
+        (source / "server.js").write_text(server % "public")
+        user = ("--user", "root") if os.geteuid() == 0 else ()
+        self.service.ood("init", "shop", str(source), "--port", str(*free_ports(1)), *user)
+        self.service.ood("start", "shop")
+        guards = {"basicAuth": {"ann": HASH}, "basicAuthPaths": ["/admin"]}
+        (source / "ood.json").write_text(json.dumps(guards))
+        (source / "server.js").write_text("process.exit(1)")
+        self.assertEqual(1, self.service.run("update", "shop").returncode)
+        self.assertEqual(200, self.status("shop.localhost", "/admin"))
+
+        (source / "server.js").write_text(server % "secret")
+        seen = set()
+        with ThreadPoolExecutor() as threads:
+            update = threads.submit(self.service.ood, "update", "shop")
+
+            def visited_to_the_end() -> bool:
+                seen.add(get(self.service.http_port, "shop.localhost", "/admin").body)
+                return update.done()
+
+            wait_until(visited_to_the_end, "the update ends", COMMAND_SECONDS)
+            update.result()
+        self.assertNotIn(b"secret", seen)
+        self.assertEqual(401, self.status("shop.localhost", "/admin"))
 
     def test_script_is_told_each_time_that_a_site_runs_as_root(self) -> None:
         if os.geteuid() != 0:

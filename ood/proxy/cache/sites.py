@@ -108,7 +108,9 @@ def _fingerprint(name: str, app: App) -> bytes:
     """
     by_path = {path: rule.headers for path, rule in app.rules.items() if rule.headers}
     headers = (app.headers, by_path, app.request_headers, app.hsts)
-    shaping = (headers, app.compress, app.upstreams, _seconds(app))
+    # A front end's fallback is stored under URLs that its own guards don't cover.
+    file_guards = (app.rules, app.basic_auth_paths) if app.frontend else ()
+    shaping = (headers, file_guards, app.compress, app.upstreams, _seconds(app))
     return b"%b %x " % (name.encode(), zlib.crc32(msgspec.msgpack.encode(shaping)))
 
 
