@@ -84,4 +84,5 @@ def add(invocation: Invocation, name: str, read_only: bool | None, keep_password
 async def remove(session: CommandContext, name: str) -> None:
     """Remove a user and log them out."""
     await session.client.ask("DELETE", _path(name))
-    session.output.result({"name": name, "removed": True}, f"{name} can no longer log in.")
+    text = f"{name} can no longer log in on this machine."
+    session.output.result({"name": name, "removed": True}, text)
