@@ -111,6 +111,10 @@ class Machines:
             await self.restart_here(name, candidate)
         else:
             await self.cluster.restart(name, candidate)
+            app = self._store.document.apps.get(name)
+            if candidate is None and app is not None and app.cache:
+                # A sleeping app announces no restart to the machines that only forward to it.
+                await self.cluster.clear_cache(name, "")
 
     async def switch_node(self, name: str, node: NodeChoice | None, *, restart: bool) -> None:
         """Store an app's choice of Node; with ``restart``, only once new workers run on it."""

@@ -188,6 +188,13 @@ class PlaceTests(AppsCase):
         await self.clear(both[0])
         self.assertEqual([one.caches.cleared for one in both], [[("shop", "/news")]] * 2)
 
+    async def test_restart_clears_the_cache_of_a_machine_that_does_not_run_the_app(self) -> None:
+        one, other = await self.begin("a", "b")
+        await self.shop(one)
+        await one.controller.configure("shop", {"cache": True, "machines": ["a"]})
+        await one.controller.restart("shop")
+        self.assertIn(("shop", ""), other.caches.cleared)
+
     def clear(self, machine: AppMachine) -> Deferred[AppStatus]:
         return machine.controller.clear_cache("shop", "/news")
 
