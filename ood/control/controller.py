@@ -279,6 +279,7 @@ class Controller:
         names = (name, *self._store.document.parts(name))
         if purge:
             self._check_databases_unshared(names)
+            self._check_directories_unshared(names)
             self._check_parts_have_moved(name)
         for app in names:
             await self._delete(app, purge=purge)
@@ -294,6 +295,18 @@ class Controller:
                 f"move it (ood move {quote(part)} USER@SERVER), keep it here (ood config -a "
                 f"{quote(part)} --unset partOf), or remove it (ood delete {quote(part)} --purge)",
             )
+
+    def _check_directories_unshared(self, names: Sequence[str]) -> None:
+        sites = self._parts.sites
+        if sites is None:
+            return
+        for name in names:
+            for other in (app for app in sites.tenants(name) if app not in names):
+                raise ConflictError(
+                    f"the files of {name} include {self._app(other).cwd}, the directory of {other}",
+                    f"move that elsewhere (ood config -a {quote(other)} -s cwd DIRECTORY), delete "
+                    f"{other} first, or leave out --purge",
+                )
 
     def _check_databases_unshared(self, names: Sequence[str]) -> None:
         databases = self._parts.databases

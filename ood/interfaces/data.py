@@ -353,5 +353,8 @@ class ISiteCopies(IOccasions):
     def has_traces(app: str) -> bool:
         """See :meth:`ISiteData.has_traces`."""
 
+    def tenants(name: str) -> list[str]:
+        """Return the other apps whose ``cwd`` is in the data directory or a release of a site."""
+
     def purge(app: str) -> Awaitable[None]:
         """Remove all copies of a deleted site, and the user that was created for it."""

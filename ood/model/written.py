@@ -8,6 +8,8 @@ Version = tuple[int, int]
 """Modification time in ns, and size. A link has a negative checksum of its target as its size."""
 UNWATCHED = frozenset({"node_modules", ".git"})
 """Large directories that each release reinstalls; manifests don't list their files."""
+STAGING = ".ood-restore"
+"""Subdirectory of a tree in which a restore stages its new and its previous content."""
 CODE = (
     ".js", ".mjs", ".cjs", ".ts", ".mts", ".cts", ".jsx", ".tsx", ".vue", ".svelte", ".astro",
     ".css", ".scss", ".html", ".ejs", ".pug", ".hbs", ".md", ".map", ".sh", ".patch",

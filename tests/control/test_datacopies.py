@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred, succeed
 from zope.interface import implementer
 
-from ood.errors import NotFoundError, UnavailableError, WorkerError
+from ood.errors import ConflictError, NotFoundError, UnavailableError, WorkerError
 from ood.interfaces.data import ISiteCopies
 from ood.model.copies import REPLACED, UPDATE, KeptCopy, Occasion, Replaced
 from ood.model.document import App
@@ -24,6 +24,7 @@ class MemoryCopies:
     """A fake copy store that records only names.
 
     :ivar full: whether there is no room for more copies.
+    :ivar inside: the apps whose directories are among any site's files.
     :ivar kept: each app's copies, newest first.
     :ivar taken_back: the apps and copies that were restored.
     """
@@ -32,6 +33,7 @@ class MemoryCopies:
         self._case = case
         self._names = map(str, count(1))
         self.full = False
+        self.inside: list[str] = []
         self.kept: defaultdict[str, list[KeptCopy]] = defaultdict(list)
         self.taken_back: list[tuple[str, str]] = []
 
@@ -72,6 +74,9 @@ class MemoryCopies:
 
     def has_traces(self, app: str) -> bool:
         return False
+
+    def tenants(self, name: str) -> list[str]:
+        return self.inside
 
     def remember(self, name: str, app: App) -> None:
         """Do nothing: no site is restored here."""
@@ -179,6 +184,13 @@ class CopiesTests(ControllerCase):
         """A data rollback fails with NotFoundError if the service keeps no copies."""
         self.controller = super().make_controller()
         self.failureResultOf(self.controller.rollback("example.com", None, "0"), NotFoundError)
+
+    def test_site_that_contains_the_directory_of_another_is_not_purged(self) -> None:
+        self.successResultOf(self.init("files"))
+        self.copies.inside = ["files"]
+        error = self.failureResultOf(self.controller.delete(SITE, purge=True), ConflictError).value
+        self.assertIn("the directory of files", error.message)
+        self.assertTrue(self.store.document.app(SITE).running)
 
     def test_purging_a_site_removes_its_copies(self) -> None:
         self.successResultOf(self.deploy())

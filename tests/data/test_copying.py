@@ -17,6 +17,7 @@ from unittest import skipUnless
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.common.userfiles import identity_of
+from ood.data.appdata.release import ASIDE
 from ood.data.contents import cloning, pausing, sqlite
 from ood.data.contents.copying import (
     EarlierCopy,
@@ -293,6 +294,21 @@ class DatabaseTests(CopyingCase):
         check_databases(*copy)
         with closing(sqlite3.connect(f"{copy.directory}/notes.db")) as restored:
             self.assertEqual(restored.execute("SELECT count(*) FROM notes").fetchone(), (2,))
+
+    def test_stale_log_that_was_set_aside_is_not_replayed_into_the_live_database(self) -> None:
+        live, aside = self.site / "live.db", self.site / ASIDE / "1/live.db"
+        aside.parent.mkdir(parents=True)
+        with closing(sqlite3.connect(live, isolation_level=None)) as database:
+            database.executescript("PRAGMA journal_mode=WAL; CREATE TABLE notes (text)")
+            for end in ("", "-wal"):
+                os.link(f"{live}{end}", f"{aside}{end}")
+        with closing(sqlite3.connect(live, isolation_level=None)) as database:
+            database.execute("INSERT INTO notes VALUES ('later')")
+        self.give()
+        copy = self.copy()
+        for path in (live, Path(copy.directory, live.name)):
+            with closing(sqlite3.connect(path)) as database:
+                self.assertEqual(database.execute("SELECT * FROM notes").fetchall(), [("later",)])
 
     def test_database_that_another_program_keeps_changing_is_named(self) -> None:
         """SQLite can't read an encrypted database, and pausing the site doesn't stop the writer."""

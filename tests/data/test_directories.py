@@ -113,6 +113,23 @@ class DirectoryTests(SiteDataCase):
         self.assertEqual(self.machine.store.document.app("job").running, True)
         self.assertTrue(restored.undo.endswith("--overwrite"))
 
+    def test_program_in_the_data_directory_is_a_neighbour(self) -> None:
+        inner = self.machine.apps / "blog/data/tool"
+        self.machine.write(inner / "rows.txt", "today")
+        self.add("tool", inner)
+        self.assertIn("tool", self.refused(self.sites.load("blog", self.saved), UnsafeError))
+        seen = set()
+        self.machine.store.subscribe(lambda document: seen.add(document.app("tool").running))
+        restored = self.done(self.sites.load("blog", self.saved, overwrite=True))
+        self.assertEqual(seen, {False, True})
+        self.undo(restored.copy, overwrite=True)
+        self.assertEqual((inner / "rows.txt").read_text(), "today")
+
+    def test_static_site_that_publishes_the_data_needs_no_confirmation(self) -> None:
+        self.add("files", self.machine.apps / "blog/data", type=STATIC, user=None)
+        self.assertEqual(self.sites.tenants("blog"), ["files"])
+        self.done(self.sites.load("blog", self.saved))
+
     def test_apps_that_are_restored_together_may_share_a_directory(self) -> None:
         self.add("job", self.cwd)
         self.done(self.sites.save("job", self.top / "job"))

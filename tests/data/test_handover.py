@@ -25,6 +25,7 @@ from ood.data.appdata.store import AppData, rescue
 from ood.data.core.written import SIBLINGS_MAX
 from ood.errors import ReleaseError
 from ood.model.release import Release
+from ood.model.written import STAGING
 from ood.system.accounts import find
 from tests.data.test_appdata import AppDataCase
 from tests.deploy.test_releases import run
@@ -357,6 +358,12 @@ class DuringTheSwitchTests(HandoverCase):
             )
             self.assert_lacks(MANY[0])
             self.update("img/logo.svg", "seed.json")
+
+    def test_files_that_a_restore_has_staged_are_not_passed_on(self) -> None:
+        self.update()
+        self.update(workers=lambda old, _: put(old, f"{STAGING}/new/server.js", "late.png"))
+        self.assert_has("late.png")
+        self.assert_lacks(STAGING)
 
     def test_file_that_both_releases_wrote_is_set_aside(self) -> None:
         self.update()

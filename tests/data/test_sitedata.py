@@ -20,7 +20,7 @@ from zope.interface.verify import verifyObject
 from ood.data.contents import cloning, directories, plan
 from ood.data.contents.checking import DamagedError
 from ood.data.contents.copying import NoRoomError
-from ood.data.contents.directories import STAGING, ReplaceableDirectory
+from ood.data.contents.directories import ReplaceableDirectory
 from ood.data.contents.recovery import RETRY_SECONDS
 from ood.data.contents.replacing import HELD
 from ood.data.contents.saved import SavedDirectory
@@ -32,6 +32,7 @@ from ood.model.apptypes import WORKER
 from ood.model.document import App
 from ood.model.release import Order
 from ood.model.rules import Route
+from ood.model.written import STAGING
 from tests.data.support import NEW, OLD, LineDatabases, LineEngine, Machine
 
 

@@ -28,7 +28,7 @@ from ood.data.core.written import (
 from ood.detect.core.running import working_directory
 from ood.model.document import App
 from ood.model.release import Release
-from ood.model.written import CODE, Version
+from ood.model.written import CODE, STAGING, Version
 from ood.system.accounts import SystemUser
 from ood.system.usertree import DIRECTORY_MODE, Tree, change_owner
 
@@ -230,7 +230,8 @@ class ReleaseTree:
 
     @cached_property
     def _entries(self) -> Files:
-        return self.tree.files()
+        files = self.tree.files().items()
+        return {path: version for path, version in files if below(path, STAGING) is None}
 
     @cached_property
     def links(self) -> dict[str, str]:

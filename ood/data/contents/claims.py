@@ -11,12 +11,12 @@ from shlex import quote
 from ood.common import userfiles
 from ood.data import namedfiles
 from ood.data.contents.copies import Copies
-from ood.data.contents.directories import STAGING
 from ood.data.contents.journal import Journals
 from ood.data.core.gaps import is_within
 from ood.errors import ConflictError
 from ood.interfaces import IStore
 from ood.model.copies import Occasion
+from ood.model.written import STAGING
 
 
 def has_content(path: str, spared: Collection[str] = ()) -> bool:
@@ -63,6 +63,15 @@ class Claims:
                 (app.cwd and _overlap(real, os.path.realpath(app.cwd)))
                 or is_within(real, os.path.realpath(self._files / other))
             )
+        )
+
+    def tenants(self, name: str) -> list[str]:
+        """Return the other apps whose ``cwd`` is in the data directory or a release of a site."""
+        home = os.path.realpath(self._files / name)
+        return sorted(
+            other
+            for other, app in self._store.document.apps.items()
+            if other != name and app.cwd and is_within(os.path.realpath(app.cwd), home)
         )
 
     def risks(self, name: str, path: str, replaced: Collection[str]) -> list[str]:

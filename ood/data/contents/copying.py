@@ -20,6 +20,7 @@ import msgspec
 from ood.common import userfiles
 from ood.common.atomic import FULL_ERRORS
 from ood.common.userfiles import Identity
+from ood.data.appdata.release import ASIDE
 from ood.data.contents import sqlite
 from ood.data.contents.cloning import CHANGING_SECONDS, FileCopier, is_recent
 from ood.data.contents.interruption import check_interrupted
@@ -288,7 +289,9 @@ class TreeCopy:
                 if status.st_nlink > 1:
                     self._links[_identity(status)] = target
                 return ()
-            if not (_is_database(source) and self._copy_snapshot(entry, target)):
+            # SQLite would replay a stale log into a set-aside file, which a site may still use.
+            is_stale = not is_alone and status.st_nlink > 1 and ASIDE in entry.path.split("/")
+            if is_stale or not (_is_database(source) and self._copy_snapshot(entry, target)):
                 self._copy_at_rest(entry, source, target)
         self.copied.digests[quoted(entry.path)] = sqlite.digest(target)
         return beside

@@ -17,9 +17,7 @@ from ood.common import userfiles
 from ood.common.userfiles import remove_tree
 from ood.data.contents.copying import Owner, TreeCopy
 from ood.errors import ConflictError
-
-STAGING = ".ood-restore"
-"""Subdirectory of a tree that stages its new and its previous content."""
+from ood.model.written import STAGING
 
 COPYING, NEW, MOVING, OLD = "copying", "new", "moving", "old"
 """Staging subdirectories: the new content while incomplete, once complete, and while being moved

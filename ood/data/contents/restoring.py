@@ -108,7 +108,22 @@ class Restoration:
         self.neighbours: set[str] = set()
         for target in targets:
             self._claim_directory(target)
+            self._claim_data(target)
             self._claim_databases(target)
+
+    def _claim_data(self, target: Target) -> None:
+        """Find the programs that run in its data directory, and would write to replaced files."""
+        if target.saved is None or target.saved.site().partial:
+            return
+        apps = self._replacer.store.document.apps
+        tenants = self._tools.claims.tenants(target.name)
+        programs = {name for name in tenants if apps[name].is_program and not apps[name].release}
+        programs -= {other.name for other in self._targets}
+        self.neighbours |= programs
+        self._risks += (
+            f"{name} runs in the data directory of {target.name}, so its files would be replaced"
+            for name in sorted(programs - {*self._occasion.apps})
+        )
 
     def _claim_databases(self, target: Target) -> None:
         """Find the apps whose writes between the copy and the switch would be lost."""

@@ -21,7 +21,7 @@ from ood.common.background import InThread
 from ood.common.clock import Periodic, stamp, wall_time
 from ood.data import namedfiles
 from ood.data.contents.copying import EarlierCopy, NoRoomError, Reader, TreeCopy
-from ood.data.contents.directories import STAGING, has_closed_parent, opened, sync_disk
+from ood.data.contents.directories import has_closed_parent, opened, sync_disk
 from ood.data.contents.interruption import Interruption, check_interrupted
 from ood.data.contents.saved import (
     DATABASES,
@@ -42,6 +42,7 @@ from ood.model.copies import Gap
 from ood.model.document import App
 from ood.model.logins import Login
 from ood.model.release import data_directory
+from ood.model.written import STAGING
 from ood.system.accounts import SystemUser, find
 
 SPACE_CHECK_SECONDS = 0.25

@@ -488,6 +488,9 @@ class SiteData(TaskService):
     def former(self, name: str) -> App | None:
         return self._copies.former(name)
 
+    def tenants(self, name: str) -> list[str]:
+        return self._tools.claims.tenants(name)
+
     async def purge(self, app: str) -> None:
         async with self._locks[app]:
             for journals in (self._replacer.journals, self._tools.loaded):
