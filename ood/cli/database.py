@@ -81,6 +81,11 @@ async def list_databases(session: CommandContext) -> None:
         session.output.advise("No site has one. To add one: ood database add APP postgres")
 
 
+def _has_name(entry: Mapping[str, Any]) -> bool:
+    """Redis has numbers instead, which its URLs may leave out."""
+    return bool(entry["database"]) and not entry["database"].isdecimal()
+
+
 def _server(one: Mapping[str, Any]) -> str:
     return f"{one['machine'] or one['host']}:{one['port']}"
 
@@ -169,7 +174,7 @@ async def add_database(
     variables = (
         f"; credentials are in {', '.join(added['variables'])}" if added["variables"] else ""
     )
-    name = "" if added["database"].isdecimal() else f"the database {added['database']} in "
+    name = f"the database {added['database']} in " if _has_name(added) else ""
     session.output.sentence(f"{app} has {name}{added['title']}{variables}")
     for note in added.get("notes", ()):
         session.output.sentence(note)
@@ -323,7 +328,7 @@ def remove(
 
     async def work(session: CommandContext) -> None:
         found = await _find(session, app, engine)
-        name = "" if found["database"].isdecimal() else f" {found['database']}"
+        name = f" {found['database']}" if _has_name(found) else ""
         what = f"the {found['title']} database{name} of {app}"
         if not yes:
             words = ["ood", "database", "remove", app, *filter(None, [engine])]

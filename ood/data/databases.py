@@ -221,13 +221,13 @@ class Databases(Service):
             self._engines[name] = self._makers[name]()
         return self._engines[name]
 
-    async def provide(self, app: str, engine: str) -> Login:
+    async def provide(self, app: str, engine: str, saved_name: str = "") -> Login:
         async with self._lock:
             if self.others is not None:
                 self.others.check_free(app, engine)
             login = self._known.apps.get(app, {}).get(engine)
             if login is None:
-                login = await self._create(engine, app, temporary=False)
+                login = await self._create(engine, app, temporary=False, saved_name=saved_name)
                 self._finish(login, app)
             await self._announce(app, engine)
             return self.for_site(app, login)
@@ -275,10 +275,14 @@ class Databases(Service):
         self._finish(login, app)
         await self._announce(app, login.engine)
 
-    async def _create(self, name: str, wanted: str, *, temporary: bool) -> Login:
+    async def _create(
+        self, name: str, wanted: str, *, temporary: bool, saved_name: str = ""
+    ) -> Login:
         await self._drop_unfinished()
         engine = self.engine(name)
         login: Login = await engine.login(wanted)
+        if login.database.isdecimal() and saved_name.isdecimal():
+            login = msgspec.structs.replace(login, database=saved_name)
         known = self._known
         if temporary:
             self._write(msgspec.structs.replace(known, temporary=(*known.temporary, login)))

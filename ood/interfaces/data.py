@@ -152,8 +152,12 @@ class IDatabases(Interface):
     def placeholders(app: str) -> Mapping[str, str]:
         """Return the values of placeholders such as ``{postgres.url}`` in a site's variables."""
 
-    def provide(app: str, engine: str) -> Awaitable[Login]:
-        """Return a site's database, which is created if necessary."""
+    def provide(app: str, engine: str, saved_name: str = "") -> Awaitable[Login]:
+        """Return a site's database, which is created if necessary.
+
+        :param saved_name: that of the database whose dump it gets. Where databases have numbers,
+            as in Redis, a new one gets the same, because the dump's keys keep it.
+        """
 
     def remarks(app: str, login: Login) -> Sequence[str]:
         """Return what the user has to know about a site's new database."""

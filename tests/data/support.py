@@ -149,7 +149,7 @@ class LineDatabases:
     def engine(self, name: str) -> LineEngine:
         return self._engine
 
-    async def provide(self, app: str, engine: str) -> Login:
+    async def provide(self, app: str, engine: str, saved_name: str = "") -> Login:
         login = await self._engine.login(app)
         await self._engine.create(login)
         return login

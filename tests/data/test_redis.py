@@ -52,6 +52,12 @@ class RedisTests(TestCase):
         self.assertEqual(await engine.switch(login, keep_old=True), old)
         self.assertEqual(await redis_cli(engine, login, "GET state"), ["later"])
 
+    async def test_load_names_keys_that_the_site_would_not_find(self):
+        engine, login, directory = await self.site("SELECT 3\nSET state dumped")
+        (remark,) = await engine.stage(login, directory)
+        self.assertIn("in db3 of Redis", remark)
+        self.assertEqual(await engine.stage(replace(login, database="3"), directory), ())
+
     async def test_dump_does_not_wait_for_other_replicas(self):
         _, login, _ = await self.site("SET state dumped")
         log = (self.servers / str(login.port) / LOG).read_text()

@@ -8,9 +8,10 @@ import os
 import pty
 import re
 import shlex
+import shutil
 import subprocess
 
-from twisted.trial.unittest import SynchronousTestCase
+from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from ood.plugins.ood_databases import SYSTEMD
 from tests.support.databases import NO_POSTGRES, NO_REDIS
@@ -98,6 +99,32 @@ class CommandTests(SynchronousTestCase):
             self.assertIn(f"with {neighbour}, whose data", service.run(*loading).stderr)
         self.undo(service.ood(*loading, "--overwrite"))
         self.assertIn("kept", self.shell("TABLE orders").stdout)
+
+    def test_redis_that_replaces_a_lost_one_keeps_the_number_of_its_database(self) -> None:
+        if not shutil.which("restic"):
+            raise SkipTest("restic (apt install restic)")
+        service = self.service
+        (other := service.directory / "owner").mkdir()
+        (other / "server.js").write_text(SERVER)
+        service.ood(
+            "init", "owner", "--cwd", str(other), *(("--user", "daemon") if IS_ROOT else ())
+        )
+        self.addCleanup(service.run, "delete", "owner", "--purge")
+        service.ood("database", "add", "owner", "redis")
+        login = json.loads((service.home / "databases.json").read_text())["apps"]["owner"]
+        url = "redis://:{password}@localhost:{port}".format(**login["redis"])
+        self.assertIn("shop has Redis", service.ood("database", "add", "shop", "--url", url))
+        self.assertIn("Redis database of", service.ood("database", "remove", "shop", "--yes"))
+        service.ood("database", "add", "shop", "--url", f"{url}/3")
+        self.shell("SET state saved")
+        service.ood("backup", "--to", str(service.directory / "backups"))
+        service.ood("database", "remove", "shop", "--yes")
+        service.ood("delete", "owner", "--purge")
+
+        service.ood("restore", "shop", "--yes", "--overwrite")
+        self.assertEqual(self.shell("GET state").stdout, "saved\n")
+        self.undo(service.ood("database", "remove", "shop", "--yes"))
+        self.assertEqual(self.shell("GET state").stdout, "saved\n")
 
     def test_failed_command_for_redis_fails_the_shell(self) -> None:
         self.service.ood("database", "add", "shop", "redis")

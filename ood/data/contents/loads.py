@@ -31,6 +31,7 @@ class Load:
     :ivar dump: None if the database keeps its content.
     :ivar is_new: whether the site gets the database only now.
     :ivar lost: the external database that a new one stands in for.
+    :ivar saved_name: what the database was called when it was dumped.
     """
 
     engine: str
@@ -38,6 +39,7 @@ class Load:
     login: Login | None
     is_new: bool = False
     lost: Login | None = None
+    saved_name: str = ""
 
 
 @dataclass
@@ -72,7 +74,9 @@ class Loads:
         if external is not None and await self._add_external(external, dump):
             return
         await self.databases.engine(database.engine).login(self.name)
-        self.loads.append(Load(database.engine, dump, None, is_new=True, lost=external))
+        self.loads.append(
+            Load(database.engine, dump, None, is_new=True, lost=external, saved_name=database.name)
+        )
 
     async def _check_reachable(self, login: Login) -> None:
         try:
@@ -173,7 +177,7 @@ class Loads:
         """Create the missing databases, and load the dumps beside those that allow it."""
         for load in self.loads:
             if load.login is None:
-                load.login = await self.databases.provide(self.name, load.engine)
+                load.login = await self.databases.provide(self.name, load.engine, load.saved_name)
                 self.notes += self.databases.remarks(self.name, load.login)
             elif load.is_new:
                 await self.databases.keep(self.name, load.login)
@@ -229,4 +233,4 @@ class Loads:
 
 
 def _described(login: Login) -> str:
-    return f"the database {login.database} on {login.host}"
+    return " ".join(filter(None, ("the database", login.database, "on", login.host)))

@@ -216,8 +216,10 @@ class RedisEngine:
     async def counts(self, login: Login) -> Mapping[str, int]:
         """Return the number of keys that don't expire, by database."""
         await self.check(login)
-        found = filter(None, map(_KEYS.match, await self._query(login, "INFO keyspace")))
-        return {one[1]: int(one[2]) - int(one[3]) for one in found}
+        return {found[1]: int(found[2]) - int(found[3]) for found in await self._keyspace(login)}
+
+    async def _keyspace(self, login: Login) -> list[re.Match[str]]:
+        return list(filter(None, map(_KEYS.match, await self._query(login, "INFO keyspace"))))
 
     async def dump(self, login: Login, directory: Path) -> None:
         await self.check(login)
@@ -238,11 +240,16 @@ class RedisEngine:
         await self.unstage(login)
         server_directory = self._server_directory(login)
         async with self._trial_copy(login, directory) as copy:
-            async with self._serving(copy):
-                pass
+            async with self._serving(copy) as trial:
+                filled = [found[1] for found in await self._keyspace(trial)]
             copy.replace(server_directory / STAGED)
         sync_directory(server_directory)
-        return ()
+        if not filled or f"db{login.database}" in filled:
+            return ()
+        return (
+            f"the dump's keys are in {', '.join(filled)} of Redis, but {{redis.url}} leads to "
+            f"db{login.database}; to exchange two, use SWAPDB in ood database shell",
+        )
 
     async def unstage(self, login: Login) -> None:
         if not login.external:
