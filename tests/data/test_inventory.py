@@ -7,6 +7,7 @@ import tempfile
 from pathlib import Path
 
 from msgspec.structs import replace
+from twisted.trial.unittest import SynchronousTestCase
 
 from ood.data.core import gaps as gaps_module
 from ood.data.inventory import take_inventory
@@ -22,6 +23,22 @@ URL = "postgres://legacy:se@cret@127.0.0.1:5432/legacy?sslmode=disable"
 LOGIN = Login(
     engine="postgres", host="localhost", port=5432, database="legacy", user="", password=""
 )
+
+
+class UrlTests(SynchronousTestCase):
+    def test_only_urls_of_the_same_server_and_database_are_found(self) -> None:
+        env = {
+            "SAME": URL,
+            "OTHER_SERVER": URL.replace("5432", "5433"),
+            "PGHOST": "localhost",
+            "REDIS_HOST": "localhost",
+            "WITHOUT_NUMBER": "redis://localhost",
+            "FIRST": "redis://localhost:6379/0",
+            "SECOND": "redis://localhost/1",
+        }
+        self.assertEqual(gaps_module.urls_of(env, LOGIN), ["SAME"])
+        redis = replace(LOGIN, engine="redis", port=6379, database="")
+        self.assertEqual(gaps_module.urls_of(env, redis), ["WITHOUT_NUMBER", "FIRST"])
 
 
 class GapTests(SiteDataCase):

@@ -21,7 +21,7 @@ from ood.data.contents.copying import TreeCopy
 from ood.data.contents.directories import opened
 from ood.data.contents.loads import Loads
 from ood.data.contents.saved import RECORDS, Owners, SavedDirectory, SavedSite, records
-from ood.data.core.gaps import is_within, references
+from ood.data.core.gaps import is_within, urls_of
 from ood.data.core.usernames import PREFIX, candidates
 from ood.data.inventory import CWD, DATA, RELEASE, site_trees
 from ood.deploy.releases.archive import digest_of, platform
@@ -340,12 +340,10 @@ def with_databases_of(app: App, saved: SavedDirectory, loads: Loads) -> App:
         env = {key: value for key, value in saved_env.items() if placeholder in value} | env
         if load.lost is None:
             continue
-        lost = (load.engine, load.lost.host.lower(), load.lost.database)
-        own = [found for found in references(env) if found.leads_to(*lost)]
-        env |= {found.variable: f"{placeholder}url}}" for found in own if found.database}
+        env |= dict.fromkeys(urls_of(env, load.lost), f"{placeholder}url}}")
         loads.notes.append(
-            f"it has a new database on this machine instead of {load.lost.database} on "
-            f"{load.lost.host}; a variable or file with the old address needs the new one, such "
+            f"it has a new database on this machine instead of {load.lost.database or 'one'} "
+            f"on {load.lost.host}; a variable or file with the old address needs the new one, such "
             f"as {placeholder}url}} or {placeholder}host}}"
         )
     return msgspec.structs.replace(app, env=env)

@@ -82,6 +82,17 @@ def uses(env: Mapping[str, str], login: Login) -> bool:
     )
 
 
+def urls_of(env: Mapping[str, str], login: Login) -> list[str]:
+    """Return the variables with the URL of exactly this database; Redis's default one is 0."""
+    default = "0" if login.engine == "redis" else ""
+    return [
+        found.variable
+        for found in references(env)
+        if _URL.match(env[found.variable]) and found.may_be(login)
+        if (found.database or default) == (login.database or default)
+    ]
+
+
 def references(env: Mapping[str, str]) -> Iterator[Reference]:
     """Yield the variables that name a database themselves, instead of by a placeholder."""
     for variable, value in env.items():
