@@ -202,6 +202,10 @@ class RestoreTests(MariadbTestCase):
         await self.engine.compare(external, saved)
         await self.assert_works(external, answers)
 
+    async def test_url_without_a_database_is_refused(self):
+        nameless = replace(self.site, external=True, database="")
+        self.assertIn("names no database", await self.refusal(self.engine.check(nameless)))
+
     async def test_client_ends_with_its_load(self):
         """It would run the statements that it has been sent, after the load has been undone."""
 

@@ -21,6 +21,7 @@ from ood.common.background import Background, to_the_end
 from ood.data.clients import (
     COUNT_SECONDS,
     Clients,
+    DatabaseError,
     IInspectingEngine,
     TakenError,
     open_dump,
@@ -179,6 +180,9 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
         return replace(dumper, layout=Session(self._clients, login).layout_query())
 
     async def check(self, login: Login) -> None:
+        if not login.database:  # the server accepts that, but every dump would fail
+            hint = "add its name, as in mysql://USER:PASSWORD@HOST/DATABASE"
+            raise DatabaseError("the URL names no database", hint)
         await Session(self._clients, login).query("SELECT 1;")
 
     async def counts(self, login: Login) -> Mapping[str, int]:
