@@ -71,6 +71,7 @@ STARTERS: Mapping[str, str] = {
     "ood/deploy/archives/formats.py": "runs as the site's user",
     "ood/system/process.py": "says user, directory and environment",
     "ood/upgrade/execve.py": "ood itself",
+    "ood/version.py": "git, only in the checkout that ood itself runs from",
 }
 
 OS = {one.__name__ for one in os.supports_dir_fd | os.supports_fd} | {"makedirs", "replace", "walk"}
