@@ -48,7 +48,7 @@ need_node() {
         test -x "$directory/bin/node" 2>/dev/null; then
         node_copy=$(mktemp -d /var/tmp/ood-test-node.XXXXXX)
         chmod 755 "$node_copy"
-        cp -Rl "$directory/." "$node_copy" 2>/dev/null || cp -Rf "$directory/." "$node_copy"
+        cp -RPl "$directory/." "$node_copy" 2>/dev/null || cp -RPf "$directory/." "$node_copy"
         directory=$node_copy
     fi
     PATH=$directory/bin:$PATH

@@ -3,12 +3,15 @@
 
 POLICY=/usr/sbin/policy-rc.d
 
-# missing SCOPE: print "package service" for each package whose command is not there.
+# missing SCOPE: print "package service" for each package whose command or file is not there.
 missing() {
-    while read -r package command scope service _; do
+    while read -r package provided scope service _; do
         case $package in '' | '#'*) continue ;; esac
         [ "$1" = all ] || [ "$scope" = "$1" ] || continue
-        have "$command" || have "/usr/sbin/$command" || echo "$package $service"
+        case $provided in
+            /*) [ -e "$provided" ] ;;
+            *) have "$provided" || have "/usr/sbin/$provided" ;;
+        esac || echo "$package $service"
     done <scripts/test-packages
 }
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from pathlib import Path
+from unittest import skipUnless
 
 from hypothesis import given
 from hypothesis import strategies as st
@@ -15,6 +16,7 @@ from tests.cli.test_lb import LbCase
 SAMPLES = Path(__file__).parent / "lb_samples"
 KEEPALIVED = SAMPLES / "keepalived.conf"
 IPVSADM = SAMPLES / "ipvsadm.rules"
+needs_port_names = skipUnless(Path("/etc/services").exists(), "netbase (apt install netbase)")
 
 
 def servers(service):
@@ -27,6 +29,7 @@ class ImportTests(LbCase):
         notes = [line.removeprefix(f"{file}:") for line in result.err.splitlines()]
         return {service["id"]: service for service in self.kept()}, notes
 
+    @needs_port_names
     def test_output_of_ipvsadm_save_is_imported(self) -> None:
         """The output of ipvsadm-save is imported, with numeric or named ports."""
         found, notes = self.imported(IPVSADM)
@@ -67,6 +70,7 @@ class ImportTests(LbCase):
             ["2:", "11:", "26:", "28:", "40,", "76:", "91:", "98:", "101:"],
         )
 
+    @needs_port_names
     def test_import_replaces_matching_services_and_keeps_others(self) -> None:
         """An import replaces matching services and keeps others. A dry run changes nothing."""
         for port in ("80", "81"):

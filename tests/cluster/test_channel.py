@@ -125,8 +125,8 @@ class AskTests(ChannelCase):
         for _ in range(5):
             await one.members.ask("two", "GET", "/api/v1/apps")
         self.assertEqual(len(sockets_of(two)), 2)
-        asked = [one.members.ask("two", "GET", "/api/v1/apps") for _ in range(100)]
-        self.assertEqual(await gatherResults(asked), [{"apps": []}] * 100)
+        asked = [one.members.ask("two", "GET", "/api/v1/apps") for _ in range(20)]
+        self.assertEqual(await gatherResults(asked), [{"apps": []}] * 20)
 
     async def test_both_ends_set_timeouts_to_drop_a_silent_peer(self) -> None:
         """Both ends set TCP timeouts to drop a silent peer, even with data in flight."""

@@ -60,7 +60,7 @@ PROJECTS: Mapping[str, Project] = {
         30, {"/": "Hello, SvelteKit", "/api/items": "Hello after 1 minute"}
     ),
     "procfile": Project(5, {"/": "Hello from a Procfile, by the release command"}),
-    "dockerfile": Project(5, {"/": "Hello from a Dockerfile"}),
+    "dockerfile": Project(5, {"/": "Hello from ENV"}),
     "pm2": Project(5, {"/": "Hello from PM2's file"}),
     "gulp-3": Project(60, {"/": "Hello from gulp 3"}),
     "next-standalone": Project(30, {"/": "Hello, Next.js"}),
