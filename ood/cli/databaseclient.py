@@ -201,7 +201,7 @@ def _dump(program: Program, output: int) -> list[str]:
 def _layout(program: Program) -> list[str]:
     if not (query := program.get("layout")):
         return []
-    with open(file_with(query["text"].encode())) as text, open(file_with(b"")) as lines:
+    with open(file_with(query["text"].encode()), "rb") as text, open(file_with(b""), "rb") as lines:
         _run_checked({**program, "arguments": query["arguments"]}, text.fileno(), lines.fileno())
         return content_of(lines.fileno()).decode(errors="replace").splitlines()
 
