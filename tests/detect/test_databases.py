@@ -51,6 +51,13 @@ class DatabaseDetectionTests(SynchronousTestCase):
         self.needs(sqlite)
         self.assertEqual(sqlite.variable_of_file(), "MAIN_URL")
 
+    def test_second_database_does_not_take_over_a_variable(self):
+        found = site(app__js="connect(process.env.DATABASE_URL)")
+        for engine in ("mariadb", "postgres"):
+            present = {"DATABASE_URL": f"{{{engine}.url}}"}
+            variables = found.variables_of(("mariadb", "postgres"), present)
+            self.assertEqual(variables["DATABASE_URL"], present["DATABASE_URL"])
+
     def test_typeorm_settings_choose_among_several_drivers(self):
         """TypeORM's settings choose among several drivers."""
         several = ("typeorm", "pg", "mysql2", "better-sqlite3")

@@ -158,9 +158,7 @@ async def provide(
         notes += databases.remarks(name, login)
         if engine == REDIS and site.needs(()).usual_redis:
             notes.append(USUAL_REDIS)
-    env: dict[str, str] = {}
-    for engine in (*existing, *new):
-        env.update(site.variables(engine))
+    env = site.variables_of((*existing, *new), app.env)
     own = {key: value for key, value in env.items() if key not in app.env}
     resolved = with_databases(own, databases.placeholders(name))
     steps.context = steps.context.with_variables(resolved)

@@ -176,6 +176,14 @@ class SiteDatabases:
         placeholders = {name: f"{{{engine}.{part}}}" for name, part in parts.items()}
         return {**placeholders, **dict(self._dialects(engine))}
 
+    def variables_of(self, engines: Sequence[str], present: Mapping[str, str]) -> dict[str, str]:
+        """Return the variables for several databases; one that suits two keeps its present one."""
+        found: dict[str, str] = {}
+        for engine in engines:
+            kept = {name: value for name, value in found.items() if present.get(name) == value}
+            found |= self.variables(engine) | kept
+        return found
+
     def variable_of_file(self) -> str:
         """Return the variable for the path of Prisma's file database; empty if there is none."""
         provider, url = _PROVIDER.search(self._prisma), _PRISMA_URL.search(self._prisma)
