@@ -37,7 +37,8 @@ class Demo(SynchronousTestCase):
     def start(self, *arguments: str) -> subprocess.Popen[bytes]:
         with self.output.open("wb") as output:
             demo = subprocess.Popen(
-                ["sh", "scripts/demo", *arguments],
+                # A test run in the background ignores SIGINT, which a shell could not undo.
+                ["env", "--default-signal=INT", "sh", "scripts/demo", *arguments],
                 cwd=ROOT,
                 env={**os.environ, "TMPDIR": str(self.temporary)},
                 stdin=subprocess.DEVNULL,
