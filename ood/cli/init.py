@@ -24,6 +24,7 @@ from ood.detect.directory import Directory
 from ood.detect.inplace import Found, detect, is_worker, saving
 from ood.errors import NotFoundError
 from ood.model.apptypes import NODE, PROGRAMS
+from ood.model.sitefile import OWN_FILE
 
 SITE_OPTIONS = ("domains", "port", "default")
 """Options that only apply to sites."""
@@ -125,6 +126,7 @@ def add(invocation: Invocation, app: str, options: Mapping[str, Any]) -> None:
         _add_remote(invocation, app, values)
         return
     invocation.require_local("init")
+    _warn_of_site_file(invocation.output, app, _directory(options["static"] or options["cwd"]))
     if options["static"]:
         _add_files(invocation, app, {**values, "cwd": str(_directory(options["static"]))})
         return
@@ -171,6 +173,15 @@ def add(invocation: Invocation, app: str, options: Mapping[str, Any]) -> None:
         if saves:
             invocation.output.sentence(NO_OVERLAP_NOTE)
         _show_next_steps(invocation, app, found, scheduled="schedule" in values)
+
+
+def _warn_of_site_file(output: Output, app: str, directory: Path) -> None:
+    """Say that a directory's own settings, which may be guards, don't apply."""
+    if os.path.lexists(directory / OWN_FILE):
+        output.remark(
+            f"Warning: {OWN_FILE} is not used, nor any password in it, while the app runs in its "
+            f"own directory. To use it: ood deploy {quote(app)}"
+        )
 
 
 def _confirm_user(output: Output, values: dict[str, Any], *, confirmed: bool) -> None:

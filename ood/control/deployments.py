@@ -23,7 +23,7 @@ from ood.control.origins import (
     notes,
     on_release,
     remembered,
-    with_coming_guards,
+    with_guards_of,
     with_written,
     without_release,
 )
@@ -105,6 +105,7 @@ class Deployments:
         self._machines = machines
         self._copies = copies
         self._busy: set[str] = set()
+        self._coming: dict[str, Release] = {}
 
     @property
     def busy(self) -> bool:
@@ -113,17 +114,11 @@ class Deployments:
 
     # -- a site with the parts that come from its source
 
-    def _of_same_source(self, name: str) -> list[str]:
-        document = self._store.document
-        source = document.app(name).source
-        parts = document.parts(name) if source is not None else ()
-        return [one for one in parts if document.apps[one].source == source]
-
     async def deploy(self, name: str, order: Order, report: OnStep) -> None:
         """Deploy a site's parts and then the site; roll the parts back on failure."""
         before: dict[str, str | None] = {}
         part_order = Order(source=order.source, ref=order.ref, if_new=order.if_new)
-        parts = self._of_same_source(name)
+        parts = _of_same_source(self._store.document, name)
         apps = (name, *parts) if any(self._app(app).is_program for app in (name, *parts)) else ()
         copy = UpdateCopy(self._copies, apps, DeploymentProgress(report, self._clock).note)
         async with self.locked(name, *parts):
@@ -152,7 +147,7 @@ class Deployments:
 
     async def rollback(self, name: str, release: str | None) -> list[str]:
         """Roll a site back to an earlier release, and its parts to match; return remarks."""
-        parts = self._of_same_source(name)
+        parts = _of_same_source(self._store.document, name)
         async with self.locked(name, *parts):
             notes = await self._rollback(name, release)
             now = next((one.time for one in self.listed(name) if one.current), "")
@@ -429,16 +424,19 @@ class Deployments:
         built = msgspec.structs.replace(candidate, node_choice=release.node if release else None)
         node = await self._machines.provide_node(name, built)
         app = self._app(name)  # it may have been started or changed meanwhile
-        async with self._guarded_ahead(name, change):
+
+        def recorded(document: Document) -> Document:
+            switched = msgspec.structs.replace(change(document), node_choice=node)
+            switched = self._with_other_guards(document, name, switched)
+            document = document.with_app(name, switched)
+            return self._refreshed(document, *_site_of(document, name))
+
+        async with self._guarded_ahead(name, release):
             if app.running:
                 candidate = msgspec.structs.replace(change(self._store.document), node_choice=node)
                 await self._machines.restart(name, candidate)
             try:
-                await self._store.update(
-                    lambda document: document.with_app(
-                        name, msgspec.structs.replace(change(document), node_choice=node)
-                    )
-                )
+                await self._store.update(recorded)
             except OodError:
                 if app.running and name in self._store.document.apps:
                     with suppress(OodError):  # the first error is the relevant one
@@ -447,33 +445,63 @@ class Deployments:
         await self._machines.agree(name)
 
     @asynccontextmanager
-    async def _guarded_ahead(
-        self, name: str, coming: Callable[[Document], App]
-    ) -> AsyncIterator[None]:
+    async def _guarded_ahead(self, name: str, coming: Release | None) -> AsyncIterator[None]:
         """Apply a release's guards before its workers answer; undo that if the block fails."""
+        app = self._app(name)
+        if coming is None or not (app.running and app.has_workers):
+            yield
+            return
 
-        def guarded(document: Document) -> Document:
-            app = document.app(name)
-            if app.running and app.has_workers and app.release is not None:
-                with suppress(InvalidError):
-                    tighter = with_coming_guards(name, app, coming(document))
-                    return document if tighter is app else document.with_app(name, tighter)
+        def with_guards(document: Document) -> Document:
+            for guarded in (name, *_site_of(document, name)):
+                app = self._with_other_guards(document, guarded, document.app(guarded))
+                if app is not document.app(guarded):
+                    document = document.with_app(guarded, app)
             return document
 
         def undone(document: Document) -> Document:
-            return document.with_app(name, self.as_released(name, document.app(name)))
+            return self._refreshed(document, name, *_site_of(document, name))
 
-        if guarded(self._store.document) is self._store.document:
-            yield
-            return
+        self._coming[name] = coming
+        adds_guards = False
         try:
-            await self._store.update(guarded)
-            await self._machines.agree(name)
+            adds_guards = with_guards(self._store.document) is not self._store.document
+            if adds_guards:
+                await self._store.update(with_guards)
+                await self._machines.agree(name)
             yield
         except BaseException:
-            with suppress(OodError):  # the first error is the relevant one
-                await self._store.update(undone)
+            del self._coming[name]
+            if adds_guards:
+                with suppress(OodError):  # the first error is the relevant one
+                    await self._store.update(undone)
             raise
+        del self._coming[name]
+
+    def _with_other_guards(self, document: Document, name: str, app: App) -> App:
+        """Add the guards of the other releases that may answer for a site.
+
+        These are its coming one, and those of its parts, which switch before or after it.
+        """
+        if app.release is None:
+            return app
+        others = [self._coming.get(name)]
+        for part in _of_same_source(document, name):
+            listed = self._releases.listed(part, document.app(part).release)
+            others += [self._coming.get(part), *(record for record in listed if record.current)]
+        for release in filter(None, others):
+            with suppress(InvalidError):
+                app = with_guards_of(name, app, release)
+        return app
+
+    def _refreshed(self, document: Document, *names: str) -> Document:
+        """Give apps the guards of the releases that may answer for them now, and no others."""
+        for name in names:
+            with suppress(InvalidError, NotFoundError):
+                app = self.as_released(document, name, document.app(name))
+                if app != document.app(name):
+                    document = document.with_app(name, app)
+        return document
 
     def _order_made_by(self, name: str, app: App, release: Release | None) -> Order | None:
         """Return the order of an earlier release, if it lacks settings that the app has now."""
@@ -485,11 +513,12 @@ class Deployments:
             return Order(script=release.script)
         return None
 
-    def as_released(self, name: str, app: App) -> App:
+    def as_released(self, document: Document, name: str, app: App) -> App:
         """Return ``app`` with its release's settings, except those that a user has set."""
         if app.release is None:
             return app
-        return on_release(name, app, self.record(name, app.release))[0]
+        app, _ = on_release(name, app, self.record(name, app.release))
+        return self._with_other_guards(document, name, app)
 
     def record(self, name: str, release: str) -> Release:
         """Return the record of a release.
@@ -524,6 +553,19 @@ class Deployments:
 
     def _app(self, name: str) -> App:
         return self._store.document.app(name)
+
+
+def _of_same_source(document: Document, name: str) -> list[str]:
+    """Return the parts of a site that are deployed with it."""
+    source = document.app(name).source
+    parts = document.parts(name) if source is not None else ()
+    return [part for part in parts if document.apps[part].source == source]
+
+
+def _site_of(document: Document, name: str) -> list[str]:
+    """Return the site with which the app ``name`` is deployed, if there is one."""
+    site = document.app(name).part_of or ""
+    return [site] if site in document.apps and name in _of_same_source(document, site) else []
 
 
 def _switched(document: Document, name: str, release: Release | None, order: Order | None) -> App:

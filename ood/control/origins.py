@@ -25,6 +25,8 @@ SHARED = "shared"
 """Paths that releases share; the app's own files are added to them."""
 SCRIPT = "script"
 """The answer that selects the start script; with a source it is detected again in each release."""
+ACCESS_KEYS = frozenset({"basicAuth", "basicAuthPaths", "allow", "deny", "rules"})
+"""The keys whose guards apply as soon as, and as long as, a release may answer."""
 
 
 class Loosening(str):
@@ -105,6 +107,16 @@ def _tightened(app: App, keys: Iterable[str]) -> App:
         else:
             _set(plain, key, kept)
     return msgspec.convert({**plain, "origins": origins}, App)
+
+
+def with_guards_of(name: str, app: App, release: Release) -> App:
+    """Return ``app`` with the passwords and address rules that another release would add.
+
+    :raises InvalidError: they conflict with the settings of the present release.
+    """
+    config = {key: value for key, value in release.config.items() if key in ACCESS_KEYS}
+    guards = msgspec.structs.replace(release, found={}, config=config)
+    return with_coming_guards(name, app, with_release(name, app, guards)[0]) if config else app
 
 
 def with_coming_guards(name: str, app: App, coming: App) -> App:

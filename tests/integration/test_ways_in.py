@@ -343,6 +343,60 @@ class OwnerTests(WaysTestCase):
         self.assertNotIn(b"secret", seen)
         self.assertEqual(401, self.status("shop.localhost", "/admin"))
 
+    def test_page_of_a_part_is_guarded_while_it_is_a_release_ahead_of_its_site(self) -> None:
+        source = self.service.directory / "source"
+        source.mkdir()
+        server = "require('http').createServer((_, r) => r.end('%s')).listen(process.env.PORT)"
+        (source / "server.js").write_text(server % "public")
+        user = ("--user", "root") if os.geteuid() == 0 else ()
+        for name in ("api", "shop"):
+            self.service.ood("init", name, str(source), "--port", str(*free_ports(1)), *user)
+        self.set("api", {"partOf": "shop"})
+        self.set("shop", {"routes./api": "api strip"})
+        self.service.ood("start", "shop")
+        guards = {"basicAuth": {"ann": HASH}, "basicAuthPaths": ["/api/admin"]}
+        (source / "ood.json").write_text(json.dumps(guards))
+        (source / "server.js").write_text(server % "secret")
+
+        def seen_during(command: str) -> set[bytes]:
+            seen = set()
+            with ThreadPoolExecutor() as threads:
+                running = threads.submit(self.service.ood, command, "shop")
+
+                def visited_to_the_end() -> bool:
+                    seen.add(get(self.service.http_port, "shop.localhost", "/api/admin").body)
+                    return running.done()
+
+                wait_until(visited_to_the_end, f"the {command} ends", COMMAND_SECONDS)
+                running.result()
+            return seen
+
+        self.assertNotIn(b"secret", seen_during("update"))
+        self.assertNotIn(b"secret", seen_during("rollback"))
+        self.assertEqual(200, self.status("shop.localhost", "/api/admin"))
+        self.service.ood("update", "api")
+        self.set("shop", {"headers.X-Stage": "test"})
+        self.assertEqual(401, self.status("shop.localhost", "/api/admin"))
+
+    def test_settings_of_a_static_site_are_not_served(self) -> None:
+        source = self.add_project("docs", {"basicAuth": {"ann": HASH}, "basicAuthPaths": ["/x"]})
+        (source / "link.json").symlink_to("ood.json")
+        self.service.ood("update", "docs")
+        self.service.ood("start", "docs")
+        self.assertEqual(200, self.status("docs.localhost"))
+        for path in ("/ood.json", "/%6fod.json", "/link.json"):
+            self.assertEqual(404, self.status("docs.localhost", path), path)
+
+    def test_init_says_that_it_leaves_the_guards_in_a_directory_unread(self) -> None:
+        site = self.service.directory / "site"
+        site.mkdir()
+        (site / "index.html").write_text("secret")
+        (site / "ood.json").write_text(json.dumps({"basicAuth": {"ann": HASH}}))
+        done = self.service.run(
+            "init", "docs", "--static", str(site), "--port", str(*free_ports(1))
+        )
+        self.assertIn("ood.json is not used", done.stderr)
+
     def test_script_is_told_each_time_that_a_site_runs_as_root(self) -> None:
         if os.geteuid() != 0:
             raise SkipTest("this needs root")

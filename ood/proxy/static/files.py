@@ -17,6 +17,7 @@ import stat
 from collections.abc import Callable, Sequence
 
 from ood.common.clock import REAL_TIMES_BEGIN
+from ood.proxy.core.static.paths import SETTINGS
 
 ABSENT = frozenset((errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.ENAMETOOLONG))
 """Errors that mean a missing file; any other is a server error."""
@@ -178,7 +179,7 @@ def _is_hidden(path: bytes) -> bool:
     ``.output`` and pnpm's ``.pnpm``, are usual targets.
     """
     names = path.split(b"/")
-    return b".git" in names or names[-1].startswith(b".")
+    return b".git" in names or names[-1].startswith(b".") or path == SETTINGS
 
 
 def _is_older(variant: File, original: File) -> bool:

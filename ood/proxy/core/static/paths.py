@@ -10,6 +10,8 @@ import msgspec
 
 WELL_KNOWN = b".well-known"
 """The only public name that begins with a dot (RFC 8615)."""
+SETTINGS = b"ood.json"
+"""The site's own settings, which are hidden: they may hold hashes of passwords, and variables."""
 PAGE_SUFFIX = b".html"
 """Suffix that links may omit, as those of many site generators do."""
 SUFFIXES: Mapping[str, bytes] = {"br": b".br", "zstd": b".zst", "gzip": b".gz"}
@@ -122,6 +124,6 @@ def _decoded(raw: bytes) -> bytes | None:
 
 def is_public(names: Sequence[bytes]) -> bool:
     """Whether a path below a site's root is public: nothing in it is hidden."""
-    return not any(
+    return list(names) != [SETTINGS] and not any(
         name.startswith(b".") and (index or name != WELL_KNOWN) for index, name in enumerate(names)
     )
