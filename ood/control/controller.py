@@ -324,12 +324,16 @@ class Controller:
     async def _delete(self, name: str, *, purge: bool) -> None:
         async with self._deployments.locked(name):
             check_no_routes_to(self._store.document, name)
+            try:
+                self._copies.remember(name, self._app(name))
+            except OodError:
+                if not purge:  # else its data goes, too
+                    raise
             if self._app(name).running:
                 await self._stop(name)
             else:
                 await self._apps.find(name).settled()  # an earlier stop may still be under way
             user = self._app(name).user
-            self._copies.remember(name, self._app(name))
             await self._store.update(lambda document: document.without_app(name))
             if purge:
                 await self._purge(name, user)

@@ -117,7 +117,8 @@ class InitialDeployments:
         app = self._store.document.app(name)
         await self._store.update(lambda document: document.without_app(name))
         if earlier.exist and self._sites is not None:
-            self._sites.remember(name, app)  # its release has the data now
+            with suppress(OodError):  # report the first failure
+                self._sites.remember(name, app)  # its release has the data now
         with suppress(OodError):  # report the first failure
             await self._remove(name, app.user or "", earlier)
 
@@ -215,8 +216,8 @@ class InitialDeployments:
 
     async def _with_data(self, name: str, app: App, progress: DeploymentProgress) -> App:
         """Link the app's data into its release, with all that a deleted app of its name wrote."""
-        former = None if self._sites is None else self._sites.former(name)
-        if former is None or former.release is None or not (former.is_program and app.is_program):
+        former = self._former(name, app)
+        if former is None or not (former.is_program and app.is_program):
             await self._data.share(name, app, None, ())
             return app
         former = msgspec.structs.replace(former, user=app.user, group=app.group)
@@ -231,6 +232,19 @@ class InitialDeployments:
         for note in await self._data.gather(name, app, former):
             progress.note(note)
         return app
+
+    def _former(self, name: str, app: App) -> App | None:
+        """Return the settings of a deleted app whose release has the data for ``app``.
+
+        If the last app of that name had no release, an earlier one may have left some.
+        """
+        former = None if self._sites is None else self._sites.former(name)
+        if former is not None and former.release is not None:
+            return former
+        names = (release.name for release in self._releases.listed(name, None))
+        last = next((release for release in names if release != app.release), None)
+        shared = app.shared if former is None else former.shared
+        return None if last is None else msgspec.structs.replace(app, release=last, shared=shared)
 
     def _remains(self, name: str) -> _Remains:
         has_traces = self._sites is not None and self._sites.has_traces(name)

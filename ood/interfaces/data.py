@@ -349,7 +349,10 @@ class ISiteCopies(IOccasions):
         """Return why a failed replacement keeps a site paused."""
 
     def remember(name: str, app: App) -> None:
-        """Record the settings of a site that is deleted while its data stays."""
+        """Record the settings of a site that is deleted while its data stays.
+
+        :raises OodError: the disk is full, so its successor wouldn't find that data.
+        """
 
     def former(name: str) -> App | None:
         """Return the last known settings of a site that was deleted or has moved away."""

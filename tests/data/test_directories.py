@@ -7,6 +7,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
+from msgspec.structs import replace
 from twisted.trial.unittest import SkipTest
 
 from ood.errors import ConflictError, NotFoundError, UnavailableError, UnsafeError
@@ -42,6 +43,15 @@ class DirectoryTests(SiteDataCase):
         self.assertEqual((os.listdir(self.cwd), self.file.read_text()), (["rows.txt"], "saved"))
         self.undo(restored.copy)
         self.assertEqual((self.cwd / "more/file").read_text(), "today")
+
+    def test_backups_inside_the_directory_keep_their_content(self) -> None:
+        place, store = self.cwd / "backups", self.machine.store
+        settings = replace(store.document.settings, backup_to=str(place))
+        store.update(lambda document: replace(document, settings=settings))
+        self.machine.write(place / "snapshot", "of all sites")
+        self.done(self.sites.load("blog", self.saved))
+        self.assertEqual(self.file.read_text(), "saved")
+        self.assertEqual((place / "snapshot").read_text(), "of all sites")
 
     def test_data_directory_is_emptied_if_the_site_had_none(self) -> None:
         """Otherwise its next release would get the newer data instead of the restored one."""

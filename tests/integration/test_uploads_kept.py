@@ -135,3 +135,22 @@ class UploadTests(SynchronousTestCase):
         for files in self.answer()["files"]:
             self.assertLessEqual({"shared.png", "late.png"}, set(files))
         self.assertEqual(self.answer()["key"], key)
+
+    def test_uploads_outlast_a_namesake_without_releases(self) -> None:
+        self.upload("shared.png")
+        self.write_version(2)
+        self.service.ood("update", HOST)
+        self.upload("late.png")
+        self.service.ood("delete", HOST)
+        self.service.ood("init", HOST, "--static", str(self.site))
+        self.service.ood("delete", HOST)
+        self.service.ood("init", HOST, str(self.site))
+        self.service.ood("start", HOST)
+        for files in self.answer()["files"]:
+            self.assertLessEqual({"shared.png", "late.png"}, set(files))
+
+    def test_site_is_not_deleted_unless_its_successor_can_find_the_data(self) -> None:
+        (self.service.home / "copies" / HOST / ".former.json").mkdir(parents=True)
+        self.assertIn("can't record", self.service.run("delete", HOST).stderr)
+        self.upload("still.png")
+        self.service.ood("delete", HOST, "--purge")

@@ -15,6 +15,7 @@ from ood.data.contents.journal import Journals
 from ood.data.core.gaps import is_within
 from ood.errors import ConflictError
 from ood.interfaces import IStore
+from ood.model.backups import is_elsewhere
 from ood.model.copies import Occasion
 from ood.model.written import STAGING
 
@@ -133,6 +134,11 @@ class Claims:
         running_there = (present[app] for app in apps if app in present)
         paths = (os.path.realpath(app.cwd) for app in running_there if app.cwd and not app.release)
         return tuple(inner for inner in paths if inner != real and is_within(inner, real))
+
+    def backup_location(self) -> tuple[str, ...]:
+        """Return the real path of this machine's backups, which keep their content in any site."""
+        place = self._store.document.settings.backup_to or ""
+        return () if is_elsewhere(place) else (os.path.realpath(place),)
 
     @staticmethod
     def create(path: str) -> None:

@@ -227,6 +227,7 @@ class Restoration:
         target.plan, loads = plan, target.loads.loads
         own = [target.directory] if target.directory else []
         spared = tools.claims.spared(target.directory, self._occasion.apps) if own else ()
+        spared += tools.claims.backup_location()
         target.work = Replacement(
             state=PREPARING,
             before=None if before is None else to_plain(before),

@@ -481,9 +481,13 @@ class SiteData(TaskService):
             self._locks[name].release()
 
     def remember(self, name: str, app: App) -> None:
-        with suppress(OSError):  # a site that fills the disk must be deletable
+        try:
             if app.type != PROXY:
                 self._copies.remember(name, app)
+        except OSError as error:
+            reason = f"can't record where the data of {name} stays: {error.strerror}"
+            hint = remedy(error, f"check the owner of {self._copies.directory}")
+            raise UnavailableError(reason, hint, 0) from None
 
     def former(self, name: str) -> App | None:
         return self._copies.former(name)
