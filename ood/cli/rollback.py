@@ -19,7 +19,7 @@ from ood.cli.session import CommandContext
 from ood.cli.text import age, decimal_size, local_time
 from ood.common.clock import wall_time
 from ood.errors import NotFoundError, UnsafeError
-from ood.model.copies import FAILED, UNSTARTED
+from ood.model.copies import FAILED, REPLACED, UNSTARTED
 from ood.model.copies import rollback_command as command_for
 from ood.model.release import OWN_DIRECTORY
 
@@ -133,6 +133,11 @@ def _confirmed(
     )
     for gap in copy["gaps"]:
         output.remark(f"Not in that copy: {gap['text']}")
+    if failed := _failed_before(copies, copy):
+        output.remark(
+            f"The failed update of {_moment(failed)} may have changed that data. For the data "
+            f"from before it: {command_for(app, failed['name'])}"
+        )
     if copy is not copies[0]:
         output.remark(f"There are newer copies, too: ood copies {quote(app)}")
     if not yes and not is_interactive(output):
@@ -142,6 +147,15 @@ def _confirmed(
         return True
     output.remark("Nothing was changed.")
     return False
+
+
+def _failed_before(copies: Sequence[Copy], copy: Copy) -> Copy | None:
+    """Return the copy of the first failed migration that an update's copy directly follows."""
+    if copy["kind"] == REPLACED:
+        return None
+    older = copies[copies.index(copy) + 1 :]
+    series = takewhile(lambda other: other["kind"] in {FAILED, UNSTARTED}, older)
+    return next((other for other in reversed([*series]) if other["kind"] == FAILED), None)
 
 
 def _site_and_parts(app: str, copy: Copy) -> tuple[str, str]:

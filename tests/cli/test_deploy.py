@@ -89,6 +89,18 @@ class DeployTests(CliCase):
         self.assertIn("named 99", self.ood(*typed[:2], "--copy", "99", "--yes").err)
         self.assertEqual(self.ood(*typed, "--json").value["name"], "shop.example")
 
+    def test_rollback_names_the_copy_from_before_failed_attempts(self) -> None:
+        kinds = ("update", "failed", "unstarted", "failed", "update", "failed")
+        self.controller.kept = [
+            KeptCopy(name=str(age), time="2026-01-02T03:04:05Z", release="R1", size=1, kind=kind)
+            for age, kind in enumerate(kinds)
+        ]
+        told = self.ood("rollback", "shop.example", "--copy", "0").err
+        self.assertIn("from before it: ood rollback shop.example --copy 3", told)
+        self.assertNotIn(
+            "may have changed", self.ood("rollback", "shop.example", "--copy", "3").err
+        )
+
     def test_copies_are_listed_with_their_reason(self) -> None:
         self.assertIn("no copies yet", self.ood("copies", "shop.example").out)
         time, apps = "2026-01-02T03:04:05Z", ("shop.example", "api")
