@@ -219,8 +219,8 @@ class DatabaseAdmin:
             raise UnsafeError(f"ood can't keep a copy of the database, because {app} is deleted")
         async with self._unpacker.unpacked(path, login, server.file) as directory:
             if is_deleted:
-                await server.load(login, directory)
-                return Replaced(notes=(DELETED,))
+                remarks = await server.load(login, directory) or ()
+                return Replaced(notes=(*remarks, DELETED))
             async with self._locked(app):
                 return await self._copies.load_dump(app, engine, directory, overwrite=overwrite)
 

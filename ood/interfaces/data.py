@@ -66,10 +66,12 @@ class IDatabaseEngine(Interface):
         :return: what the dump can't contain, as sentences, if anything.
         """
 
-    def load(login: Login, directory: Path) -> Awaitable[None]:
+    def load(login: Login, directory: Path) -> Awaitable[Sequence[str] | None]:
         """Replace the whole content of the database by a dump, which newer servers can read, too.
 
         After a failure the database has its previous content.
+
+        :return: how the result differs from the dump, as sentences, if at all.
         """
 
     def counts(login: Login) -> Awaitable[Mapping[str, int]]:

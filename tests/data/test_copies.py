@@ -166,6 +166,29 @@ class UndoTests(SiteDataCase):
         self.refused(self.sites.load("shop", self.saved), UnavailableError)
         self.assertEqual(self.machine.state(), self.new)
 
+    def test_remarks_on_a_load_in_place_reach_the_user(self) -> None:
+        self.machine.databases.external, load = True, self.engine.load
+
+        async def remarking(login: Login, directory: Path) -> list[str]:
+            await load(login, directory)
+            return ["a view is left out"]
+
+        self.patch(self.engine, "load", remarking)
+        restored = self.done(self.sites.load("shop", self.saved))
+        self.assertIn("shop: a view is left out", restored.notes)
+
+    def test_move_never_continues_with_another_database_of_the_same_local_url(self) -> None:
+        self.machine.databases.external, leaving = True, self.top / "leaving"
+        self.done(self.sites.save("shop", leaving))
+        other = Machine(self.top / "other")
+        self.patch(other.databases, "of", lambda _: ())
+        namesake = other.home / "databases/shop"
+        namesake.write_text("outdated\n")
+        error = self.refused(other.sites.rehearse("shop", leaving), ConflictError)
+        self.assertIn("has tables already", error)
+        namesake.write_text("")
+        self.done(other.sites.rehearse("shop", leaving))
+
     def test_undo_that_keeps_failing_ends_and_is_told(self) -> None:
         self.machine.databases.external = True
         load, attempts = self.engine.load, []

@@ -224,6 +224,15 @@ class LoadTests(MariadbTestCase):
         self.assertIn("max_allowed_packet is 16 MB", error)
         self.assertEqual(await self.sql("SHOW TABLES"), ["orders"])
 
+    async def test_load_into_an_external_database_names_what_it_changes(self):
+        dump = self.directory_with(b"CREATE TABLE notes (body text) COLLATE utf8mb4_0900_ai_ci;")
+        (remark,) = await self.engine.load(replace(self.site, external=True), dump)
+        self.assertIn("utf8mb4_0900_ai_ci", remark)
+
+    async def test_database_with_only_versioned_tables_is_not_taken_for_empty(self):
+        await self.sql("CREATE TABLE orders WITH SYSTEM VERSIONING AS SELECT 1 AS id")
+        self.assertEqual(await self.engine.counts(self.site), {"orders": 1})
+
     async def test_client_runs_no_command_even_if_it_reads_quotes_differently(self):
         """The mode comes from an expression that only the server can evaluate."""
         outside = self.directory_with()

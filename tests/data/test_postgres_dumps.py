@@ -136,6 +136,11 @@ class ExternalTests(PostgresCase):
             content = await self.sql("TABLE orders; SELECT encode(lo_get(7), 'escape')")
             self.assertEqual(content, "1\npicture")
 
+    async def test_load_names_what_it_leaves_out(self) -> None:
+        dump = self.directory(NOTES + b"CREATE POLICY hidden ON notes TO stranger USING (false);")
+        (remark,) = await self.engine.load(replace(self.shop, external=True), dump)
+        self.assertIn("stranger", remark)
+
     async def test_load_replaces_all_but_the_administrators_extensions(self) -> None:
         external = replace(self.shop, external=True)
         await self.superuser.run("CREATE EXTENSION pgstattuple SCHEMA public;", "shop")

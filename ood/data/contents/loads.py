@@ -10,6 +10,7 @@ from shlex import quote
 from ood.data.clients import NotLoadableError
 from ood.data.contents.checking import scratch_database
 from ood.data.contents.saved import SavedDatabase
+from ood.data.core.gaps import LOCAL_HOSTS
 from ood.data.logins import is_same
 from ood.errors import ConflictError, MissingPackagesError, NotFoundError, OodError
 from ood.interfaces.data import IDatabases, IStagingEngine
@@ -104,9 +105,27 @@ class Loads:
             )
             return False
         if has_content:  # it may be newer than the dump, and others may use it
-            self.notes.append(f"{_described(login)} still exists, and keeps its present content")
+            self.notes.append(f"{_described(login)} keeps its present content, not the saved one")
         self.loads.append(Load(login.engine, None if has_content else dump, login, is_new=True))
         return True
+
+    def refuse_namesakes(self) -> None:
+        """Keep a site that moves here from going on with another database of the same URL.
+
+        :raises ConflictError: a URL leads to this machine, to content that wouldn't be replaced.
+        """
+        for load in self.loads:
+            login = load.login
+            if login is None or load.dump is not None or not takes_dumps(login):
+                continue
+            if login.host.lower() in LOCAL_HOSTS:
+                command = f"ood database remove {quote(self.name)} {quote(login.engine)}"
+                raise ConflictError(
+                    f"on that machine, {_described(login)} has tables already, so {self.name} "
+                    "would go on with those instead of its own",
+                    "if they are outdated, as after a failed move, drop them there; if both "
+                    f"machines reach the same database at that address, forget it here: {command}",
+                )
 
     def _staging(self, login: Login) -> IStagingEngine | None:
         """Return the engine of a database if it can load beside it."""
@@ -196,7 +215,7 @@ class Loads:
     async def overwrite(self, login: Login, dump: Path) -> bool:
         """Load a dump in place; return False if the server never takes one."""
         try:
-            await self.databases.engine(login.engine).load(login, dump)
+            self.notes += await self.databases.engine(login.engine).load(login, dump) or ()
         except NotLoadableError as error:
             self.notes.append(f"{_described(login)} keeps its present content: {error.message}")
             return False

@@ -246,6 +246,7 @@ class SiteData(TaskService):
             await Restoration(self._tools, [target], self.occasion(""), overwrite=False).survey()
         except UnsafeError as error:
             raise ConflictError(error.message, "a move never does that") from None
+        target.loads.refuse_namesakes()
         await self._check(saved)
         if self._planner.builds(saved):
             await self._planner.plan(name, saved, target.directory, [])

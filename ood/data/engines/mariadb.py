@@ -187,7 +187,7 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
 
     async def counts(self, login: Login) -> Mapping[str, int]:
         session = await self._reader(login)
-        tables = (await session.catalog()).names("BASE TABLE")
+        tables = (await session.catalog()).names("BASE TABLE", "SYSTEM VERSIONED")
         rows = await session.query(sql.counts(tables), COUNT_SECONDS)
         return dict(zip(tables, map(int, rows), strict=True))
 
@@ -228,24 +228,27 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
     async def compare(self, login: Login, directory: Path) -> None:
         await (await self._reader(login)).compare(directory)
 
-    async def load(self, login: Login, directory: Path) -> None:
+    async def load(self, login: Login, directory: Path) -> Sequence[str]:
         """Replace the whole content of the database by a dump.
 
         An external database is emptied first, and stays incomplete if the dump fails.
         """
         async with self._lock(login):
-            await self._load(login, directory, keep_old=False)
+            remarks, _ = await self._load(login, directory, keep_old=False)
             self._give_up(login)
+        return remarks
 
-    async def _load(self, login: Login, directory: Path, *, keep_old: bool) -> str:
+    async def _load(
+        self, login: Login, directory: Path, *, keep_old: bool
+    ) -> tuple[Sequence[str], str]:
+        """Return remarks, and where the previous tables are kept."""
         if not self.can_stage(login):
-            await self._load_in_place(login, directory)
-            return ""
+            return await self._load_in_place(login, directory), ""
         staging = await self._staging(login)
-        await staging.stage(directory)
-        return await to_the_end(staging.switch(_events(login), keep_old=keep_old))
+        remarks = await staging.stage(directory)
+        return remarks, await to_the_end(staging.switch(_events(login), keep_old=keep_old))
 
-    async def _load_in_place(self, login: Login, directory: Path) -> None:
+    async def _load_in_place(self, login: Login, directory: Path) -> Sequence[str]:
         session, details = Session(self._clients, login), Details.read(directory)
         charset = details.charset
         with open_dump(directory / self.file) as dump:
@@ -261,7 +264,8 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
                 "SET foreign_key_checks = 0",
                 *catalog.removals(login.database, *objects.PROGRAMS, *objects.STORED),
             ]
-            await to_the_end(dumps.work_on(self._clients, dump, replace(job, first=first)))
+            done = await to_the_end(dumps.work_on(self._clients, dump, replace(job, first=first)))
+        return [*details.remarks(), *done.remarks]
 
     # -- IStagingEngine
 
@@ -309,7 +313,7 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
                 try:
                     with tempfile.TemporaryDirectory(prefix="ood-load") as directory:
                         Path(directory, self.file).symlink_to(self._left_behind(login).absolute())
-                        kept = await self._load(login, Path(directory), keep_old=True)
+                        _, kept = await self._load(login, Path(directory), keep_old=True)
                 except OodError as error:
                     if attempt < RECOVERY_ATTEMPTS:
                         await deferLater(self._clock, RECOVERY_SECONDS)

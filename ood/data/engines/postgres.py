@@ -210,7 +210,7 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         layout = _layout_query(login, superuser)
         return replace(client, user=user.pw_name if user else "", gaps=gaps, layout=layout)
 
-    async def load(self, login: Login, directory: Path) -> None:
+    async def load(self, login: Login, directory: Path) -> Sequence[str]:
         if self.can_stage(login):
             remarks = await self.stage(login, directory)
             async with undoing(lambda: self.unstage(login)):
@@ -218,8 +218,7 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
         else:
             dump = Dump(self._clients, login, directory)
             remarks = await dump.load(await dump.summary(), login)
-        for remark in remarks:
-            self.log.warn("{login}: {remark}", login=login, remark=remark)
+        return remarks
 
     def can_stage(self, login: Login) -> bool:
         return not login.external
