@@ -127,7 +127,7 @@ class Configuration:
             before = msgspec.structs.replace(before, port=self.free_port(document))
         app = with_user_changes(changed_app(name, before, changes), changes)
         if app.origins:  # keys that are reset get the release's values
-            app = self._deployments.as_released(document, name, app)
+            app = self._deployments.guards.as_released(document, name, app)
         if OWNER_KEYS & set(changes):
             check_user(app)
         if FILE_KEYS & set(changes):

@@ -22,11 +22,12 @@ from ood.common.background import deferred
 from ood.control.checks import check_has_workers, check_no_routes_to, check_scalable
 from ood.control.configuration import NEEDS_FILES, Configuration
 from ood.control.datacopies import DataCopies
-from ood.control.deployments import DeploymentProgress, Deployments
+from ood.control.deployments import Deployments
 from ood.control.firstrelease import InitialDeployments
 from ood.control.machines import Machines, RemoteRequest, keeps_node
 from ood.control.nodejs_versions import NodejsVersions
 from ood.control.parts import Parts, changed
+from ood.control.progress import DeploymentProgress
 from ood.control.pushes import push_hook
 from ood.control.statuses import AppStatuses
 from ood.errors import ConflictError, OodError

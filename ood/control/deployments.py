@@ -9,33 +9,31 @@ from __future__ import annotations
 import os
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
-from shlex import quote
 
 import msgspec
-from twisted.internet.interfaces import IReactorTime
 
 from ood.common import userfiles
 from ood.common.background import to_the_end
 from ood.control.checks import check_files, check_has_files, check_index
 from ood.control.datacopies import DataCopies, UpdateCopy
+from ood.control.earlier import earlier_release, release_hint
 from ood.control.machines import Machines
 from ood.control.origins import (
     notes,
     on_release,
     remembered,
-    with_guards_of,
     with_written,
     without_release,
 )
 from ood.control.parts import Parts, changed
+from ood.control.progress import DeploymentProgress, of_part
+from ood.control.releaseguards import ReleaseGuards, of_same_source
 from ood.errors import (
     ConflictError,
     InvalidError,
-    NoReleaseError,
     NotFoundError,
     OodError,
     WorkerError,
-    without_logins,
 )
 from ood.events import Event
 from ood.model.conflicts import check_change
@@ -51,48 +49,9 @@ from ood.model.release import (
     OnStep,
     Order,
     Release,
-    Step,
 )
 from ood.model.schema import changed_app
 from ood.model.written import Written
-
-
-def _of_part(name: str, report: OnStep) -> OnStep:
-    """Return a function that reports steps as those of a site's part."""
-
-    def prefixed(step: Step) -> None:
-        note = f"{name}: {step.note}" if step.note else ""
-        report(msgspec.structs.replace(step, step=f"{name}: {step.step}", note=note))
-
-    return prefixed
-
-
-class DeploymentProgress:
-    """Reports the progress of a deployment, with the time since it began."""
-
-    def __init__(self, report: OnStep, clock: IReactorTime) -> None:
-        self._report = report
-        self._clock = clock
-        self._began = clock.seconds()
-        self._step = ""
-
-    def of_part(self, name: str) -> DeploymentProgress:
-        """Return a progress reporter for another app, whose steps appear here under its name."""
-        return DeploymentProgress(_of_part(name, self._report), self._clock)
-
-    def step(self, step: str, line: str = "") -> None:
-        """Report the current step, or a line of a command's output."""
-        self._step = step
-        self._send(line=line)
-
-    def note(self, text: str) -> None:
-        """Report something that was detected or done."""
-        self._send(note=text)
-
-    def _send(self, **what: str) -> None:
-        elapsed_ms = round((self._clock.seconds() - self._began) * 1000)
-        shown = {key: without_logins(text) for key, text in what.items()}
-        self._report(Step(step=without_logins(self._step), elapsed_ms=elapsed_ms, **shown))
 
 
 class Deployments:
@@ -105,7 +64,7 @@ class Deployments:
         self._machines = machines
         self._copies = copies
         self._busy: set[str] = set()
-        self._coming: dict[str, Release] = {}
+        self.guards = ReleaseGuards(parts, machines, self.record)
 
     @property
     def busy(self) -> bool:
@@ -118,14 +77,14 @@ class Deployments:
         """Deploy a site's parts and then the site; roll the parts back on failure."""
         before: dict[str, str | None] = {}
         part_order = Order(source=order.source, ref=order.ref, if_new=order.if_new)
-        parts = _of_same_source(self._store.document, name)
+        parts = of_same_source(self._store.document, name)
         apps = (name, *parts) if any(self._app(app).is_program for app in (name, *parts)) else ()
         copy = UpdateCopy(self._copies, apps, DeploymentProgress(report, self._clock).note)
         async with self.locked(name, *parts):
             try:
                 for part in parts:
                     before[part] = self._app(part).release
-                    await self._deploy(part, part_order, _of_part(part, report), copy)
+                    await self._deploy(part, part_order, of_part(part, report), copy)
                 await self._deploy(name, order, report, copy)
             except BaseException:
                 await to_the_end(self._after_failure(before, copy))
@@ -147,7 +106,7 @@ class Deployments:
 
     async def rollback(self, name: str, release: str | None) -> list[str]:
         """Roll a site back to an earlier release, and its parts to match; return remarks."""
-        parts = _of_same_source(self._store.document, name)
+        parts = of_same_source(self._store.document, name)
         async with self.locked(name, *parts):
             notes = await self._rollback(name, release)
             now = next((one.time for one in self.listed(name) if one.current), "")
@@ -217,7 +176,8 @@ class Deployments:
         """Activate an earlier release; return remarks."""
         check_has_files(name, self._app(name))
         await self._copies.resumed(name)
-        wanted = self._earlier(name, release)
+        names = [record.name for record in self.listed(name)]
+        wanted = earlier_release(name, self._app(name), names, release)
         with self._publishing(name, "rollback", "roll-back"):
             return await to_the_end(self._activate_earlier(name, wanted), final=True)
 
@@ -427,11 +387,9 @@ class Deployments:
 
         def recorded(document: Document) -> Document:
             switched = msgspec.structs.replace(change(document), node_choice=node)
-            switched = self._with_other_guards(document, name, switched)
-            document = document.with_app(name, switched)
-            return self._refreshed(document, *_site_of(document, name))
+            return self.guards.with_switched(document, name, switched)
 
-        async with self._guarded_ahead(name, release):
+        async with self.guards.ahead(name, release):
             if app.running:
                 candidate = msgspec.structs.replace(change(self._store.document), node_choice=node)
                 await self._machines.restart(name, candidate)
@@ -444,65 +402,6 @@ class Deployments:
                 raise
         await self._machines.agree(name)
 
-    @asynccontextmanager
-    async def _guarded_ahead(self, name: str, coming: Release | None) -> AsyncIterator[None]:
-        """Apply a release's guards before its workers answer; undo that if the block fails."""
-        app = self._app(name)
-        if coming is None or not (app.running and app.has_workers):
-            yield
-            return
-
-        def with_guards(document: Document) -> Document:
-            for guarded in (name, *_site_of(document, name)):
-                app = self._with_other_guards(document, guarded, document.app(guarded))
-                if app is not document.app(guarded):
-                    document = document.with_app(guarded, app)
-            return document
-
-        def undone(document: Document) -> Document:
-            return self._refreshed(document, name, *_site_of(document, name))
-
-        self._coming[name] = coming
-        adds_guards = False
-        try:
-            adds_guards = with_guards(self._store.document) is not self._store.document
-            if adds_guards:
-                await self._store.update(with_guards)
-                await self._machines.agree(name)
-            yield
-        except BaseException:
-            del self._coming[name]
-            if adds_guards:
-                with suppress(OodError):  # the first error is the relevant one
-                    await self._store.update(undone)
-            raise
-        del self._coming[name]
-
-    def _with_other_guards(self, document: Document, name: str, app: App) -> App:
-        """Add the guards of the other releases that may answer for a site.
-
-        These are its coming one, and those of its parts, which switch before or after it.
-        """
-        if app.release is None:
-            return app
-        others = [self._coming.get(name)]
-        for part in _of_same_source(document, name):
-            listed = self._releases.listed(part, document.app(part).release)
-            others += [self._coming.get(part), *(record for record in listed if record.current)]
-        for release in filter(None, others):
-            with suppress(InvalidError):
-                app = with_guards_of(name, app, release)
-        return app
-
-    def _refreshed(self, document: Document, *names: str) -> Document:
-        """Give apps the guards of the releases that may answer for them now, and no others."""
-        for name in names:
-            with suppress(InvalidError, NotFoundError):
-                app = self.as_released(document, name, document.app(name))
-                if app != document.app(name):
-                    document = document.with_app(name, app)
-        return document
-
     def _order_made_by(self, name: str, app: App, release: Release | None) -> Order | None:
         """Return the order of an earlier release, if it lacks settings that the app has now."""
         if release is None or app.source is not None:
@@ -513,13 +412,6 @@ class Deployments:
             return Order(script=release.script)
         return None
 
-    def as_released(self, document: Document, name: str, app: App) -> App:
-        """Return ``app`` with its release's settings, except those that a user has set."""
-        if app.release is None:
-            return app
-        app, _ = on_release(name, app, self.record(name, app.release))
-        return self._with_other_guards(document, name, app)
-
     def record(self, name: str, release: str) -> Release:
         """Return the record of a release.
 
@@ -528,44 +420,11 @@ class Deployments:
         listed = self._releases.listed(name, None)
         found = next((one for one in listed if one.name == release), None)
         if found is None:
-            raise NotFoundError(f"{name} has no release {release}", _release_hint(name, []))
+            raise NotFoundError(f"{name} has no release {release}", release_hint(name, []))
         return found
-
-    def _earlier(self, name: str, wanted: str | None) -> str | None:
-        """Return the release for a rollback.
-
-        :raises OodError: there is none, or it is already active.
-        """
-        current, listed = self._app(name).release, self.listed(name)
-        names = [release.name for release in listed]
-        if wanted is None:
-            return _before(name, current, names, has_directory=bool(self._app(name).cwd))
-        target = None if wanted == OWN_DIRECTORY else wanted
-        if target is None and not self._app(name).cwd:
-            raise NotFoundError(
-                f"{name} has only releases, and no directory of its own", _release_hint(name, names)
-            )
-        if target is not None and target not in names:
-            raise NotFoundError(f"{name} has no release {wanted}", _release_hint(name, names))
-        if target == current:
-            raise ConflictError(f"{name} already runs {wanted}", _release_hint(name, names))
-        return target
 
     def _app(self, name: str) -> App:
         return self._store.document.app(name)
-
-
-def _of_same_source(document: Document, name: str) -> list[str]:
-    """Return the parts of a site that are deployed with it."""
-    source = document.app(name).source
-    parts = document.parts(name) if source is not None else ()
-    return [part for part in parts if document.apps[part].source == source]
-
-
-def _site_of(document: Document, name: str) -> list[str]:
-    """Return the site with which the app ``name`` is deployed, if there is one."""
-    site = document.app(name).part_of or ""
-    return [site] if site in document.apps and name in _of_same_source(document, site) else []
 
 
 def _switched(document: Document, name: str, release: Release | None, order: Order | None) -> App:
@@ -576,28 +435,3 @@ def _switched(document: Document, name: str, release: Release | None, order: Ord
     app, _ = on_release(name, document.app(name), release, order)
     check_change(document, document.with_app(name, app), root=os.geteuid() == 0)
     return app
-
-
-def _before(name: str, current: str | None, names: list[str], *, has_directory: bool) -> str:
-    """Return the newest release that is older than ``current``.
-
-    :param has_directory: whether the app can run without a release.
-    """
-    if current is None:
-        raise NoReleaseError(
-            f"{name} runs in its own directory, without a release", _release_hint(name, names)
-        )
-    found = next((one for one in names if one < current), None)
-    if found is None:
-        own_directory = ""
-        if has_directory:
-            own_directory = f"; for the app's own directory: ood rollback {quote(name)} cwd"
-        hint = f"{_release_hint(name, names)}{own_directory}"
-        raise NoReleaseError(f"{name} has no release before {current}", hint)
-    return found
-
-
-def _release_hint(name: str, names: list[str]) -> str:
-    if not names:
-        return f"create one with: ood deploy {quote(name)}"
-    return f"releases: {', '.join(names)}; to choose one: ood rollback {quote(name)} RELEASE"

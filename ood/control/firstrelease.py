@@ -19,10 +19,11 @@ from ood.control.checks import (
     single_machine_reason,
 )
 from ood.control.configuration import Configuration
-from ood.control.deployments import DeploymentProgress, Deployments
+from ood.control.deployments import Deployments
 from ood.control.machines import Machines
 from ood.control.origins import notes, on_release, remembered, with_written
 from ood.control.parts import Parts
+from ood.control.progress import DeploymentProgress
 from ood.control.users import NEW
 from ood.deploy.releases.ownapi import API, ApiAddress
 from ood.detect.core.planning import DIRECTORY

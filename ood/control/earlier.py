@@ -1,0 +1,61 @@
+"""Chooses the release for a rollback."""
+
+from __future__ import annotations
+
+from shlex import quote
+
+from ood.errors import (
+    ConflictError,
+    NoReleaseError,
+    NotFoundError,
+)
+from ood.model.document import App
+from ood.model.release import (
+    OWN_DIRECTORY,
+)
+
+
+def earlier_release(name: str, app: App, names: list[str], wanted: str | None) -> str | None:
+    """Return the release for a rollback.
+
+    :param names: the app's releases, newest first.
+    :raises OodError: there is none, or it is already active.
+    """
+    current = app.release
+    if wanted is None:
+        return _before(name, current, names, has_directory=bool(app.cwd))
+    target = None if wanted == OWN_DIRECTORY else wanted
+    if target is None and not app.cwd:
+        raise NotFoundError(
+            f"{name} has only releases, and no directory of its own", release_hint(name, names)
+        )
+    if target is not None and target not in names:
+        raise NotFoundError(f"{name} has no release {wanted}", release_hint(name, names))
+    if target == current:
+        raise ConflictError(f"{name} already runs {wanted}", release_hint(name, names))
+    return target
+
+
+def _before(name: str, current: str | None, names: list[str], *, has_directory: bool) -> str:
+    """Return the newest release that is older than ``current``.
+
+    :param has_directory: whether the app can run without a release.
+    """
+    if current is None:
+        raise NoReleaseError(
+            f"{name} runs in its own directory, without a release", release_hint(name, names)
+        )
+    found = next((one for one in names if one < current), None)
+    if found is None:
+        own_directory = ""
+        if has_directory:
+            own_directory = f"; for the app's own directory: ood rollback {quote(name)} cwd"
+        hint = f"{release_hint(name, names)}{own_directory}"
+        raise NoReleaseError(f"{name} has no release before {current}", hint)
+    return found
+
+
+def release_hint(name: str, names: list[str]) -> str:
+    if not names:
+        return f"create one with: ood deploy {quote(name)}"
+    return f"releases: {', '.join(names)}; to choose one: ood rollback {quote(name)} RELEASE"

@@ -1,0 +1,52 @@
+"""Reports the steps of a deployment."""
+
+from __future__ import annotations
+
+import msgspec
+from twisted.internet.interfaces import IReactorTime
+
+from ood.errors import (
+    without_logins,
+)
+from ood.model.release import (
+    OnStep,
+    Step,
+)
+
+
+def of_part(name: str, report: OnStep) -> OnStep:
+    """Return a function that reports steps as those of a site's part."""
+
+    def prefixed(step: Step) -> None:
+        note = f"{name}: {step.note}" if step.note else ""
+        report(msgspec.structs.replace(step, step=f"{name}: {step.step}", note=note))
+
+    return prefixed
+
+
+class DeploymentProgress:
+    """Reports the progress of a deployment, with the time since it began."""
+
+    def __init__(self, report: OnStep, clock: IReactorTime) -> None:
+        self._report = report
+        self._clock = clock
+        self._began = clock.seconds()
+        self._step = ""
+
+    def of_part(self, name: str) -> DeploymentProgress:
+        """Return a progress reporter for another app, whose steps appear here under its name."""
+        return DeploymentProgress(of_part(name, self._report), self._clock)
+
+    def step(self, step: str, line: str = "") -> None:
+        """Report the current step, or a line of a command's output."""
+        self._step = step
+        self._send(line=line)
+
+    def note(self, text: str) -> None:
+        """Report something that was detected or done."""
+        self._send(note=text)
+
+    def _send(self, **what: str) -> None:
+        elapsed_ms = round((self._clock.seconds() - self._began) * 1000)
+        shown = {key: without_logins(text) for key, text in what.items()}
+        self._report(Step(step=without_logins(self._step), elapsed_ms=elapsed_ms, **shown))
