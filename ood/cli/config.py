@@ -24,13 +24,11 @@ from ood.cli.text import format_value, restart_line
 from ood.common.atomic import replace_file
 from ood.common.userfiles import as_user_of
 from ood.errors import NotFoundError, StoreError, UnavailableError
+from ood.model.guardwarnings import RULE_GUARDS, guard_warnings
 from ood.model.units import missing_unit_warning, with_unit
 
 KEY_IS_VALUE = re.compile(r"[A-Za-z]+(?:\.[\w-]+)?=")
 """Matches the start of ``KEY=VALUE``; a redirect's path may also contain an equals sign."""
-
-RULE_GUARDS = ("allow", "deny", "basicAuth", "rateLimit")
-"""The keys of a path's rule that refuse clients."""
 
 BACKUP_SUFFIX = "~"
 """Suffix for the backup of a file that ``--export`` overwrites."""
@@ -250,6 +248,11 @@ async def set_config(
         session.output.sentence(f"Set: {', '.join(secret)}.")
     _warn_of_missing_units(session.output, changes)
     _warn_of_lost_guards(session.output, rules, values.get("rules", {}))
+    if app and any(
+        key.partition(".")[0] in {"rules", "basicAuthPaths", "allow"} for key in changes
+    ):
+        for warning in guard_warnings(values):
+            session.output.remark(warning)
     if app:
         status = await session.client.ask("GET", app_path(app))
         if changes.keys() & {"port", "cwd"}:

@@ -15,6 +15,7 @@ import msgspec
 
 from ood.errors import Fault, InvalidError
 from ood.model.document import BY_HAND, FOUND, App, Document, to_plain
+from ood.model.guardwarnings import guard_warnings
 from ood.model.logins import DATABASE
 from ood.model.release import Order, Release
 from ood.model.schema import APP_KEYS, check_app, parse_value
@@ -279,6 +280,7 @@ def notes(name: str, release: Release, overruled: tuple[str, ...]) -> Iterator[s
     yield from release.notes
     if release.config:
         yield f"settings from {release.config_file}: {', '.join(release.config)}"
+        yield from guard_warnings(release.config)
     for key in overruled:
         where = release.config_file if key.partition(".")[0] in release.config else "the release"
         if isinstance(key, Loosening):

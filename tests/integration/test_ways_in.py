@@ -242,6 +242,22 @@ class RuleTests(WaysTestCase):
         self.assertEqual("", self.service.run(*change, "allow=10.0.0.0/8 rateLimit=5").stderr)
         self.assertIn("no longer has allow:", self.service.run(*change, "rateLimit=9").stderr)
 
+    def test_guard_that_protects_less_than_it_seems_causes_a_warning(self) -> None:
+        place = ("--static", str(self.service.directory), "--port", str(*free_ports(1)))
+        self.service.ood("init", "files", *place)
+        self.set("files", {"basicAuth.ann": HASH, "allow": "192.0.2.0/24"})
+
+        def warned(key: str, value: str) -> list[str]:
+            done = self.service.run("config", "-a", "files", "-s", key, value)
+            self.assertEqual(0, done.returncode, done.stderr)
+            return [text.split()[0] for text in done.stderr.split("Warning:")[1:]]
+
+        patterns = ["/*.pdf", "/a/*/b", "/users/:id"]
+        self.assertEqual(patterns, warned("basicAuthPaths", ",".join(patterns)))
+        self.assertEqual([], warned("basicAuthPaths", "/admin/*,/wiki/Special:Users"))
+        self.assertEqual(["/x"], warned("rules./x", "deny=192.0.2.1"))
+        self.assertEqual([], warned("rules./x", "allow=192.0.2.0/24 deny=192.0.2.1"))
+
 
 class WorkerPortTests(WaysTestCase):
     def test_port_of_node_without_the_guard_is_closed(self) -> None:
@@ -296,6 +312,13 @@ class OwnerTests(WaysTestCase):
             self.assertEqual(1, done.returncode, settings)
             self.assertIn(problem, " ".join(done.stderr.split()))
             self.assertEqual(401, self.status("shop.example"))
+
+    def test_pattern_in_a_guard_of_the_project_causes_a_warning(self) -> None:
+        source = self.add_project("stage", {})
+        rules = {"/admin/**": {"allow": ["192.0.2.0/24"]}, "/*.js": "headers.X-Kind=script"}
+        (source / "ood.json").write_text(json.dumps({"rules": rules}))
+        done = self.service.run("update", "stage")
+        self.assertEqual(1, " ".join((done.stdout + done.stderr).split()).count("not a pattern"))
 
     def test_user_of_the_project_is_not_said_to_be_removed(self) -> None:
         self.add_project("stage", {"basicAuth": {"ann": HASH}})
