@@ -32,7 +32,7 @@ class Project(NamedTuple):
 
     :ivar seconds: measured duration on an idle two-core machine.
     :ivar pages: expected text by path.
-    :ivar version: pin for an npm app whose latest version can't be installed.
+    :ivar version: pin for an npm app, so that each day tests the same one.
     """
 
     seconds: int
@@ -66,14 +66,14 @@ PROJECTS: Mapping[str, Project] = {
     "next-standalone": Project(30, {"/": "Hello, Next.js"}),
     "react-router": Project(20, {"/": "Hello, React Router"}),
     "tsc": Project(10, {"/": "Hello from TypeScript"}),
-    "json-server": Project(10, {"/posts": "Hello"}),
+    "json-server": Project(10, {"/posts": "Hello"}, "@0.17.4"),
     "tsx": Project(10, {"/": "Hello from TypeScript"}),
     "astro": Project(30, {"/": "Hello, Astro"}),
     "nuxt": Project(60, {"/": "Hello, Nuxt"}),
-    "verdaccio": Project(20, {"/": "Verdaccio"}),
-    "tiddlywiki": Project(20, {"/": "TiddlyWiki"}),
-    "http-server": Project(10, {"/": "Index of"}),
-    "node-red": Project(30, {"/": "Node-RED"}),
+    "verdaccio": Project(20, {"/": "Verdaccio"}, "@6.10.4"),
+    "tiddlywiki": Project(20, {"/": "TiddlyWiki"}, "@5.4.1"),
+    "http-server": Project(10, {"/": "Index of"}, "@14.1.1"),
+    "node-red": Project(30, {"/": "Node-RED"}, "@5.0.7"),
     "next": Project(30, {"/": "Hello, Next.js"}),
     "sveltekit": Project(20, {"/": "Hello, SvelteKit"}),
     "nest": Project(30, {"/": "Hello World"}),
