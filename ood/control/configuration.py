@@ -20,6 +20,7 @@ from ood.errors import ConflictError, OodError
 from ood.model.apptypes import PROXY
 from ood.model.conflicts import check_change, check_listeners
 from ood.model.document import App, Document, free_port, to_plain
+from ood.model.guardwarnings import check_new_guards
 from ood.model.schema import (
     APP_KEYS,
     AT_START,
@@ -67,7 +68,9 @@ class Configuration:
             return {**self.show(name), "changed": False}
 
         def planned(document: Document) -> App:
-            return normalize_new(check_app(name, {"port": self.free_port(document), **values}))
+            app = check_app(name, {"port": self.free_port(document), **values})
+            check_new_guards({}, to_plain(app))
+            return normalize_new(app)
 
         user = await choose_user(self._parts.data, name, planned(self._store.document))
 
@@ -126,6 +129,7 @@ class Configuration:
         if not before.port and changes.get("type", before.type) != before.type:
             before = msgspec.structs.replace(before, port=self.free_port(document))
         app = with_user_changes(changed_app(name, before, changes), changes)
+        check_new_guards(to_plain(before), to_plain(app))
         if app.origins:  # keys that are reset get the release's values
             app = self._deployments.guards.as_released(document, name, app)
         if OWNER_KEYS & set(changes):

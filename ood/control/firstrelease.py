@@ -36,7 +36,8 @@ from ood.errors import (
     SiteWithApi,
 )
 from ood.model.apptypes import PROXY
-from ood.model.document import App, Document
+from ood.model.document import App, Document, to_plain
+from ood.model.guardwarnings import check_new_guards
 from ood.model.logins import DATABASE
 from ood.model.release import Order, Release
 from ood.model.schema import check_app, check_settable
@@ -167,6 +168,7 @@ class InitialDeployments:
         origin = {"source": order.source, **({} if order.ref is None else {"ref": order.ref})}
         port = self._configuration.free_port(self._store.document)
         app = check_app(name, {"port": port, **origin, **values})
+        check_new_guards({}, to_plain(app))
         check_user(app)
         if app.type == PROXY:
             problem = "is proxy, which has no source: its servers run elsewhere"

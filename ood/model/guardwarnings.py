@@ -1,6 +1,6 @@
 """Finds guards that are valid, but protect less than they seem to.
 
-They aren't refused, because a path may contain any character, and sites run with such settings.
+Sites run with such settings, so only an administrator's new patterns are refused.
 """
 
 from __future__ import annotations
@@ -9,23 +9,46 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from ood.errors import Fault, InvalidError
+
 RULE_GUARDS = ("allow", "deny", "basicAuth", "rateLimit")
 """The keys of a path's rule that refuse clients."""
 
 _PATTERN = re.compile(r"\*|/(?::|\[|\{)|\$$|,/")
 """What other servers take for a wildcard, a placeholder, an anchor or a list."""
+_NO_PATTERN = "{} is not a pattern: only a path with exactly that name is guarded"
+_PATHS = "a file or directory such as /admin, which covers all below it"
+
+
+def check_new_guards(before: Mapping[str, Any], after: Mapping[str, Any]) -> None:
+    """Check a change of an app's settings, as they are stored.
+
+    :raises InvalidError: it adds a guard for a pattern.
+    """
+    known = _patterns(before)
+    faults = [
+        Fault(key, _NO_PATTERN.format(path), _PATHS)
+        for path, key in _patterns(after).items()
+        if path not in known
+    ]
+    if faults:
+        raise InvalidError(faults)
+
+
+def _patterns(config: Mapping[str, Any]) -> dict[str, str]:
+    """Return the guarded paths that look like patterns, each with its key."""
+    keys = dict.fromkeys(config.get("basicAuthPaths") or (), "basicAuthPaths")
+    for path, rule in (config.get("rules") or {}).items():
+        if any(map(rule.get, RULE_GUARDS)):
+            keys[path] = f"rules.{path}"
+    return {path: key for path, key in keys.items() if _PATTERN.search(path)}
 
 
 def guard_warnings(config: Mapping[str, Any]) -> Iterator[str]:
     """Yield a warning for each misleading guard in an app's settings, as they are stored."""
+    for path in _patterns(config):
+        yield f"Warning: {_NO_PATTERN.format(path)}. Name {_PATHS}."
     rules: Mapping[str, Any] = config.get("rules") or {}
-    guarded = [path for path, rule in rules.items() if any(map(rule.get, RULE_GUARDS))]
-    for path in dict.fromkeys((*(config.get("basicAuthPaths") or ()), *guarded)):
-        if _PATTERN.search(path):
-            yield (
-                f"Warning: {path} is not a pattern, and guards only a path with exactly that name. "
-                "Name each file or directory, such as /admin, which covers all below it."
-            )
     for path, rule in rules.items():
         if rule.get("deny") and "allow" not in rule and _enclosing(config, path).get("allow"):
             yield (
