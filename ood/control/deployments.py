@@ -101,7 +101,7 @@ class Deployments:
             if new != release:
                 with suppress(OodError):  # report the first failure
                     await self._rollback(part, release)
-                    if new is not None:
+                    if new is not None and new not in self._data.ungathered(part):
                         await self._releases.remove(part, new)
 
     async def rollback(self, name: str, release: str | None) -> list[str]:
@@ -279,7 +279,7 @@ class Deployments:
             raise
         progress.step(REMOVING)
         with suppress(OodError):
-            await self._releases.prune(name, release)
+            await self._releases.prune(name, release, self._data.ungathered(name))
         await self._gather(name, None, progress.note)  # tells what was saved from those releases
 
     @asynccontextmanager

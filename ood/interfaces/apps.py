@@ -128,8 +128,8 @@ class IReleases(Interface):
     def remove(name: str, release: str) -> Deferred[None]:
         """Remove a release that failed to start."""
 
-    def prune(name: str, current: str | None) -> Deferred[None]:
-        """Remove the oldest releases, never the current one."""
+    def prune(name: str, current: str | None, spared: Collection[str] = ()) -> Deferred[None]:
+        """Remove the oldest releases, never the current one or those in ``spared``."""
 
     def purge(name: str) -> Deferred[None]:
         """Remove all of an app's files."""
@@ -217,3 +217,6 @@ class IAppData(Interface):
 
         :param before: the app before the switch.
         """
+
+    def ungathered(name: str) -> Sequence[str]:
+        """Return the releases that :meth:`gather` isn't done with: workers may still run there."""

@@ -70,3 +70,6 @@ class MemoryAppData:
     def gather(self, name: str, app: App, before: App | None = None) -> Deferred[Sequence[str]]:
         """Fire with no notes: workers write nothing here."""
         return succeed(())
+
+    def ungathered(self, name: str) -> Sequence[str]:
+        return ()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from pathlib import Path
 from shutil import rmtree
 from typing import Any
@@ -105,7 +105,7 @@ class MemoryReleases:
         rmtree(release_directory(self._apps, name, release))
         return succeed(None)
 
-    def prune(self, name: str, current: str | None) -> Deferred[None]:
+    def prune(self, name: str, current: str | None, spared: Collection[str] = ()) -> Deferred[None]:
         """Record the call."""
         self.pruned.append(current)
         return succeed(None)

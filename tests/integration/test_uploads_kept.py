@@ -5,10 +5,13 @@ from __future__ import annotations
 import json
 import socket
 import threading
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.deploy.core.releases import RELEASES_KEPT
 from tests.integration.test_releases import HOST
 from tests.support.apps import nodes
 from tests.support.http import get
@@ -39,6 +42,15 @@ cp site.js .next/standalone/server.js
 touch .next/BUILD_ID .next/standalone/dist/chunk.js .next/standalone/public/logo.png
 """
 """Stands in for ``next build`` with ``output: 'standalone'``."""
+JOB = """
+const fs = require('fs');
+console.log('waiting');
+const timer = setInterval(() => {
+  if (!fs.existsSync(process.env.SIGNAL)) return;
+  clearInterval(timer);
+  fs.writeFileSync('report.csv', 'written');
+}, 50);
+"""
 
 
 class UploadTests(SynchronousTestCase):
@@ -154,3 +166,59 @@ class UploadTests(SynchronousTestCase):
         self.assertIn("can't record", self.service.run("delete", HOST).stderr)
         self.upload("still.png")
         self.service.ood("delete", HOST, "--purge")
+
+
+class JobTests(SynchronousTestCase):
+    if not nodes():
+        skip = "there is no node"
+
+    def setUp(self) -> None:
+        self.service = service = RunningOod(next(iter(nodes().values())))
+        self.addCleanup(service.close)
+        service.start()
+        self.source, self.signal = service.directory / "source", service.directory / "signal"
+        self.source.mkdir()
+        self.releases = service.home / "apps/report/releases"
+
+    def add_job(self, code: str, schedule: str) -> Path:
+        """Return its first release."""
+        (self.source / "job.js").write_text(code)
+        options = ("--script", "job.js", "--schedule", schedule, "--env", f"SIGNAL={self.signal}")
+        self.service.ood("init", "report", str(self.source), *options)
+        self.addCleanup(self.service.run, "delete", "report", "--purge", "--yes")
+        (release,) = self.releases.glob("*/")
+        return release
+
+    def until_it_runs(self) -> None:
+        wait_until(lambda: "waiting" in self.service.run("log", "report").stdout, "the job runs")
+
+    def test_oldest_release_stays_while_a_job_runs_in_it(self) -> None:
+        ood, oldest = self.service.ood, self.add_job(JOB, "@yearly")
+        for _ in range(RELEASES_KEPT - 1):
+            ood("deploy", "report")
+        ood("rollback", "report", oldest.name)
+        ood("restart", "report")
+        self.until_it_runs()
+        ood("deploy", "report")
+        self.signal.touch()
+        wait_until((max(self.releases.glob("*/")) / "report.csv").exists, "its report arrives")
+        ood("deploy", "report")
+        self.assertFalse(oldest.exists())
+
+    def test_release_of_a_part_stays_while_it_runs_after_the_site_has_failed(self) -> None:
+        first = self.add_job("", "* * * * * *")
+        (self.source / "server.js").write_text(SERVER.replace("VERSION", "1"))
+        self.service.ood("init", HOST, str(self.source), "--script", "server.js")
+        self.addCleanup(self.service.run, "delete", HOST, "--purge", "--yes")
+        self.service.ood("start", HOST)
+        self.service.ood("config", "-a", "report", "-s", "partOf", HOST)
+        (self.source / "job.js").write_text(JOB)
+        (self.source / "server.js").write_text(JOB + "process.exitCode = 1;")
+        self.service.ood("config", "-a", HOST, "-s", "env.SIGNAL", f"{self.signal}-site")
+        with ThreadPoolExecutor() as threads:
+            update = threads.submit(self.service.run, "update", HOST)
+            self.until_it_runs()
+            Path(f"{self.signal}-site").touch()
+        self.assertEqual(update.result().returncode, 1)
+        self.signal.touch()
+        wait_until((first / "report.csv").exists, "its report arrives")

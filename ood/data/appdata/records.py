@@ -67,6 +67,11 @@ def read(file: Path, kind: type[T]) -> T | None:
         return None
 
 
+def pending(home: Path) -> Pending:
+    """:param home: the directory ``apps/APP``."""
+    return read(home / "pending.json", Pending) or Pending()
+
+
 def write(file: Path, record: object) -> None:
     file.parent.mkdir(exist_ok=True, mode=0o700)
     replace_file(file, json.dumps(record, default=msgspec.structs.asdict).encode())

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from ood.common.clock import wall_time
 from ood.data.appdata import records
-from ood.data.appdata.records import INSTALLED, Handover, Pending, is_installed
+from ood.data.appdata.records import INSTALLED, Handover, is_installed
 from ood.data.core.written import (
     LOCKS,
     Changes,
@@ -74,7 +74,7 @@ class SiteFiles:
     def __init__(self, home: Path, account: SystemUser, stack: ExitStack) -> None:
         self.home = home
         self.account = account
-        self.pending = records.read(home / "pending.json", Pending) or Pending()
+        self.pending = records.pending(home)
         self._stack = stack
         self._told: dict[str, list[str]] = defaultdict(list)
 

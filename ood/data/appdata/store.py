@@ -23,7 +23,7 @@ from twisted.internet.interfaces import IReactorProcess, IReactorTime
 from zope.interface import implementer
 
 from ood.common.background import InThread, Pending, deferred
-from ood.data.appdata import carrying, owndirectory
+from ood.data.appdata import carrying, owndirectory, records
 from ood.data.appdata.gathering import Gatherer
 from ood.data.appdata.release import BESIDE, ReleaseTree, SiteFiles, below, prepare
 from ood.data.appdata.sharing import Sharing, set_aside_abandoned
@@ -113,6 +113,9 @@ class AppData(Service):
     @deferred
     async def gather(self, name: str, app: App, before: App | None = None) -> Sequence[str]:
         return await self._gatherer.gather(name, app, before)
+
+    def ungathered(self, name: str) -> Sequence[str]:
+        return tuple(records.pending(self._apps / name).releases)
 
     def _do(self, work: Any) -> Deferred[Any]:
         return self._pending.wait_for(self._in_thread(_explained, work))

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 import random
-from collections.abc import Callable, Coroutine, Iterable, Mapping
+from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Protocol
@@ -183,9 +183,9 @@ class ReleaseStore(TaskService):
             lambda: self._discard_failed(name, release, self._installed(name, release))
         )
 
-    def prune(self, name: str, current: str | None) -> Deferred[None]:
+    def prune(self, name: str, current: str | None, spared: Collection[str] = ()) -> Deferred[None]:
         """Remove the oldest releases, and remains of incomplete ones."""
-        return self.tracked(lambda: self._prune(name, current))
+        return self.tracked(lambda: self._prune(name, current, spared))
 
     def purge(self, name: str) -> Deferred[None]:
         return self.tracked(lambda: self._purge(name))
@@ -427,10 +427,11 @@ class ReleaseStore(TaskService):
             await self.others.withdraw(name, None)
         await remove_tree(self._runner, self._apps / name)
 
-    async def _prune(self, name: str, current: str | None) -> None:
+    async def _prune(self, name: str, current: str | None, spared: Collection[str]) -> None:
         complete = [record.name for record in self.listed(name, current)]
         unfinished = {*self._local(name)} - {*complete, current}
-        for release in (*releases.superfluous(complete, current), *sorted(unfinished)):
+        oldest = (old for old in releases.superfluous(complete, current) if old not in spared)
+        for release in (*oldest, *sorted(unfinished)):
             await self._in_thread(self._rescue, self._apps, name, release)
             await self._remove(name, release)
 
