@@ -24,7 +24,7 @@ from ood.cli.text import format_value, restart_line
 from ood.common.atomic import replace_file
 from ood.common.userfiles import as_user_of
 from ood.errors import NotFoundError, StoreError, UnavailableError
-from ood.model.guardwarnings import RULE_GUARDS, guard_warnings
+from ood.model.guardwarnings import RULE_GUARDS, guard_warnings, star_warnings
 from ood.model.units import missing_unit_warning, with_unit
 
 KEY_IS_VALUE = re.compile(r"[A-Za-z]+(?:\.[\w-]+)?=")
@@ -251,7 +251,7 @@ async def set_config(
     if app and any(
         key.partition(".")[0] in {"rules", "basicAuthPaths", "allow"} for key in changes
     ):
-        for warning in guard_warnings(values):
+        for warning in (*guard_warnings(values), *star_warnings(changes)):
             session.output.remark(warning)
     if app:
         status = await session.client.ask("GET", app_path(app))

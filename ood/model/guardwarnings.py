@@ -14,8 +14,10 @@ from ood.errors import Fault, InvalidError
 RULE_GUARDS = ("allow", "deny", "basicAuth", "rateLimit")
 """The keys of a path's rule that refuse clients."""
 
-_PATTERN = re.compile(r"\*|/(?::|\[|\{)|\$$|,/")
+_PATTERN = re.compile(r"\*|/(?::|\[|\{)|\$$|[,;]/|\|")
 """What other servers take for a wildcard, a placeholder, an anchor or a list."""
+_CUT_STAR = re.compile(r'(/[^\s,"]*[^\s,"/*])\*(?=[\s,"]|$)')
+"""A path with a ``*`` at the end of a name, which the parser drops."""
 _NO_PATTERN = "{} is not a pattern: only a path with exactly that name is guarded"
 _PATHS = "a file or directory such as /admin, which covers all below it"
 
@@ -55,6 +57,15 @@ def guard_warnings(config: Mapping[str, Any]) -> Iterator[str]:
                 f"Warning: {path} is open to all addresses that its rule doesn't deny, because a "
                 "rule's deny replaces allow too. To keep it closed, repeat allow in the rule."
             )
+
+
+def star_warnings(changes: Mapping[str, str | None]) -> Iterator[str]:
+    """Yield a warning for each guard such as ``/report*`` in changes, as they were typed."""
+    for key, text in changes.items():
+        guards = key.startswith("rules.") and any(name in (text or "") for name in RULE_GUARDS)
+        paths = key if guards else text if key == "basicAuthPaths" else None
+        for path in _CUT_STAR.findall(paths or ""):
+            yield f"Warning: {path}* guards {path} and all below it, but not {path}.pdf."
 
 
 def _enclosing(config: Mapping[str, Any], path: str) -> Mapping[str, Any]:

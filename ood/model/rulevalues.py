@@ -425,7 +425,7 @@ _RULE_PARSERS: Mapping[str, Callable[[Any], Any]] = {
 
 
 def _from_words(text: str) -> dict[str, Any]:
-    """Convert ``KEY=VALUE ...`` to an object."""
+    """Convert ``KEY=VALUE ...`` to an object; repeated lists of addresses add up."""
     found: dict[str, Any] = {}
     for word in shlex.split(text):
         key, equals, value = word.partition("=")
@@ -434,6 +434,8 @@ def _from_words(text: str) -> dict[str, Any]:
         header = _LIKE_HEADERS.fullmatch(key)
         if header is not None:
             found.setdefault("headers", {})[header[1]] = value
+        elif key in {"allow", "deny"} and key in found:
+            found[key] += f",{value}"
         else:
             found[key] = value
     return found

@@ -242,6 +242,13 @@ class RuleTests(WaysTestCase):
         self.assertEqual("", self.service.run(*change, "allow=10.0.0.0/8 rateLimit=5").stderr)
         self.assertIn("no longer has allow:", self.service.run(*change, "rateLimit=9").stderr)
 
+    def test_repeated_deny_in_a_rule_refuses_all_its_addresses(self) -> None:
+        place = ("--static", str(self.service.directory), "--port", str(*free_ports(1)))
+        self.service.ood("init", "files", *place)
+        self.service.ood("start", "files")
+        self.set("files", {"rules./admin": "deny=127.0.0.1 deny=192.0.2.1"})
+        self.assertEqual(403, self.status("files.localhost", "/admin"))
+
     def test_guard_that_protects_less_than_it_seems_is_refused_or_warned_of(self) -> None:
         place = ("--static", str(self.service.directory), "--port", str(*free_ports(1)))
         self.service.ood("init", "files", *place)
@@ -252,12 +259,14 @@ class RuleTests(WaysTestCase):
             self.assertEqual(0, done.returncode, done.stderr)
             return [text.split()[0] for text in done.stderr.split("Warning:")[1:]]
 
-        for pattern in ("/*.pdf", "/a/*/b", "/users/:id"):
+        for pattern in ("/*.pdf", "/a/*/b", "/users/:id", "/(a|b)", "/a;/b"):
             for change in (("basicAuthPaths", pattern), (f"rules.{pattern}", "allow=192.0.2.1")):
                 done = self.service.run("config", "-a", "files", "-s", *change)
                 self.assertEqual(1, done.returncode, change)
                 self.assertIn("is not a pattern", " ".join(done.stderr.split()))
         self.assertEqual([], warned("basicAuthPaths", "/admin/*,/wiki/Special:Users"))
+        self.assertEqual(["/report*"], warned("basicAuthPaths", "/report*,/admin/*"))
+        self.assertEqual(["/report*"], warned("rules./report*", "allow=192.0.2.1"))
         self.assertEqual(["/x"], warned("rules./x", "deny=192.0.2.1"))
         self.assertEqual([], warned("rules./x", "allow=192.0.2.0/24 deny=192.0.2.1"))
 
