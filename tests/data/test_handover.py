@@ -19,8 +19,9 @@ from twisted.internet.task import Clock
 from twisted.internet.threads import deferToThread
 
 from ood.common.clock import MonotonicClock
+from ood.data.appdata.carrying import gather
 from ood.data.appdata.rebuilt import inherit
-from ood.data.appdata.release import ASIDE, CACHE_SIGNATURE
+from ood.data.appdata.release import ASIDE, CACHE_SIGNATURE, SiteFiles
 from ood.data.appdata.store import AppData, rescue
 from ood.data.core.written import SIBLINGS_MAX
 from ood.errors import ReleaseError
@@ -50,6 +51,14 @@ def put(directory: Path, *paths: str, text: str = "written") -> None:
     for path in paths:
         (directory / path).parent.mkdir(parents=True, exist_ok=True)
         (directory / path).write_text(text)
+
+
+def save(file: Path, text: str) -> None:
+    """Replace a file by renaming a new one, which has a time of its own."""
+    fresh = file.with_suffix(".new")
+    fresh.write_text(text)
+    os.utime(fresh, ns=(file.stat().st_mtime_ns + 1,) * 2)
+    fresh.replace(file)
 
 
 class HandoverCase(AppDataCase):
@@ -492,6 +501,49 @@ class LingeringWorkerTests(HandoverCase):
         job.communicate()
         clock.advance(3600)
         self.assert_has("uploads/a.png")
+
+    def outlast_an_update(self) -> Path:
+        """Return ``state.json`` in a replaced release, in which a job still runs."""
+        self.keeper = AppData(reactor, Clock(), self.apps, maybeDeferred)
+        old = self.update()
+        put(old, "state.json")
+        self.start_upload(old)
+        self.update()
+        return old / "state.json"
+
+    def catch_up(self) -> None:
+        self.notes = "\n".join(self.successResultOf(self.keeper.gather("shop", self.app)))
+
+    def test_file_that_a_job_saves_unchanged_keeps_arriving(self) -> None:
+        state = self.outlast_an_update()
+        for text in ("first", "first", "second", "second", "third"):
+            save(state, text)
+            self.catch_up()
+            self.assert_has("state.json", text=text)
+        self.assert_set_aside({})
+
+    def test_file_that_a_job_saves_during_a_pass_keeps_arriving(self) -> None:
+        state = self.outlast_an_update()
+        save(state, "first")
+        with SiteFiles.opened(self.apps / "shop", find(None, None)) as site:
+            source, target = site.release(state.parent.name), site.release(self.current.name)
+            self.assertIn("state.json", source.files)
+            save(state, "second")
+            gather(source, target, replaced=True, static=False, ended=False)
+        save(state, "third")
+        self.catch_up()
+        self.assert_has("state.json", text="third")
+        self.assert_set_aside({})
+
+    def test_job_does_not_replace_what_the_current_release_has_saved(self) -> None:
+        state = self.outlast_an_update()
+        save(state, "first")
+        self.catch_up()
+        (self.current / "state.json").write_text("current")
+        save(state, "second")
+        self.catch_up()
+        self.assert_has("state.json", text="current")
+        self.assert_set_aside({"state.json": "second"})
 
     @run
     async def test_upload_that_outlasts_the_service_arrives(self) -> None:

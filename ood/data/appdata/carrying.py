@@ -64,6 +64,7 @@ def _carry_file(
     text = source.tree.link_text(path)
     if text is None:
         tree.join(source.tree, path, inner, replace=exists)
+        source.handover.placed[path] = tree.version(inner)
         return True
     own = below(text, str(source.tree.path))  # such a link would break when the release is removed
     tree.remove(inner)
@@ -82,9 +83,8 @@ def _make_way(
     if tree is target.tree and is_same(place, target.shipped.get(place), present):
         return not belongs_to_release(place, source.files[path])
     handover = source.handover
-    if any(
-        is_same(path, bases.get(path), present) for bases in (handover.carried, handover.linked)
-    ):
+    bases = (handover.carried, handover.placed, handover.linked)
+    if any(is_same(path, base.get(path), present) for base in bases):
         return True
     if started or tree is not target.tree:
         return False

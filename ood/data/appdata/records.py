@@ -38,11 +38,14 @@ class Handover(msgspec.Struct):
     """Versions of a release's written files, by path, when they were last dealt with.
 
     :ivar carried: files that another release has too.
+    :ivar placed: what the other release got for them; the app may have saved them again since
+        they were looked at, or later with the same content.
     :ivar aside: files that were set aside.
     :ivar linked: links into the data directory, with the version of a target that is a file.
     """
 
     carried: dict[str, Version] = {}
+    placed: dict[str, Version | None] = {}
     aside: dict[str, Version] = {}
     linked: dict[str, Version | None] = {}
 

@@ -100,7 +100,7 @@ class Sharing:
         old, new = self._old, self._new
         if old is not None:
             self.take_from(old)
-            old.handover.carried, old.handover.aside = {}, {}
+            old.handover.carried, old.handover.placed, old.handover.aside = {}, {}, {}
             old.save()
             self._drop_passed_on()
         self._link({place: key for path in self._paths for place, key in self._links(path)})
@@ -216,7 +216,7 @@ class Sharing:
             is_hidden = path in links or is_below(path, links)
             if is_hidden and not new.is_settled(path) and new.tree.version(path) is not None:
                 new.set_aside(path, CONFLICT)
-        new.handover.carried, new.handover.linked = {}, {}
+        new.handover.carried, new.handover.placed, new.handover.linked = {}, {}, {}
         for place, key in links.items():
             if new.resolve(place) != (self._data, key):
                 new.tree.remove(place)
