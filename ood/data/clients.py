@@ -214,6 +214,13 @@ class IInspectingEngine(Interface):
         """Return the command that writes a dump to its standard output, with user and gaps."""
 
 
+class IEmptyingEngine(Interface):
+    """An engine whose failed load can leave some tables in an external database."""
+
+    def drop_tables(login: Login) -> Awaitable[None]:
+        """Remove all tables of a database."""
+
+
 class DatabaseError(OodError):
     """A database program failed.
 

@@ -17,6 +17,7 @@ from zope.interface import implementer
 
 from ood.control.origins import on_release
 from ood.data.appdata.store import AppData
+from ood.data.clients import IEmptyingEngine
 from ood.data.contents.checking import DamagedError
 from ood.data.contents.sitedata import SiteData
 from ood.data.secrets import SiteSecrets
@@ -77,7 +78,7 @@ class LineEngine:
         return Counter((self.directory / login.database).read_text().split())
 
 
-@implementer(IStagingEngine)
+@implementer(IStagingEngine, IEmptyingEngine)
 class StagingLineEngine(LineEngine):
     """Loads beside a database, unless it is external: then a failed load empties it."""
 
@@ -113,6 +114,9 @@ class StagingLineEngine(LineEngine):
         if login.external:
             (self.directory / login.database).write_text("")
         await super().load(login, directory)
+
+    async def drop_tables(self, login: Login) -> None:
+        (self.directory / login.database).write_text("")
 
     async def compare(self, login: Login, directory: Path) -> None:
         if (self.directory / login.database).read_text() != (directory / "dump").read_text():

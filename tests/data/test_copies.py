@@ -189,6 +189,31 @@ class UndoTests(SiteDataCase):
         namesake.write_text("")
         self.done(other.sites.rehearse("shop", leaving))
 
+    def test_half_a_load_into_an_empty_external_database_is_not_kept(self) -> None:
+        self.machine.databases.external, backup = True, self.top / "backup"
+        self.done(self.sites.save("shop", backup))
+        other, logins = Machine(self.top / "other"), []
+        (database := other.home / "databases/shop").write_text("")
+
+        async def keep(_app: str, login: Login) -> None:
+            logins.append(login)
+
+        async def forget(_app: str, _engine: str = "") -> None:
+            logins.clear()
+
+        async def half(_login: Login, _directory: Path) -> None:
+            database.write_text("half\n")
+            raise UnavailableError("the server's disk is full")
+
+        self.patch(other.databases, "of", lambda _: tuple(logins))
+        self.patch(other.databases, "keep", keep)
+        self.patch(other.databases, "remove", forget)
+        patch = self.patch(other.databases.engine("lines"), "load", half)
+        self.refused(other.sites.load("shop", backup), UnavailableError)
+        patch.restore()
+        self.done(other.sites.load("shop", backup))
+        self.assertEqual(database.read_text(), f"{NEW}\n")
+
     def test_undo_that_keeps_failing_ends_and_is_told(self) -> None:
         self.machine.databases.external = True
         load, attempts = self.engine.load, []

@@ -130,7 +130,8 @@ class Recovery:
 
 
 def _abandoned(name: str, work: Replacement) -> str:
+    again = rollback_command(name, Path(work.copy).name) if work.copy else "repeat the command"
     return (
         "it is stopped, and its database may be incomplete: a load has failed, and so has putting "
-        f"the previous content back; to try again: {rollback_command(name, Path(work.copy).name)}"
+        f"the previous content back; to try again: {again}"
     )

@@ -20,6 +20,7 @@ from twisted.logger import Logger
 from ood.common import userfiles
 from ood.common.atomic import replace_file
 from ood.common.background import InThread
+from ood.data.clients import IEmptyingEngine
 from ood.data.contents.directories import ReplaceableDirectory
 from ood.data.contents.journal import (
     ABANDONED,
@@ -165,8 +166,10 @@ class Replacer:
             replace_file(Path(path), content.encode())
 
     async def _undo(self, name: str, work: Replacement) -> None:
-        if work.state == REPLACING and work.copy:
-            await self._load_back(name, work)
+        if work.state == REPLACING:
+            if work.copy:
+                await self._load_back(name, work)
+            await self._empty_again(name, work)
             work = replace(work, state=PREPARING)
             self.journals.write(name, work)
         for engine in work.created:
@@ -184,6 +187,17 @@ class Replacer:
             login = loads.login(database.engine)
             if login and (work.overwritten is None or login.engine in work.overwritten):
                 await loads.overwrite(login, saved.dump(number))
+
+    async def _empty_again(self, name: str, work: Replacement) -> None:
+        """Undo the loads into external databases that had no tables, and so have no copy.
+
+        The next attempt would take the tables of half a load for the site's data, and keep them.
+        """
+        for login in self.databases.of(name):
+            if login.engine in work.created and login.engine in (work.overwritten or ()):
+                engine = self.databases.engine(login.engine)
+                if IEmptyingEngine.providedBy(engine):
+                    await IEmptyingEngine(engine).drop_tables(login)
 
     async def abandon(self, name: str, work: Replacement) -> None:
         """Give up undoing a load in place; visitors needn't wait any more."""

@@ -22,6 +22,7 @@ from ood.data.clients import (
     COUNT_SECONDS,
     Clients,
     DatabaseError,
+    IEmptyingEngine,
     IInspectingEngine,
     TakenError,
     open_dump,
@@ -62,7 +63,7 @@ TRIAL = re.compile(r"ood_check(_[0-9a-f]+)?")
 """Names of the databases in which backups are tested; their events must never run."""
 
 
-@implementer(IStagingEngine, IInspectingEngine)
+@implementer(IStagingEngine, IInspectingEngine, IEmptyingEngine)
 class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
     name = "mariadb"
     title = TITLE
@@ -266,6 +267,12 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
             ]
             done = await to_the_end(dumps.work_on(self._clients, dump, replace(job, first=first)))
         return [*details.remarks(), *done.remarks]
+
+    async def drop_tables(self, login: Login) -> None:
+        async with self._lock(login):
+            session = Session(self._clients, login)
+            removals = (await session.catalog()).removals(login.database, *objects.STORED)
+            await session.query(objects.script(["SET foreign_key_checks = 0", *removals]))
 
     # -- IStagingEngine
 
