@@ -134,7 +134,8 @@ def _gather(home: Path, app: App, before: App | None, *, tell: bool) -> _Pass:
         elif app.release is None and app.is_program and before is not None and before.release:
             lingering += _leave_releases(site)
         others = pending.releases.keys() - {pending.replaced}
-        failed = bool(lingering and others and app.release is not None)
+        stayed = before is not None and before.release == app.release
+        failed = bool(lingering and others and app.release is not None and stayed)
         notes = site.take_notes()
         if not tell:
             pending.notes, notes = notes, [note for note in notes if note not in earlier]
