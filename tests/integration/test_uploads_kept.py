@@ -178,31 +178,32 @@ class JobTests(SynchronousTestCase):
         service.start()
         self.source, self.signal = service.directory / "source", service.directory / "signal"
         self.source.mkdir()
-        self.releases = service.home / "apps/report/releases"
+        self.job = f"job{service.http_port}"  # tests run side by side, and each job gets a user
+        self.releases = service.home / "apps" / self.job / "releases"
 
     def add_job(self, code: str, schedule: str) -> Path:
         """Return its first release."""
         (self.source / "job.js").write_text(code)
         options = ("--script", "job.js", "--schedule", schedule, "--env", f"SIGNAL={self.signal}")
-        self.service.ood("init", "report", str(self.source), *options)
-        self.addCleanup(self.service.run, "delete", "report", "--purge", "--yes")
+        self.service.ood("init", self.job, str(self.source), *options)
+        self.addCleanup(self.service.run, "delete", self.job, "--purge", "--yes")
         (release,) = self.releases.glob("*/")
         return release
 
     def until_it_runs(self) -> None:
-        wait_until(lambda: "waiting" in self.service.run("log", "report").stdout, "the job runs")
+        wait_until(lambda: "waiting" in self.service.run("log", self.job).stdout, "the job runs")
 
     def test_oldest_release_stays_while_a_job_runs_in_it(self) -> None:
         ood, oldest = self.service.ood, self.add_job(JOB, "@yearly")
         for _ in range(RELEASES_KEPT - 1):
-            ood("deploy", "report")
-        ood("rollback", "report", oldest.name)
-        ood("restart", "report")
+            ood("deploy", self.job)
+        ood("rollback", self.job, oldest.name)
+        ood("restart", self.job)
         self.until_it_runs()
-        ood("deploy", "report")
+        ood("deploy", self.job)
         self.signal.touch()
         wait_until((max(self.releases.glob("*/")) / "report.csv").exists, "its report arrives")
-        ood("deploy", "report")
+        ood("deploy", self.job)
         self.assertFalse(oldest.exists())
 
     def test_release_of_a_part_stays_while_it_runs_after_the_site_has_failed(self) -> None:
@@ -211,7 +212,7 @@ class JobTests(SynchronousTestCase):
         self.service.ood("init", HOST, str(self.source), "--script", "server.js")
         self.addCleanup(self.service.run, "delete", HOST, "--purge", "--yes")
         self.service.ood("start", HOST)
-        self.service.ood("config", "-a", "report", "-s", "partOf", HOST)
+        self.service.ood("config", "-a", self.job, "-s", "partOf", HOST)
         (self.source / "job.js").write_text(JOB)
         (self.source / "server.js").write_text(JOB + "process.exitCode = 1;")
         self.service.ood("config", "-a", HOST, "-s", "env.SIGNAL", f"{self.signal}-site")
