@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import shutil
 import subprocess
@@ -36,7 +37,10 @@ class MissingError(Exception):
 
 def cpu_seconds(processes: list[psutil.Process]) -> float:
     """Return the CPU time that ``processes`` have used so far."""
-    times = [process.cpu_times() for process in processes]
+    times = []
+    for process in processes:
+        with contextlib.suppress(psutil.NoSuchProcess):  # nginx's cache loader ends after a minute
+            times.append(process.cpu_times())
     return sum(one.user + one.system for one in times)
 
 
