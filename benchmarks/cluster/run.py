@@ -11,7 +11,6 @@ from __future__ import annotations
 import argparse
 import itertools
 import json
-import resource
 import statistics
 import sys
 import time
@@ -124,12 +123,6 @@ def most_memory(processes: Iterable[psutil.Process]) -> float:
     return max((one.memory_info().rss for one in processes), default=0) / MEBIBYTE
 
 
-def commands_seconds() -> float:
-    """Return the CPU time of all finished child processes."""
-    used = resource.getrusage(resource.RUSAGE_CHILDREN)
-    return used.ru_utime + used.ru_stime
-
-
 def idle_shares(*meters: Meter) -> list[float]:
     """Return the fraction of a CPU that each meter's processes use while idle."""
     before = [one.seconds() for one in meters]
@@ -171,11 +164,9 @@ def measure(cluster: Cluster) -> Figures:
 
 
 def measure_command(machine: Machine) -> Figures:
-    """Measure the ``ood status`` command, including Python's startup."""
-    before = commands_seconds()
+    """Measure the ``ood status`` command, which is forked from a process that has loaded ood."""
     times = [milliseconds(lambda: machine.ood("status")) for _ in range(COMMANDS)]
-    used = (commands_seconds() - before) * 1000 / COMMANDS
-    return {"command": used, "command took": statistics.median(times)}
+    return {"command took": statistics.median(times)}
 
 
 def measure_all(apps: int, sizes: list[int]) -> Iterator[tuple[Case, Figures]]:

@@ -109,10 +109,10 @@ class Deployments:
         parts = of_same_source(self._store.document, name)
         async with self.locked(name, *parts):
             notes = await self._rollback(name, release)
-            now = next((one.time for one in self.listed(name) if one.current), "")
+            now = next((record.time for record in self.listed(name) if record.current), "")
             for part in parts:
                 # Each update deploys the parts first.
-                releases = (one.name for one in self.listed(part) if one.time <= now)
+                releases = (record.name for record in self.listed(part) if record.time <= now)
                 wanted = next(releases, None)
                 if wanted not in {None, self._app(part).release}:
                     notes += await self._rollback(part, wanted)
@@ -418,7 +418,7 @@ class Deployments:
         :raises NotFoundError: there is none.
         """
         listed = self._releases.listed(name, None)
-        found = next((one for one in listed if one.name == release), None)
+        found = next((record for record in listed if record.name == release), None)
         if found is None:
             raise NotFoundError(f"{name} has no release {release}", release_hint(name, []))
         return found

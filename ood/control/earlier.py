@@ -45,7 +45,7 @@ def _before(name: str, current: str | None, names: list[str], *, has_directory: 
         raise NoReleaseError(
             f"{name} runs in its own directory, without a release", release_hint(name, names)
         )
-    found = next((one for one in names if one < current), None)
+    found = next((release for release in names if release < current), None)
     if found is None:
         own_directory = ""
         if has_directory:

@@ -137,7 +137,7 @@ class DataRollbackTests(SynchronousTestCase):
 
     if KILLS == 0:
         test_code_and_data_are_both_old_or_both_new_after_a_kill.skip = (
-            "OOD_ROLLBACK_KILLS is not set"  # type: ignore[attr-defined]
+            "OOD_ROLLBACK_KILLS is not set"
         )
 
     def kill_during(self, command: list[str], seconds: float) -> None:
