@@ -249,7 +249,7 @@ async def set_config(
     _warn_of_missing_units(session.output, changes)
     _warn_of_lost_guards(session.output, rules, values.get("rules", {}))
     if app and any(
-        key.partition(".")[0] in {"rules", "basicAuthPaths", "allow"} for key in changes
+        key.partition(".")[0] in {"rules", "basicAuthPaths", "allow", "deny"} for key in changes
     ):
         for warning in (*guard_warnings(values), *star_warnings(changes)):
             session.output.remark(warning)

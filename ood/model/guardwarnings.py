@@ -51,6 +51,10 @@ def guard_warnings(config: Mapping[str, Any]) -> Iterator[str]:
     for path in _patterns(config):
         yield f"Warning: {_NO_PATTERN.format(path)}. Name {_PATHS}."
     rules: Mapping[str, Any] = config.get("rules") or {}
+    for path, guards in (("the site", config), *rules.items()):
+        denied = guards.get("deny") or ()
+        if "0.0.0.0/0" in denied and not {"::/0", "all"} & {*denied}:
+            yield f"Warning: 0.0.0.0/0 leaves {path} open over IPv6. To deny everybody, write all."
     for path, rule in rules.items():
         if rule.get("deny") and "allow" not in rule and _enclosing(config, path).get("allow"):
             yield (

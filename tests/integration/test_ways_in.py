@@ -269,6 +269,9 @@ class RuleTests(WaysTestCase):
         self.assertEqual(["/report*"], warned("rules./report*", "allow=192.0.2.1"))
         self.assertEqual(["/x"], warned("rules./x", "deny=192.0.2.1"))
         self.assertEqual([], warned("rules./x", "allow=192.0.2.0/24 deny=192.0.2.1"))
+        self.assertEqual(["0.0.0.0/0"], warned("deny", "0.0.0.0/0"))
+        self.assertEqual([], warned("deny", "all"))
+        self.assertEqual(["0.0.0.0/0"], warned("rules./x", "allow=192.0.2.1 deny=0.0.0.0/0"))
 
 
 class WorkerPortTests(WaysTestCase):
