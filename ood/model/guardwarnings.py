@@ -56,10 +56,11 @@ def guard_warnings(config: Mapping[str, Any]) -> Iterator[str]:
         if "0.0.0.0/0" in denied and not {"::/0", "all"} & {*denied}:
             yield f"Warning: 0.0.0.0/0 leaves {path} open over IPv6. To deny everybody, write all."
     for path, rule in rules.items():
-        if rule.get("deny") and "allow" not in rule and _enclosing(config, path).get("allow"):
+        replaces = rule.keys() & {"allow", "deny"}  # even if they are empty
+        if replaces and not rule.get("allow") and _enclosing(config, path).get("allow"):
             yield (
                 f"Warning: {path} is open to all addresses that its rule doesn't deny, because a "
-                "rule's deny replaces allow too. To keep it closed, repeat allow in the rule."
+                "rule's addresses replace allow. To keep it closed, repeat allow in the rule."
             )
 
 

@@ -267,7 +267,9 @@ class RuleTests(WaysTestCase):
         self.assertEqual([], warned("basicAuthPaths", "/admin/*,/wiki/Special:Users"))
         self.assertEqual(["/report*"], warned("basicAuthPaths", "/report*,/admin/*"))
         self.assertEqual(["/report*"], warned("rules./report*", "allow=192.0.2.1"))
-        self.assertEqual(["/x"], warned("rules./x", "deny=192.0.2.1"))
+        for opening in ("deny=192.0.2.1", "allow=", "deny="):
+            self.assertEqual(["/x"], warned("rules./x", opening))
+        self.assertEqual([], warned("rules./x", "allow=all"))
         self.assertEqual([], warned("rules./x", "allow=192.0.2.0/24 deny=192.0.2.1"))
         self.assertEqual(["0.0.0.0/0"], warned("deny", "0.0.0.0/0"))
         self.assertEqual([], warned("deny", "all"))
