@@ -220,7 +220,7 @@ def _database_gaps(
     if engines.isdisjoint({*SQL, MONGODB, ""}):
         with suppress(BrokenPackageError):
             needs = SiteDatabases(project).needs(())
-            needed = (*needs.engines, *([MONGODB] if needs.mongodb else ()))
+            needed = (*needs.engines, *([MONGODB] if needs.usual_mongodb else ()))
             gaps += [
                 _database_gap(name, engine, "its packages show that it uses")
                 for engine in needed
@@ -230,7 +230,7 @@ def _database_gaps(
 
 
 def _database_gap(name: str, engine: str, source: str) -> Gap:
-    title = {**TITLES, MONGODB: "MongoDB"}.get(engine, engine)
+    title = TITLES.get(engine, engine)
     text = f"{source} a database{f' in {title}' if title else ''} that ood doesn't save"
     hint = f"put its URL into a file, and run: ood database add {quote(name)} --url-file FILE"
     if engine and engine not in TITLES:

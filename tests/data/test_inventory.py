@@ -83,7 +83,7 @@ class GapTests(SiteDataCase):
     def test_databases_in_env_files_and_host_variables_are_named(self) -> None:
         self.write(".env.production", 'export STORE="mongodb+srv://a:b@db.example/x" # main\r\n')
         mongodb, mysql = self.gaps(env={"MYSQL_HOST": "db.example"})
-        self.assertRegex(mongodb, "STORE .* MongoDB .* its own tools")
+        self.assertRegex(mongodb, "STORE .* MongoDB .* --url-file")
         self.assertRegex(mysql, "MYSQL_HOST .* MariaDB")
 
     def test_database_that_only_its_packages_show_is_named(self) -> None:

@@ -34,7 +34,8 @@ class DatabaseDetectionTests(SynchronousTestCase):
         self.needs(site("pg", "mysql2"), "postgres")
         self.needs(site("pg", "better-sqlite3"))
         self.needs(site("express"))
-        self.needs(site("mongoose"), mongodb=True)
+        self.needs(site("mongoose"), "mongodb")
+        self.needs(site("mongoose", app__js="connect('mongodb://localhost/x')"), usual_mongodb=True)
         self.needs(site("mongodb", "nedb"))
         self.needs(site("mongoose", "mysql2"), "mariadb")
         self.needs(site("pg", "@louislam/sqlite3"))
@@ -102,15 +103,8 @@ class DatabaseDetectionTests(SynchronousTestCase):
         self.assertEqual(site(src__js=code).variables("redis"), {"REDIS_HOST": "{redis.host}"})
 
     def test_mongodb_url_variable_is_found(self):
-        """The MongoDB URL variable is found in an example file or in the code."""
-        for files, name in (
-            ({"__env__example": "PORT=1\nDATABASE=mongodb://localhost/x"}, "DATABASE"),
-            ({"compose__yml": "environment:\n  - DB=mongodb://mongo/x"}, "DB"),
-            ({"app__js": "mongoose.connect(process.env.STORE, {})"}, "STORE"),
-            ({"app__js": "f(process.env.MONGO_USER, process.env['MY_MONGO_URI'])"}, "MY_MONGO_URI"),
-            ({"app__js": "const URL = 'mongodb://localhost/x'"}, ""),
-        ):
-            self.assertEqual(site("mongoose", **files).variable_of_mongodb(), name, files)
+        found = site("mongoose", app__js="f(process.env['MY_MONGO_URI'])").variables("mongodb")
+        self.assertEqual(found, {"MY_MONGO_URI": "{mongodb.url}"})
 
     def test_huge_sources_do_not_stall_the_service(self):
         """Huge sources don't stall the service. With a slow regex this test takes hours."""

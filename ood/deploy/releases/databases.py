@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import posixpath
-import re
 import secrets
 from base64 import b64encode
 from collections.abc import Callable, Collection, Iterator, Mapping
@@ -32,22 +31,10 @@ USUAL_REDIS = (
     "it expects Redis at 127.0.0.1:6379. To install one there, shared by all programs on this "
     "machine: apt install redis-server"
 )
-MONGODB = "mongodb"
-"""URL scheme prefix of MongoDB databases."""
-
-
-def no_mongodb(name: str, variable: str) -> str:
-    """Return advice on setting up MongoDB, which ood can't provide.
-
-    :param variable: the variable for the database address; empty if unknown.
-    """
-    url = f"{MONGODB}://127.0.0.1/{re.sub(r'[^a-z0-9]+', '-', name.lower())}"
-    setting = f"ood config -a {quote(name)} -s {quote(f'env.{variable}')} {quote(url)}"
-    address = f"its address: {setting}" if variable else "the variable with its address"
-    return (
-        "it needs MongoDB, which Debian doesn't ship: install the vendor's packages, or use a "
-        f"server elsewhere, and set {address}"
-    )
+USUAL_MONGODB = (
+    "its code expects MongoDB at 127.0.0.1:27017, without a password, and reads no variable for "
+    "another address; see ood help mongodb"
+)
 
 
 @dataclass(frozen=True)
@@ -164,8 +151,7 @@ async def provide(
             raise QuestionError(asked.text, asked.option, asked.choices)
         notes += [advice(name, engine) for engine in missing]
         notes += [USUAL_REDIS] if needs.usual_redis else []
-        if needs.mongodb and not any(value.startswith(MONGODB) for value in app.env.values()):
-            notes.append(no_mongodb(name, site.variable_of_mongodb()))
+        notes += [USUAL_MONGODB] if needs.usual_mongodb else []
     for engine in new:
         title = databases.engine(engine).title
         steps.begin(f"creating its database in {title}")

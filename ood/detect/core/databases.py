@@ -53,10 +53,13 @@ _CHOSEN = re.compile(r"\b(?:type|dialect|client)[\"']?[ \t]*:[ \t]*[\"']?([\w-]+
 """The database type in a configuration file."""
 _IF_SET = re.compile(r"(?:!!|\bif\s*\(\s*)(?:process\.)?env\.\w*(?:REDIS|VALKEY)")
 """Code of a site that only uses Redis if a variable is set."""
-_USUAL_REDIS = re.compile(
-    r"redis://(?:localhost|127\.0\.0\.1)|\b(?:redis\.createClient|new (?:IO)?Redis)\(\s*\)"
-)
-"""Code that expects Redis at its default address."""
+_AT_USUAL_ADDRESS = {
+    REDIS: re.compile(
+        r"redis://(?:localhost|127\.0\.0\.1)|\b(?:redis\.createClient|new (?:IO)?Redis)\(\s*\)"
+    ),
+    MONGODB: re.compile(r"mongodb://(?:localhost|127\.0\.0\.1|0\.0\.0\.0)"),
+}
+"""Code that expects a server at its default address."""
 _ORM_TYPE = re.compile(r"\btype[\"']?[ \t]*:[ \t]*[\"']?([\w-]+)")
 KINDS: Mapping[str, str] = {
     "better-sqlite3": SQLITE,
@@ -74,6 +77,7 @@ WORDS: Mapping[str, str] = {
     POSTGRES: "PG|PSQL|POSTGRES(?:QL|DB)?",
     MARIADB: "MYSQL|MARIADB",
     REDIS: "REDIS|VALKEY",
+    MONGODB: "MONGO(?:_?DB)?|MONGOOSE|MONGOLAB|ATLAS",
 }
 """Words in the names of an engine's variables."""
 ANY_SQL = "DB|DATABASE|SQL|TYPEORM|SEQUELIZE|KNEX"
@@ -86,7 +90,7 @@ PARTS: Mapping[str, str] = {
     "password": "PASS|PASSWORD|PASSWD|PWD",
 }
 """Variable name suffixes for each part of a login."""
-UNRELATED = "TEST|TESTING|SHADOW|MONGO|MONGODB|ELASTIC|ADMIN|ROOT|SQLITE"
+UNRELATED = "TEST|TESTING|SHADOW|ELASTIC|ADMIN|ROOT|SQLITE"
 """Words that mark a variable as unrelated to the site's main database."""
 LOCATING = frozenset({"url", "host"})
 """Parts of a login that a site needs to locate its database."""
@@ -105,16 +109,13 @@ ALWAYS: Mapping[str, Mapping[str, str]] = {
     }
 }
 """Variables that drivers read themselves."""
-USUAL: Mapping[str, str] = {POSTGRES: "DATABASE_URL", MARIADB: "DATABASE_URL", REDIS: "REDIS_URL"}
+USUAL: Mapping[str, str] = {
+    POSTGRES: "DATABASE_URL",
+    MARIADB: "DATABASE_URL",
+    REDIS: "REDIS_URL",
+    MONGODB: "MONGODB_URI",
+}
 """Default variables for a site that doesn't specify any."""
-
-_MONGODB_URL = re.compile(r"\b([A-Z]\w+)[\"']?[ \t]*[=:][ \t]*[\"']?mongodb(?:\+srv)?://")
-"""A MongoDB variable in an example file or a container definition."""
-_MONGODB_READ = re.compile(
-    r"(?:connect|createConnection|MongoClient)\s*\(\s*process\.env\.(\w+)"
-    r"|\benv(?:\.|\[[\"'])(\w*MONGO(?:DB|\w*(?:UR[IL]|HOST|CONN\w*|STRING))?)\b"
-)
-"""Code that reads MongoDB's address."""
 
 _NAME = re.compile(r"\b[A-Z][A-Z0-9_]{2,60}\b")
 _SOURCE = re.compile(r".*\.(?:[cm]?[jt]s|json|ya?ml)")
@@ -127,20 +128,25 @@ CHARACTERS_MAX = 4_000_000
 """Amount of text to examine, which takes a few tenths of a second."""
 
 
-TITLES: Mapping[str, str] = {POSTGRES: "PostgreSQL", MARIADB: "MariaDB", REDIS: "Redis"}
+TITLES: Mapping[str, str] = {
+    POSTGRES: "PostgreSQL",
+    MARIADB: "MariaDB",
+    REDIS: "Redis",
+    MONGODB: "MongoDB",
+}
 """Display names of the engines."""
 
 
 @dataclass(frozen=True)
 class Needs:
     """:ivar engines: databases that a site requires and doesn't have yet.
-    :ivar mongodb: whether it needs MongoDB, which ood doesn't provide.
     :ivar usual_redis: whether it needs Redis at the default address, because it reads no other.
+    :ivar usual_mongodb: the same for MongoDB.
     """
 
     engines: tuple[str, ...] = ()
-    mongodb: bool = False
     usual_redis: bool = False
+    usual_mongodb: bool = False
 
 
 class SiteDatabases:
@@ -155,17 +161,21 @@ class SiteDatabases:
         :param known: variables that a user has set; a file ``.env`` may have others.
         """
         wanted = tuple(self._wanted())
-        unread = REDIS in wanted and not LOCATING & {*self._parts(REDIS).values()}
-        usual_redis = unread and any(map(_USUAL_REDIS.search, self._code))
+        fixed = {
+            engine
+            for engine, usual in _AT_USUAL_ADDRESS.items()
+            if engine in wanted and not LOCATING & {*self._parts(engine).values()}
+            if any(map(usual.search, self._code))
+        }
         own = {*_NAME.findall(self._project.text(".env"))}
         missing = []
-        served = {*USUAL} - ({REDIS} if usual_redis else set())
+        served = {*USUAL} - fixed
         for engine in (one for one in wanted if one in served):
             parts = self._parts(engine).items()
             locating = {USUAL[engine], *(name for name, part in parts if part in LOCATING)}
             if not any(name in known or name in own for name in locating):
                 missing.append(engine)
-        return Needs(tuple(missing), MONGODB in wanted, usual_redis)
+        return Needs(tuple(missing), REDIS in fixed, MONGODB in fixed)
 
     def variables(self, engine: str) -> dict[str, str]:
         """Return the variables that point the site to a database, with placeholders."""
@@ -196,12 +206,6 @@ class SiteDatabases:
         has_driver = any(map(_SQLITE.search, self._project.dependencies))
         return has_driver and {*self._wanted()} <= {SQLITE, REDIS}
 
-    def variable_of_mongodb(self) -> str:
-        """Return the variable with the address of MongoDB; empty if it isn't known."""
-        given = (one for text in self._beside_code() for one in _MONGODB_URL.findall(text))
-        read = (one for text in self._code for one in _MONGODB_READ.findall(text))
-        return next(given, "") or next((one or other for one, other in read), "")
-
     def usual_values(self) -> dict[str, str]:
         """Return the example variables that the site needs, except database variables."""
         found = usual_values(self._project, self._code)
@@ -216,8 +220,7 @@ class SiteDatabases:
     @cached_property
     def own_variables(self) -> frozenset[str]:
         """All of the site's database variables."""
-        found = {name for engine in USUAL for name in self.variables(engine)}
-        return frozenset({*found, self.variable_of_mongodb()})
+        return frozenset(name for engine in USUAL for name in self.variables(engine))
 
     def _wanted(self) -> Iterator[str]:
         """Yield the databases that the site requires."""
