@@ -115,10 +115,10 @@ class Controller:
         await self.machines.settled(name, again=again, now=True)
         app, first_start = self._app(name), self._parts.first_start
         if not online and app.type == NODE and first_start is not None:
-            running = self._apps.find(name)
-            page = await first_start.watch(name, running, app.min_uptime / 1000)
-            if warnings is not None and not app.proxied_because():  # rules may serve the scripts
-                warnings += await first_start.missing_scripts(name, running, page)
+            running, placed = self._apps.find(name), self._parts.releases.placed(name, app)
+            page = await first_start.watch(name, running, placed)
+            if warnings is not None:
+                warnings += await first_start.warnings(name, running, placed, page)
 
     @deferred
     async def stop(self, name: str) -> AppStatus:

@@ -22,6 +22,7 @@ from ood.data.engines.alterations import undisturbed
 from ood.data.logins import parse_url
 from ood.data.unpacking import DumpUnpacker
 from ood.detect.core.databases import SiteDatabases
+from ood.detect.core.loginadvice import login_warnings
 from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.directory import Directory
 from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, OodError, UnsafeError
@@ -128,14 +129,11 @@ class DatabaseAdmin:
             login = await self._databases.provide(app, engine)
         else:
             raise InvalidError([Fault("engine", "is missing", ", ".join(self._databases.kinds()))])
-        new = {
-            f"env.{name}": value
-            for name, value in self._variables(app, login.engine).items()
-            if name not in site.env
-        }
+        variables, warnings = self._variables(app, login.engine)
+        new = {f"env.{name}": value for name, value in variables.items() if name not in site.env}
         if new:
             await self._configure(app, new)
-        notes = tuple(self._databases.remarks(app, login))
+        notes = (*self._databases.remarks(app, login), *(warnings if url is None else ()))
         return msgspec.structs.replace(self._describe(app, login), notes=notes)
 
     def _login(self, url: str) -> Login:
@@ -152,10 +150,12 @@ class DatabaseAdmin:
             )
             raise InvalidError([Fault("url", str(error), allowed)]) from None
 
-    def _variables(self, name: str, engine: str) -> Mapping[str, str]:
+    def _variables(self, name: str, engine: str) -> tuple[Mapping[str, str], list[str]]:
+        """Return the variables for a database, and warnings if the site won't use them."""
         placed = self._releases.placed(name, self._store.document.app(name))
         try:
-            return SiteDatabases(Project(Directory(Path(placed.cwd)))).variables(engine)
+            site = SiteDatabases(Project(Directory(Path(placed.cwd))))
+            return site.variables(engine), login_warnings(site, name, engine)
         except BrokenPackageError as error:
             raise ConflictError(str(error)) from None
 

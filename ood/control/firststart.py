@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Awaitable, Callable
+from pathlib import Path
 from shlex import quote
 
 from twisted.internet.defer import Deferred
@@ -10,10 +12,15 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from ood.control.homepage import Page
+from ood.detect.detection import unshown_frontend
+from ood.detect.directory import Directory
 from ood.errors import WorkerError
 from ood.events import Event, EventBus
 from ood.interfaces import IApp, ILogs
+from ood.model.document import App
+from ood.procmon.core.advice import SiteFacts
 from ood.procmon.core.causes import explain_page
+from ood.procmon.crashes.site import login_in_code
 
 WATCHED_SECONDS_MIN = 1.0
 """Minimum time to watch an app: most notice missing resources as soon as they listen."""
@@ -32,9 +39,26 @@ LINES_READ = 100
 """Lines in which to look for the cause: some errors are longer than a screen."""
 LINES_SHOWN = 10
 """Lines of the app's log in an error, which usually contain a stack trace."""
+DISTRUSTS = re.compile(r'"trustProxyHeaders" was not set up')
+NOT_RENDERED = (
+    "Angular doesn't trust ood's proxy headers, so its pages may lack their rendered text. In the "
+    "sources, give AngularNodeAppEngine the option trustProxyHeaders: true"
+)
 
 AskPage = Callable[[IApp, str, str], Awaitable[Page]]
 """``ask(app, host, path)``."""
+
+
+def _missing_frontend(name: str, placed: App) -> list[str]:
+    root = Path(placed.cwd.removesuffix(placed.directory))
+    directory = unshown_frontend(Directory(root, confined=True), placed.directory)
+    if not directory:
+        return []
+    where = "" if directory == "." else f" in {directory}"
+    return [
+        f"{name} has no home page (404), although its sources have a front end{where}. That wasn't "
+        "built, or the server doesn't send it: see the app's README, and ood help projects"
+    ]
 
 
 class FirstStart:
@@ -50,12 +74,13 @@ class FirstStart:
         self._logs = logs
         self._ask_page = ask_page
 
-    async def watch(self, name: str, app: IApp, min_uptime: float) -> Page:
+    async def watch(self, name: str, app: IApp, placed: App) -> Page:
         """Return the app's home page once the app has stayed up for a while and is ready.
 
+        :param placed: its settings, with its real directory.
         :raises WorkerError: it died soon after its start, or its first page is an error.
         """
-        seconds = min(max(min_uptime, WATCHED_SECONDS_MIN), WATCHED_SECONDS_MAX)
+        seconds = min(max(placed.min_uptime / 1000, WATCHED_SECONDS_MIN), WATCHED_SECONDS_MAX)
         decided: Deferred[bool] = Deferred()
         awaited = {"page", "time"}
 
@@ -87,10 +112,20 @@ class FirstStart:
         if not survived:
             self._raise_death(name, app)
         if pages[-1].status >= SERVER_ERROR:
-            await self._raise_page(name, pages[-1].status)
+            await self._raise_page(name, placed, pages[-1].status)
         return pages[-1]
 
-    async def missing_scripts(self, name: str, app: IApp, page: Page) -> list[str]:
+    async def warnings(self, name: str, app: IApp, placed: App, page: Page) -> list[str]:
+        """Return the signs that visitors won't see the site, although it answers."""
+        lines = await self._logs.tail(name, LINES_READ)
+        found = [NOT_RENDERED] if any(DISTRUSTS.search(line.text) for line in lines) else []
+        if placed.proxied_because():  # rules may serve the page and its scripts
+            return found
+        if page.status == NOT_FOUND:
+            found += _missing_frontend(name, placed)
+        return found + await self._missing_scripts(name, app, page)
+
+    async def _missing_scripts(self, name: str, app: IApp, page: Page) -> list[str]:
         """Return a warning if a page loads scripts that the app lacks, and so may stay blank."""
         missing = [
             path
@@ -119,11 +154,12 @@ class FirstStart:
         message = f"{name}: its worker {reason} soon after it started"
         raise WorkerError(message, f"see: ood why {quote(name)}", log)
 
-    async def _raise_page(self, name: str, status: int) -> None:
+    async def _raise_page(self, name: str, placed: App, status: int) -> None:
         lines = await self._logs.tail(name, LINES_READ)
         message = f"{name} runs, but its home page is an error: GET / returned {status}"
         log = tuple(line.text for line in lines if line.stream != "ood")
-        hint, cause = f"see its log: ood log {quote(name)}", explain_page(name, log)
+        site = SiteFacts(fixed_login=login_in_code(placed, log))
+        hint, cause = f"see its log: ood log {quote(name)}", explain_page(name, log, site)
         if cause is not None:
             message, hint = f"{message}, because {cause.text}", cause.advice
         raise WorkerError(message, hint, log[-LINES_SHOWN:])

@@ -16,7 +16,8 @@ from shlex import quote
 from ood.common import userfiles
 from ood.data.core.gaps import is_system_path, is_within, path_in, references, uses
 from ood.data.logins import is_same
-from ood.detect.core.databases import MONGODB, SQL, TITLES, SiteDatabases
+from ood.detect.core.connections import MONGODB
+from ood.detect.core.databases import SQL, TITLES, SiteDatabases
 from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.core.variables import ENV_FILES, own_variables
 from ood.detect.directory import Directory

@@ -18,7 +18,7 @@ from ood.detect.core.databases import SiteDatabases
 from ood.detect.core.framework import Framework
 from ood.detect.core.migrations import migration_at_start
 from ood.detect.core.plan import Plan, Question, Result, Server, Site
-from ood.detect.core.project import Files, Project
+from ood.detect.core.project import BrokenPackageError, Files, Project
 from ood.detect.interfaces import IDetector
 
 classImplements(Framework, IPlugin, IDetector)
@@ -102,6 +102,14 @@ def pages_beside(files: Files, found: Result) -> str:
     if not isinstance(found.serving, Server):
         return ""
     return frontends.unserved_pages(Project(files, found.directory), found.serving, detectors())
+
+
+def unshown_frontend(files: Files, directory: str) -> str:
+    """Return the directory of a front end beside the server in ``directory``, if there is one."""
+    try:
+        return frontends.unshown_frontend(Project(files), Project(files, directory), detectors())
+    except BrokenPackageError:
+        return ""
 
 
 def is_built(project: Project) -> bool:

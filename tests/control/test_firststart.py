@@ -14,6 +14,7 @@ from ood.control.homepage import Page
 from ood.errors import WorkerError
 from ood.events import EventBus
 from ood.model.death import DeathList, DeathReport
+from ood.model.document import App
 from ood.model.status import LogLine
 
 NAME = "shop.example"
@@ -44,7 +45,8 @@ class FirstStartTests(SynchronousTestCase):
         page.callback(Page(status))
 
     def watch(self, min_uptime: float = 1.0) -> Deferred[None]:
-        return Deferred.fromCoroutine(self.first.watch(NAME, self.app, min_uptime))
+        placed = App(min_uptime=round(min_uptime * 1000))
+        return Deferred.fromCoroutine(self.first.watch(NAME, self.app, placed))
 
     def test_start_succeeds_once_the_app_responds_and_stays_up(self) -> None:
         """The start succeeds once the app has responded and stayed up for minUptime."""
@@ -54,6 +56,11 @@ class FirstStartTests(SynchronousTestCase):
         self.clock.advance(1)
         self.successResultOf(watched)
         self.assertEqual(self.clock.getDelayedCalls(), [])
+
+    def test_angular_that_distrusts_the_proxy_is_reported(self) -> None:
+        self.words = ['Received "x-forwarded-for" header but "trustProxyHeaders" was not set up']
+        found = Deferred.fromCoroutine(self.first.warnings(NAME, self.app, App(), Page(200)))
+        self.assertIn("lack their rendered text", self.successResultOf(found)[0])
 
     def test_death_fails_the_start_at_once_with_the_log(self) -> None:
         """The app's death fails the start at once with its log; other apps' are ignored."""

@@ -95,7 +95,9 @@ ROWS = (
     Row("Angular, with a server", project("@angular/core", scripts={"start": "ng serve",
         "build": "ng build", "serve:ssr:shop": "node dist/shop/server/server.mjs"}), "run build",
         {"dist/shop/browser/x": "", "dist/shop/server/server.mjs": ""},
-        "NG_ALLOWED_HOSTS='{hosts},localhost,127.0.0.1' node dist/shop/server/server.mjs"),
+        "NG_ALLOWED_HOSTS='{hosts},localhost,127.0.0.1' NG_TRUST_PROXY_HEADERS=forwarded,"
+        "x-forwarded-for,x-forwarded-host,x-forwarded-port,x-forwarded-prefix,x-forwarded-proto "
+        "node dist/shop/server/server.mjs"),
     Row("Gatsby", project("gatsby", scripts={"start": "npm run develop",
         "develop": "gatsby develop", "build": "gatsby build", "serve": "gatsby serve"}),
         "run build", {"public/index.html": ""}, "the files in public"),
@@ -154,7 +156,12 @@ class FrameworkTests(SynchronousTestCase):
             values = {"devDependencies": {kit: "^2.5.7"}, "scripts": {"build": "x"}}
             sources = {"package.json": values, "package-lock.json": {}, name: config}
             made = plan(Tree(sources))
-            self.assertEqual(made.changed[name], config.replace(text, "./ood-adapter.mjs"))
+            wanted = config.replace(text, "./ood-adapter.mjs")
+            if kit == "astro":  # it has to trust the host that ood passes on
+                wanted = wanted.replace(
+                    "default {", "default { security: { allowedDomains: [{}] },"
+                )
+            self.assertEqual(made.changed[name], wanted)
             added, built = (" ".join(one.arguments) for one in made.build)
             self.assertEqual(
                 (added, built), (f"install {text.partition('/')[0]}/{adapter}", "run build")

@@ -80,6 +80,8 @@ PROJECTS: Mapping[str, Project] = {
     "fastify-cli": Project(10, {"/": '"root":true'}),
     "vite": Project(10, {"/": 'id="app"'}),
     "express-generator": Project(10, {"/": "Welcome to Express"}),
+    "angular": Project(90, {"/": "Hello, Angular"}),
+    "astro-server": Project(70, {"/": "Hello from astro-server.example"}),
     "cloudcmd": Project(300, {"/": "cloudcmd"}, "@18"),
     "uptime-kuma": Project(180, {"/setup-database": "Uptime Kuma"}),
     "ghost": Project(200, {"/": "Ghost"}),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import posixpath
+import re
 import secrets
 from base64 import b64encode
 from collections.abc import Callable, Collection, Iterator, Mapping
@@ -11,9 +12,12 @@ from shlex import quote
 
 from ood.deploy.releases.steps import Steps
 from ood.detect.core import appjson
-from ood.detect.core.databases import REDIS, SiteDatabases, advice, question
+from ood.detect.core.connections import REDIS
+from ood.detect.core.databases import SiteDatabases, advice, question
+from ood.detect.core.loginadvice import login_warnings
+from ood.detect.core.passwords import file_variables, is_guessable, prefers_env_file
 from ood.detect.core.project import Project
-from ood.detect.core.variables import addresses_in
+from ood.detect.core.variables import addresses_in, proxy_variables
 from ood.detect.serveractions import (
     ACTIONS_KEY_BYTES,
     built_actions_key,
@@ -58,6 +62,8 @@ DESCRIPTION_LENGTH_MAX = 120
 MKDIR_SECONDS_MAX = 60.0
 SECRET_BYTES = 32
 """Size of a generated secret, matching the keys that are derived from it."""
+GENERATED = re.compile(f"[0-9a-f]{{{2 * SECRET_BYTES}}}")
+"""Matches a generated secret."""
 
 
 async def provide_variables(
@@ -79,13 +85,21 @@ async def provide_variables(
     :param current: the project of the current release, if there is one.
     """
     site, is_new = SiteDatabases(project), app.release is None
-    random = {*site.secrets(), *appjson.generated_secrets(project)}
+    passwords = site.guessable_passwords()
+    weak = [*site.guessable_secrets(), *passwords]
+    overridden = file_variables(project) if prefers_env_file(site.code.files.values()) else {}
+    random = {*site.secrets(), *appjson.generated_secrets(project), *_generated(before, project)}
+    if app.source is not None and is_new and not before:  # otherwise its data may depend on them
+        random |= {name for name in weak if name not in overridden}
     kept = {name: before[name] for name in before if not is_new or name in random} | dict(app.env)
     usual = site.usual_values()
-    wanted = {**usual, **dict.fromkeys(addresses_in(project), URL)}
+    wanted = {**site.lifetimes(), **usual, **proxy_variables(project)}
+    wanted |= dict.fromkeys(addresses_in(project), URL)
     data_paths = site.data_paths() if app.source is not None else {}
     wanted |= {name: DATA + path for name, path in data_paths.items()}
     file = site.variable_of_file() if app.source is not None else ""
+    if file and kept.get(file, FILE) == FILE:
+        wanted |= dict.fromkeys(site.unused_tokens(), "unused")
     wanted |= {file: FILE} if file else {}
     wanted |= {name: secrets.token_hex(SECRET_BYTES) for name in sorted(random)}
     env = {name: kept.get(name, text) for name, text in wanted.items() if is_new or name in kept}
@@ -95,6 +109,20 @@ async def provide_variables(
     own = [name for name in new if env[name] != usual.get(name)]
     notes = [f"generated values for {', '.join(own)}"] if own else []
     notes += [f"uses defaults from its example .env: {', '.join(taken)}"] if taken else []
+    quoted = quote(steps.context.env["OOD_APP"])
+    notes += [
+        f"its sources have a password that anybody could guess, so {name} is a random one; to "
+        f"show it: ood config -a {quoted} -g env.{name}"
+        for name in passwords
+        if name in new
+    ]
+    notes += [
+        _guessable(quoted, name, in_file=name in overridden)
+        for name in weak
+        if name in overridden or name not in {*env, *app.env}
+    ]
+    if file in env and file not in kept:
+        notes.append(f"keeps its database in its data directory: {file}={FILE}")
     if moved:
         notes.append(f"keeps its data in its data directory: {', '.join(moved)}")
         directories = map(_directory_of, filled(moved).values())
@@ -105,6 +133,23 @@ async def provide_variables(
         env[ACTIONS_KEY] = kept.get(ACTIONS_KEY) or _first_actions_key(current)
     steps.context = steps.context.with_variables(filled(env))
     return Provided(env, tuple(notes), migrates=env.get(file) == FILE)
+
+
+def _generated(before: Mapping[str, str], project: Project) -> Iterator[str]:
+    """Yield the secrets of an earlier release, even if the code no longer shows their purpose."""
+    own = file_variables(project)
+    for name, value in before.items():
+        if GENERATED.fullmatch(value) and (name not in own or is_guessable(own[name])):
+            yield name
+
+
+def _guessable(app: str, name: str, *, in_file: bool) -> str:
+    remedy = (
+        f"change it in the .env of its sources, then: ood update {app}"
+        if in_file
+        else f'to set a random one: ood config -a {app} -s env.{name} "$(openssl rand -hex 16)"'
+    )
+    return f"warning: anybody could guess the value of {name} in its sources; {remedy}"
 
 
 def _first_actions_key(current: Project | None) -> str:
@@ -128,14 +173,23 @@ def _missing_variables(project: Project, defined: Collection[str], steps: Steps)
 
 
 FILE = f"file:{DATA}/site.db"
-"""URL of Prisma's database when it is file-based."""
+"""URL of the database of Prisma or libsql when it is a file."""
 
 
 async def provide(
-    name: str, app: App, order: Order, project: Project, steps: Steps, *, databases: IDatabases
+    name: str,
+    app: App,
+    order: Order,
+    project: Project,
+    steps: Steps,
+    *,
+    databases: IDatabases,
+    ignored: Collection[str] = (),
 ) -> Provided:
     """Create the databases of a release, and pass the logins to its commands.
 
+    :param ignored: variables that the site has done without, which a new value could lead away
+        from its data.
     :raises QuestionError: the user can be asked whether to create one.
     """
     site, wanted = SiteDatabases(project), order.answers.get(DATABASE, "")
@@ -162,7 +216,10 @@ async def provide(
         notes += databases.remarks(name, login)
         if engine == REDIS and site.needs(()).usual_redis:
             notes.append(USUAL_REDIS)
+        else:
+            notes += login_warnings(site, name, engine)
     env = site.variables_of((*existing, *new), app.env)
+    env = {key: value for key, value in env.items() if new or key not in ignored}
     own = {key: value for key, value in env.items() if key not in app.env}
     resolved = with_databases(own, databases.placeholders(name))
     steps.context = steps.context.with_variables(resolved)

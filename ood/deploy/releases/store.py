@@ -37,8 +37,9 @@ from ood.deploy.releases.steps import BuildContext, Progress, Steps
 from ood.deploy.releases.successor import NothingNewError, Successor
 from ood.deploy.releases.unfinished import UnfinishedBuilds
 from ood.detect.core.commands import COMMAND_FILE
+from ood.detect.core.databases import SiteDatabases
 from ood.detect.core.plugins import plugin_settings
-from ood.detect.core.project import Project
+from ood.detect.core.project import Project, texts
 from ood.detect.directory import Directory
 from ood.errors import OodError, ReleaseError, without_logins
 from ood.interfaces import IReleases
@@ -47,7 +48,7 @@ from ood.model.apptypes import STATIC
 from ood.model.builtin import built_in_digest
 from ood.model.document import App, Settings
 from ood.model.nodeversions import NodeChoice
-from ood.model.placeholders import with_databases
+from ood.model.placeholders import DATA, with_databases
 from ood.model.release import BeforeMigration, Order, Release, placed
 from ood.model.sitefile import OWN_FILE, SiteFile, read_site_file
 from ood.model.valuetypes import DURATION_MS_MAX
@@ -296,6 +297,9 @@ class ReleaseStore(TaskService):
         files = Directory(target, confined=True, hidden=hidden)
         steps.reuse.sources = f"{digest} {app.release}"
         provided = await self._provide(name, app, order, Project(files, directory), steps)
+        own = texts(site.config.get("env")).items()
+        located = {key: value for key, value in own if DATA in value and key not in app.env}
+        steps.context = steps.context.with_variables(self._filled(name, app, located))
         paths = self._detected(name, app).get("shared", ())
         found = await ProjectBuild(
             steps,
@@ -345,10 +349,7 @@ class ReleaseStore(TaskService):
         if not app.is_program:
             return Provided()
 
-        def filled(env: Mapping[str, str]) -> Mapping[str, str]:
-            resolved = self.placed(name, structs.replace(app, env=env)).env
-            return {key: resolved[key] for key in env}
-
+        filled = partial(self._filled, name, app)
         before = self._detected(name, app)
         last = (record.found for record in self.listed(name, None) if "env" in record.found)
         earlier = next(last, {}) if app.release is None else before
@@ -360,7 +361,12 @@ class ReleaseStore(TaskService):
         own = await provide_variables(app, variables, project, steps, filled, current=current)
         found = Provided()
         if self._databases is not None:
-            found = await provide(name, app, order, project, steps, databases=self._databases)
+            running_site = SiteDatabases(current or project)
+            engines = self._databases.engines(name) if current else ()
+            ignored = {key for each in engines for key in running_site.traced(each)} - {*variables}
+            found = await provide(
+                name, app, order, project, steps, databases=self._databases, ignored=ignored
+            )
         migrates = own.migrates or found.migrates
         # A site that has done without it may have been set up by hand.
         at_start = app.release is None or before.get("script") == COMMAND_FILE
@@ -371,6 +377,11 @@ class ReleaseStore(TaskService):
             migrates=migrates,
             migrates_at_start=at_start and not migrates,
         )
+
+    def _filled(self, name: str, app: App, env: Mapping[str, str]) -> Mapping[str, str]:
+        """Replace the placeholders in ``env`` as for a worker, except those of databases."""
+        resolved = self.placed(name, structs.replace(app, env=env)).env
+        return {key: resolved[key] for key in env}
 
     async def _first_runtime(self, app: App, steps: Steps, directory: str = "") -> NodeRuntime:
         """Return the Node to use until the site's requirement is known."""
@@ -418,10 +429,8 @@ class ReleaseStore(TaskService):
         env = environment.defaults(
             self._inherited, account.name, account.home, instance=0, port=app.port
         )
-        databases = self._databases
-        env |= (
-            app.env if databases is None else with_databases(app.env, databases.placeholders(name))
-        )
+        databases, own = self._databases, self._filled(name, app, app.env)
+        env |= own if databases is None else with_databases(own, databases.placeholders(name))
         env.update(OOD_APP=name, OOD_RUN=self._run)
         return releases.build_environment(env, str(cache))
 

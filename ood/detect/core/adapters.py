@@ -17,6 +17,10 @@ _PRESET = re.compile(
     r"""(\bpreset["']?\s*:\s*["'])(?:vercel|netlify|cloudflare|firebase|aws|azure|deno)[\w-]*(?=["'])"""
 )
 """Nitro's target, in the settings of Nuxt and other frameworks."""
+ANY_HOST = "allowedDomains: [{}]"
+"""Lets Astro accept the hosts that ood routes to it, which may change after the build."""
+_SECURITY = re.compile(r"\bsecurity\s*:\s*\{")
+_CONFIGURATION = re.compile(r"(?:\bdefineConfig\(|\bexport default)\s*\{")
 _PRESET_FILES = ("nuxt.config", "app.config", "nitro.config")
 
 
@@ -69,6 +73,20 @@ class Adapted:
 
 
 def adapted(project: Project, manager: PackageManager) -> Adapted:
+    """Return the changes that make a site build for Node behind ood."""
+    found = _for_node(project, manager)
+    name, text = _settings(project, "astro.config")
+    text = found.files.get(name, text)
+    if "allowedDomains" in text or not ("@astrojs/node" in text or name in found.files):
+        return found
+    # Astro takes every other host for localhost, and then refuses the site's own forms.
+    trusting, count = _SECURITY.subn(rf"\g<0> {ANY_HOST},", text, count=1)
+    if not count:
+        trusting = _CONFIGURATION.sub(rf"\g<0> security: {{ {ANY_HOST} }},", text, count=1)
+    return Adapted({**found.files, name: trusting}, found.builds)
+
+
+def _for_node(project: Project, manager: PackageManager) -> Adapted:
     """Return the changes that make a site build for Node instead of a cloud platform."""
     for adapter in ADAPTERS:
         name, text = _settings(project, adapter.file)

@@ -8,12 +8,26 @@ from dataclasses import dataclass
 from functools import cached_property
 from shlex import quote
 
+from ood.detect.core.connections import (
+    LIBSQL,
+    MARIADB,
+    MONGODB,
+    POSTGRES,
+    REDIS,
+    SERVER,
+    SQLITE,
+    TOKEN,
+)
 from ood.detect.core.examples import missing_settings
+from ood.detect.core.passwords import file_variables, guessable_passwords, is_guessable
 from ood.detect.core.plan import Question
 from ood.detect.core.project import Project
+from ood.detect.core.sitecode import SiteCode, is_settable
 from ood.detect.core.variables import (
     data_paths,
     examples_in,
+    implied_secrets,
+    is_secret,
     own_variables,
     secrets_in,
     usual_values,
@@ -21,7 +35,6 @@ from ood.detect.core.variables import (
 from ood.errors import Choice
 from ood.model.logins import DATABASE, NONE
 
-POSTGRES, MARIADB, REDIS, MONGODB, SQLITE = "postgres", "mariadb", "redis", "mongodb", "sqlite"
 SQL = (POSTGRES, MARIADB)
 """Alternative servers for a site, the best first."""
 
@@ -92,7 +105,7 @@ PARTS: Mapping[str, str] = {
 """Variable name suffixes for each part of a login."""
 UNRELATED = "TEST|TESTING|SHADOW|ELASTIC|ADMIN|ROOT|SQLITE"
 """Words that mark a variable as unrelated to the site's main database."""
-LOCATING = frozenset({"url", "host"})
+LOCATING = frozenset({"url", "host", SERVER})
 """Parts of a login that a site needs to locate its database."""
 DIALECTS: Mapping[str, Mapping[str, str]] = {
     POSTGRES: {"TYPE": "postgres", "DIALECT": "postgres", "CLIENT": "pg"},
@@ -118,15 +131,10 @@ USUAL: Mapping[str, str] = {
 """Default variables for a site that doesn't specify any."""
 
 _NAME = re.compile(r"\b[A-Z][A-Z0-9_]{2,60}\b")
-_SOURCE = re.compile(r".*\.(?:[cm]?[jt]s|json|ya?ml)")
-_NO_SOURCES = re.compile(
-    r"\..*|.*lock\.(?:json|yaml)|node_modules|dist|build|public|static|tests?|__tests__|docs|locales?"
-)
-DEPTH_MAX = 4
-"""How deep in the sources to look."""
-CHARACTERS_MAX = 4_000_000
-"""Amount of text to examine, which takes a few tenths of a second."""
-
+_MONGODB_URL = re.compile(r"\b([A-Z]\w{1,60})[\"']?[ \t]*[=:][ \t]*[\"']?mongodb(?:\+srv)?://")
+"""A MongoDB variable in an example file or a container definition."""
+LIFETIME = "1d"
+"""For a site that can't sign a token without one, and whose examples name none."""
 
 TITLES: Mapping[str, str] = {
     POSTGRES: "PostgreSQL",
@@ -154,6 +162,7 @@ class SiteDatabases:
 
     def __init__(self, project: Project) -> None:
         self._project = project
+        self.code = SiteCode(project)
 
     def needs(self, known: Container[str]) -> Needs:
         """Return the databases that the site needs.
@@ -180,11 +189,27 @@ class SiteDatabases:
     def variables(self, engine: str) -> dict[str, str]:
         """Return the variables that point the site to a database, with placeholders."""
         parts = self._parts(engine)
-        if not LOCATING & {*parts.values()}:
-            parts = {USUAL.get(engine, f"{engine.upper()}_URL"): "url", **parts}
+        usual = USUAL.get(engine, f"{engine.upper()}_URL")
+        if not LOCATING & {*self._named_parts(engine).values()} and usual not in self._of_others(
+            engine
+        ):
+            parts = {usual: "url", **parts}
         parts = {**ALWAYS.get(engine, {}), **parts}
-        placeholders = {name: f"{{{engine}.{part}}}" for name, part in parts.items()}
+        placeholders = {name: _placeholder(engine, part) for name, part in parts.items()}
         return {**placeholders, **dict(self._dialects(engine))}
+
+    def traced(self, engine: str) -> set[str]:
+        """Return the variables that only their use identifies, and not their names."""
+        return self._parts(engine).keys() - self._named_parts(engine).keys()
+
+    def reads(self, engine: str) -> bool:
+        """Whether the site's code reads any variable that leads to a database."""
+        if engine in ALWAYS and any(not each.parts for each in self.code.connections(engine)):
+            return True
+        texts = (self._prisma, *self._code, *examples_in(self._project))
+        names = (name for name, value in self.variables(engine).items() if "{" in value)
+        read = re.compile(rf"\b(?:{'|'.join(names)})\b")
+        return any(map(read.search, texts))
 
     def variables_of(self, engines: Sequence[str], present: Mapping[str, str]) -> dict[str, str]:
         """Return the variables for several databases; one that suits two keeps its present one."""
@@ -195,11 +220,17 @@ class SiteDatabases:
         return found
 
     def variable_of_file(self) -> str:
-        """Return the variable for the path of Prisma's file database; empty if there is none."""
+        """Return the variable for the URL of a database file, of Prisma or libsql; may be empty."""
         provider, url = _PROVIDER.search(self._prisma), _PRISMA_URL.search(self._prisma)
-        if not provider or not url or _kind(provider[1]) != SQLITE:
-            return ""
-        return "" if url[1] in own_variables(self._project) else url[1]
+        if provider and url and _kind(provider[1]) == SQLITE:
+            return "" if url[1] in own_variables(self._project) else url[1]
+        name = next(iter(self.code.required(LIBSQL, "url")), "")
+        return "" if name in file_variables(self._project) else name
+
+    def unused_tokens(self) -> list[str]:
+        """Return the variables for libsql's server, which sites insist on even with a file."""
+        own = file_variables(self._project)
+        return [name for name in self.code.required(LIBSQL, TOKEN) if name not in own]
 
     def is_in_files(self) -> bool:
         """Whether the site uses SQLite."""
@@ -214,8 +245,32 @@ class SiteDatabases:
     def data_paths(self) -> dict[str, str]:
         return data_paths(self._project, self._code)
 
+    def lifetimes(self) -> dict[str, str]:
+        """Return values for the variables that say how long a signed token is valid."""
+        own, names = file_variables(self._project), self.code.signing.lifetimes
+        return {name: LIFETIME for name in names if name not in own and is_settable(name)}
+
     def secrets(self) -> tuple[str, ...]:
-        return secrets_in(self._project, self.names, self._code)
+        """Return the variables without a value of their own that can be any random string."""
+        own = file_variables(self._project)
+        signing = [name for name in self._signing if name not in own]
+        return secrets_in(self._project, self.names, self._code, signing)
+
+    def guessable_secrets(self) -> list[str]:
+        """Return the variables that can be any random string, and have a placeholder instead."""
+        weak = [
+            name for name, value in file_variables(self._project).items() if is_guessable(value)
+        ]
+        return [name for name in weak if name in self._signing or is_secret(name)]
+
+    def guessable_passwords(self) -> list[str]:
+        found = guessable_passwords(self._project, self._code, self.own_variables)
+        return [name for name in found if is_settable(name) and name not in self._signing]
+
+    @cached_property
+    def _signing(self) -> list[str]:
+        names = (*self.code.signing.secrets, *implied_secrets(self._project, self.names))
+        return [name for name in names if is_settable(name) and name not in self.own_variables]
 
     @cached_property
     def own_variables(self) -> frozenset[str]:
@@ -258,7 +313,7 @@ class SiteDatabases:
         if not self._project.uses("typeorm"):
             return ""
         own = (self._project.text(name) for name in ORM_CONFIGURATION)
-        code = (text for text in self._sources("", DEPTH_MAX) if "typeorm" in text)
+        code = (text for text in self._code if "typeorm" in text)
         named = [_kind(one) for text in (*own, *code) for one in _ORM_TYPE.findall(text)]
         found = [one for one in named if one in drivers]
         return SQLITE if SQLITE in found else next(iter(found), "")
@@ -272,13 +327,32 @@ class SiteDatabases:
 
     def _parts(self, engine: str) -> dict[str, str]:
         """Map the site's variables for an engine to the part of the login that each holds."""
+        others = self._of_others(engine)
+        named = {
+            name: part for name, part in self._named_parts(engine).items() if name not in others
+        }
+        used = self.code.parts(engine).items()
+        return named | {name: part for name, part in used if part in {*PARTS, SERVER}}
+
+    def _of_others(self, engine: str) -> set[str]:
+        """Return the variables that go into the drivers of other kinds of database only."""
+        kinds = (kind for kind in USUAL if not {kind, engine} <= {*SQL})
+        used = {name for kind in kinds for name in self.code.parts(kind)}
+        return used - self.code.parts(engine).keys()
+
+    def _named_parts(self, engine: str) -> dict[str, str]:
+        """Like :meth:`_parts`, judging by names, for code that can't be traced."""
         own = WORDS.get(engine, engine.upper())
-        words = f"{own}|{ANY_SQL}" if engine in SQL else own
+        is_main = engine in SQL or (engine == MONGODB and MONGODB in self._wanted())
+        words = f"{own}|{ANY_SQL}" if is_main else own
         ends = "|".join(f"(?P<{part}>{names})" for part, names in PARTS.items())
         pattern = re.compile(rf"(?:[A-Z0-9]+_)*?(?:{words})_?(?:{ends})")
         others = "|".join(one for other, one in WORDS.items() if other != engine)
         unrelated = re.compile(rf"(?:^|_)(?:{others}|{UNRELATED})(?:_|$)")
-        found = dict.fromkeys(_PRISMA_URL.findall(self._prisma) if engine in SQL else (), "url")
+        found = dict.fromkeys(_PRISMA_URL.findall(self._prisma) if is_main else (), "url")
+        for text in self._beside_code() if engine == MONGODB else ():
+            urls = (name for name in _MONGODB_URL.findall(text) if not unrelated.search(name))
+            found |= dict.fromkeys(urls, "url")
         for name in self.names:
             match = pattern.fullmatch(name)
             if match is not None and not unrelated.search(name):
@@ -287,7 +361,9 @@ class SiteDatabases:
 
     def _dialects(self, engine: str) -> Iterator[tuple[str, str]]:
         """Yield the variables that choose an engine."""
+        used = self.code.parts(engine).items()
         for end, value in DIALECTS.get(engine, {}).items():
+            yield from ((name, value) for name, part in used if part == end)
             chooses = re.compile(rf"(?:[A-Z0-9]+_)*?(?:{ANY_SQL})_{end}")
             yield from ((name, value) for name in self.names if chooses.fullmatch(name))
 
@@ -307,25 +383,18 @@ class SiteDatabases:
     @cached_property
     def _code(self) -> tuple[str, ...]:
         """The site's sources."""
-        found: list[str] = []
-        left = CHARACTERS_MAX
-        for text in self._sources("", DEPTH_MAX):
-            left -= len(text)
-            if left < 0:
-                break
-            found.append(text)
-        return tuple(found)
+        return tuple(self.code.files.values())
 
-    def _sources(self, directory: str, depth: int) -> Iterator[str]:
-        project = self._project
-        for name in project.names(directory):
-            path = f"{directory}/{name}".lstrip("/")
-            if _NO_SOURCES.fullmatch(name):
-                continue
-            if _SOURCE.fullmatch(name):
-                yield project.text(path)
-            elif depth and project.has_directory(path):
-                yield from self._sources(path, depth - 1)
+
+def _placeholder(engine: str, part: str) -> str:
+    if part != SERVER:
+        return f"{{{engine}.{part}}}"
+    user, password, host, port, database = (
+        _placeholder(engine, name) for name in ("user", "password", "host", "port", "database")
+    )
+    server = f"{'mysql' if engine == MARIADB else engine}://{user}:{password}@{host}:{port}"
+    # MongoDB looks for the user in the URL's database, so the appended name must not replace that.
+    return f"{server}/{database}?appName=" if engine == MONGODB else server
 
 
 def _kind(name: str) -> str:

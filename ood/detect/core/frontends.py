@@ -79,13 +79,16 @@ def builds(root: Project, project: Project) -> Iterator[Build]:
         yield Build(run_arguments("generate" if is_nuxt else "build"), directory)
 
 
-def served_by(root: Project, project: Project) -> list[str]:
-    """Return the packages whose build a server serves, but doesn't run itself."""
+def served_by(root: Project, project: Project, among: Sequence[str] | None = None) -> list[str]:
+    """Return the packages whose build a server serves, but doesn't run itself.
+
+    :param among: their directories; by default those outside of a workspace.
+    """
     sends = _serves_pages(project)
     own = workspaces.commands(project, *BUILDING)
     return [
         directory
-        for directory in workspaces.beside(root)
+        for directory in (workspaces.beside(root) if among is None else among)
         if directory != project.directory
         and sends(Project(root.files, directory))
         and not _names(own, directory.rpartition("/")[2])
@@ -241,6 +244,18 @@ def is_frontend(project: Project, detectors: Sequence[IDetector]) -> bool:
     except BrokenPackageError:
         return False
     return detector is not None or any(map(project.has, PAGES))
+
+
+def unshown_frontend(root: Project, server: Project, detectors: Sequence[IDetector]) -> str:
+    """Return the directory of a front end that a server without a home page may lack.
+
+    :return: ``.`` for the root; empty if the sources have none.
+    """
+    candidates = dict.fromkeys((*workspaces.packages(root), *filter(NAMES.fullmatch, root.names())))
+    for directory in workspaces.without_accessories([*candidates]):
+        if is_frontend(Project(root.files, directory), detectors):
+            return directory
+    return (server.directory or ".") if any(map(server.has, PAGES)) else ""
 
 
 def api_variables(project: Project, known: Container[str]) -> dict[str, str]:

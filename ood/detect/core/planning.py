@@ -20,6 +20,7 @@ from ood.detect.core.plan import (
     Site,
 )
 from ood.detect.core.project import PACKAGE, Files, Project
+from ood.detect.core.startbuilds import start_builds
 from ood.detect.core.startquestion import CHOICES_MAX
 from ood.detect.interfaces import IDetector
 from ood.errors import Choice
@@ -72,6 +73,15 @@ def plan(
     packed = manager.because == PACKAGE and present is not None and _is_built(project, present)
     build = () if packed else contained or _builds(base, project, manager, detector, present)
     node = adapted(project, manager) if build else Adapted()
+    before = (
+        *frontends.builds(root, project),
+        *_own_packages(root, project, expected),
+        *node.builds,
+    )
+    own = (*(() if packed or contained else _preparations(project, manager, build)), *build)
+    builds = (*before, *own)
+    if not packed and not contained:
+        builds += tuple(start_builds(root, project, builds))
     return Plan(
         title,
         directory,
@@ -82,13 +92,7 @@ def plan(
         whole=_has_development(base, project)
         and (managers.has_lifecycle(base) or present is None or not present.prune),
         prune=managers.install_arguments(manager, words.prune),
-        build=(
-            *frontends.builds(root, project),
-            *_own_packages(root, project, expected),
-            *node.builds,
-            *(() if packed or contained else _preparations(project, manager, build)),
-            *build,
-        ),
+        build=builds,
         env={**_lenient(root, project), **(detector.build_env if detector is not None else {})},
         files=detector.files if detector is not None else {},
         changed=node.files,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 
 from ood.detect.core.dockerfile import image
 from ood.detect.core.imports import loaded_files
@@ -29,6 +29,14 @@ _SECRET = re.compile(
     r"(?:SECRET(?:_KEY(?:_BASE)?)?|APP_KEYS?)|(?:API|TRANSFER)_TOKEN_SALT"
 )
 """Secrets that can be any random string; those of external services have the service's name."""
+_AUTH_JS = ("@auth/core", "@auth/sveltekit", "@auth/express", "@auth/solid-start", "auth-astro")
+_IMPLIED = {
+    ("next-auth",): ("NEXTAUTH_SECRET", "AUTH_SECRET"),
+    _AUTH_JS[1:]: ("AUTH_SECRET",),
+    ("better-auth",): ("BETTER_AUTH_SECRET", "AUTH_SECRET"),
+    ("nuxt-auth-utils",): ("NUXT_SESSION_PASSWORD",),
+}
+"""Libraries that sign sessions, with the variables in which they look for the secret."""
 _OWN_URL = re.compile(
     r"^((?:NEXTAUTH|AUTH|BETTER_AUTH|APP|BASE|SITE|PUBLIC)_URL|ORIGIN)="
     r"[\"']?https?://(?:localhost|127\.0\.0\.1)(?::\d+)?/?[\"']?[ \t]*(?:#.*)?$",
@@ -93,7 +101,7 @@ def usual_values(project: Project, code: Iterable[str]) -> dict[str, str]:
     """Return values from the ``.env`` examples for variables that have no default in the code."""
     own, found = own_variables(project), dict[str, str]()
     for name, written in _DEFINED.findall("\n".join(examples_in(project))):
-        value = _COMMENT.sub("", written).strip().strip("\"'")
+        value = unquoted(written)
         known = name in own or _USUAL.fullmatch(name) or _OPERATOR_SUPPLIED.fullmatch(name)
         if not known and _PLAIN.fullmatch(value) and not _PLACEHOLDER.fullmatch(value):
             found[name] = value
@@ -110,11 +118,42 @@ def usual_values(project: Project, code: Iterable[str]) -> dict[str, str]:
     return {name: value for name, value in found.items() if needed.get(name)}
 
 
-def secrets_in(project: Project, names: Iterable[str], code: Sequence[str]) -> tuple[str, ...]:
-    """Return the site's variables that can be set to any random string."""
+def unquoted(written: str) -> str:
+    """Return the value in a line of an env file."""
+    return _COMMENT.sub("", written).strip().strip("\"'")
+
+
+def is_secret(name: str) -> bool:
+    """Whether a variable's name says that it can be any random string."""
+    return _SECRET.fullmatch(name) is not None
+
+
+def implied_secrets(project: Project, names: Collection[str]) -> list[str]:
+    """Return the secrets that libraries read themselves, unless the site names one for them."""
+    return [
+        accepted[0]
+        for packages, accepted in _IMPLIED.items()
+        if project.uses(*packages) and not any(name in names for name in accepted[1:])
+    ]
+
+
+def proxy_variables(project: Project) -> dict[str, str]:
+    """Return the variables with which libraries accept requests from a proxy."""
     own = own_variables(project)
-    found = (name for name in names if _SECRET.fullmatch(name) and name not in own)
-    return tuple(name for name in found if not _is_switch(name, code))
+    is_wanted = project.uses(*_AUTH_JS, "next-auth") and "AUTH_TRUST_HOST" not in own
+    return {"AUTH_TRUST_HOST": "true"} if is_wanted else {}
+
+
+def secrets_in(
+    project: Project, names: Iterable[str], code: Sequence[str], signing: Iterable[str] = ()
+) -> tuple[str, ...]:
+    """Return the site's variables that can be set to any random string.
+
+    :param signing: variables that are known to be such, whatever their names.
+    """
+    own = own_variables(project)
+    found = dict.fromkeys((*filter(is_secret, names), *signing))
+    return tuple(name for name in found if name not in own and not _is_switch(name, code))
 
 
 def _is_switch(name: str, code: Sequence[str]) -> bool:

@@ -5,6 +5,12 @@ from ood.model.placeholders import HOSTS
 
 STANDALONE = "{out}/standalone/{here}"
 BUILT = "build/server/index.js"
+ANGULAR_PROXY = {
+    "NG_ALLOWED_HOSTS": f"{HOSTS},localhost,127.0.0.1",
+    # With a proxy header that isn't listed, Angular leaves the rendering to the browser.
+    "NG_TRUST_PROXY_HEADERS": "forwarded,x-forwarded-for,x-forwarded-host,x-forwarded-port,"
+    "x-forwarded-prefix,x-forwarded-proto",
+}
 
 angular = Framework(
     name="angular",
@@ -14,9 +20,7 @@ angular = Framework(
     outputs=(
         Output(
             "dist/*/server/server.mjs",
-            Server(
-                "dist/*/server/server.mjs", env={"NG_ALLOWED_HOSTS": f"{HOSTS},localhost,127.0.0.1"}
-            ),
+            Server("dist/*/server/server.mjs", env=ANGULAR_PROXY),
             "with a server",
         ),
         Output("dist/*/browser/index.html", Site("dist/*/browser", "index.html")),

@@ -35,6 +35,8 @@ class SiteFacts:
     :ivar other_node: another release line of Node that it could run on; empty if there is none.
     :ivar newer_node: value of the setting ``node`` for a newer version than the current one.
     :ivar released: whether it runs from a release.
+    :ivar fixed_login: what its code fixes of a database's login, and the remedy; only determined
+        after a database's error.
     """
 
     user: str = ""
@@ -56,6 +58,7 @@ class SiteFacts:
     newer_node: str = "lts"
     released: bool = False
     serves: bool = False
+    fixed_login: tuple[str, str] | None = None
 
 
 UNKNOWN_SITE = SiteFacts()

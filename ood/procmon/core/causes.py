@@ -129,6 +129,7 @@ def explain(facts: ExitFacts) -> Cause:
         _by_ood(facts) or _heap(facts) or _line_ends(facts) or _by_signal(facts) or _by_exit(facts)
     )
     values = {"app": facts.app, "cwd": facts.cwd}
+    cause = _by_fixed_login(facts.site, cause)
     advice = _for_sources(cause.advice) if facts.refused else cause.advice
     return Cause(cause.kind, cause.text, _filled(advice, values), cause.error)
 
@@ -143,18 +144,24 @@ OF_PAGES = frozenset({"refused", "no-host", "database-login", "database-rights",
 """Kinds of errors that a running app may log when it fails to render a page."""
 
 
-def explain_page(app: str, lines: Sequence[str]) -> Cause | None:
+def _by_fixed_login(site: SiteFacts, cause: Cause) -> Cause:
+    """Blame a database's refusal on the login in the code, if there is one."""
+    if site.fixed_login is None or cause.kind not in OF_PAGES:
+        return cause
+    text, remedy = site.fixed_login
+    return Cause("fixed-login", text, f"{remedy}, then: ood update {{app}}", cause.error)
+
+
+def explain_page(app: str, lines: Sequence[str], site: SiteFacts = UNKNOWN_SITE) -> Cause | None:
     """Return the cause of an error page from the app's log; None if it is unknown."""
     text = "\n".join(map(without_colours, lines))
     for known_error in ERRORS:
         if known_error.kind in OF_PAGES and known_error.pattern.search(text):
             subject = known_error.subject(text)
-            advice = _filled(known_error.advise(UNKNOWN_SITE, subject), {"app": app})
-            return Cause(
-                known_error.kind,
-                f"{known_error.text}: {subject}" if subject else known_error.text,
-                advice,
-            )
+            found = f"{known_error.text}: {subject}" if subject else known_error.text
+            cause = Cause(known_error.kind, found, known_error.advise(site, subject))
+            cause = _by_fixed_login(site, cause)
+            return replace(cause, advice=_filled(cause.advice, {"app": app}))
     return None
 
 

@@ -11,6 +11,8 @@ from pathlib import Path
 
 from ood.common import userfiles
 from ood.common.clock import wall_time
+from ood.detect.core.databases import SiteDatabases
+from ood.detect.core.loginadvice import fixed_login
 from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.core.variables import needed_variables
 from ood.detect.directory import Directory
@@ -18,6 +20,7 @@ from ood.detect.inplace import is_server, is_worker
 from ood.errors import OodError
 from ood.model.document import App, to_plain
 from ood.model.nodeversions import Version, supported_lts
+from ood.model.placeholders import DATABASE
 from ood.model.written import CODE
 from ood.procmon.core.advice import SiteFacts
 from ood.system.accounts import find, name_of
@@ -32,6 +35,10 @@ HEAD_BYTES = 4096
 _OWN_PORT = re.compile(r"(?:APP|SERVER|HTTP|WEB|API|NODE|LISTEN|EXPRESS|BACKEND|SERVICE)_?PORT")
 """Variables in which programs expect their own port, not a database's."""
 _MAJOR = re.compile(r"(?<![\d.])(\d{2})(?!\d)")
+_REFUSED_LOGIN = re.compile(
+    r"permission denied for|must be owner of|authentication failed|Access denied for user"
+    r'|(?:role|database) "[^"]*" does not exist|Unknown database|ENOTFOUND|EAI_AGAIN'
+)
 _WRITES = re.compile(r"ENOENT[^'\n]*, (?:open|mkdir|mkdtemp|copyfile) '(/[^'\n]+)'")
 _DENIED = re.compile(r"(?:EACCES|EPERM)[^'\n]*'(/[^'\n]+)'")
 
@@ -73,7 +80,18 @@ def site_facts(
         other_node=_other_node(node, unavailable),
         newer_node=_newer_node(node),
         released=app.release is not None,
+        fixed_login=login_in_code(app, output),
     )
+
+
+def login_in_code(app: App, output: Iterable[str]) -> tuple[str, str] | None:
+    """Explain the refusal of a database in ``output``, if the code ignores the app's own login."""
+    if not any(map(_REFUSED_LOGIN.search, output)):
+        return None
+    placeholders = DATABASE.findall(" ".join(app.env.values()))
+    engines = sorted({placeholder[1:].partition(".")[0] for placeholder in placeholders})
+    site = SiteDatabases(Project(Directory(Path(app.cwd), confined=True)))
+    return next(filter(None, (fixed_login(site, engine) for engine in engines)), None)
 
 
 def _unset(app: App, files: Directory) -> tuple[str, ...]:

@@ -1,0 +1,67 @@
+"""Finds a site's own passwords and secrets whose values anybody could guess."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Iterator, Sequence
+
+from ood.detect.core.project import Project
+from ood.detect.core.variables import ENV_FILES, own_variables, unquoted
+
+_GUESSABLE = re.compile(
+    r"(?:(?:a|admin|administrator|change|changed|default|demo|dev|example|here|in|insecure|is|it|key"
+    r"|jwt|me|my|new|pass|passwd|password|please|prod|production|qwerty|random|replace|root|secret"
+    r"|secure|session|set|some|string|strong|super|test|this|todo|token|very|your|x{3}x?)[\W_]{0,3}){1,8}"
+    r"\d{0,8}!?|0?123\d{0,7}|<.*>|.*(?:change|replace)[\W_]?(?:me|this|it\b).*",
+    re.IGNORECASE,
+)
+GUESSABLE_LENGTH_MAX = 100
+"""Longer values are no placeholders."""
+_ENDINGS = r"(?:PASS|PASSWORD|PASSWD|PWD|PASSCODE|PASSPHRASE)"
+_OWN = re.compile(
+    r"(?:(?:ACCESS|ADMIN|APP|AUTH|BASIC|DASHBOARD|DEFAULT|FIRST|INITIAL|LOGIN|MASTER|OWNER|PANEL"
+    rf"|SEED|SITE|SUPER|SUPERADMIN|SUPERUSER|UI|USER|WEB)_?)*{_ENDINGS}"
+    r"|ADMIN_(?:API_)?(?:KEY|TOKEN)",
+    re.IGNORECASE,
+)
+"""Passwords of the site itself; those of other services have the service's name."""
+_READ = r"""\benv(?:\.|\[["'])(\w+)(?:["']\])?"""
+_DEFAULT = re.compile(rf"""{_READ}\s*(?:\|\||\?\?)\s*["']([^"'\n]{{1,100}})["']""")
+_COMPARED = re.compile(rf"[!=]==?\s*(?:process\.)?{_READ}|{_READ}\s*[!=]==?\s*(?!undefined|null)\w")
+_FOR_MAIL = re.compile(rf"\bpass\s*:\s*(?:process\.)?{_READ}")
+_CREDENTIAL = re.compile(rf"(?!.*(?:HASH|_FILE))\w*(?:{_ENDINGS}|TOKEN|KEY|SECRET)", re.IGNORECASE)
+_OVERRIDES = re.compile(r"\bconfig\(\s*\{[^}]{0,200}\boverride\s*:\s*true")
+
+
+def is_guessable(value: str) -> bool:
+    return len(value) <= GUESSABLE_LENGTH_MAX and _GUESSABLE.fullmatch(value) is not None
+
+
+def file_variables(project: Project) -> dict[str, str]:
+    """Return the variables in the env files that come with the sources."""
+    files = (own_variables(project, file) for file in ENV_FILES)
+    return {name: unquoted(value) for file in files for name, value in file.items()}
+
+
+def guessable_passwords(
+    project: Project, code: Sequence[str], databases: Collection[str]
+) -> Iterator[str]:
+    """Yield the variables that let somebody in, and have a placeholder for their value.
+
+    :param databases: the site's database variables.
+    """
+    values = {name: value for text in code for name, value in _DEFAULT.findall(text)}
+    values |= file_variables(project)
+    weak = [name for name, value in values.items() if is_guessable(value)]
+    if not (weak := [name for name in weak if _CREDENTIAL.fullmatch(name)]):
+        return
+    compared = {left or right for text in code for left, right in _COMPARED.findall(text)}
+    others = {*databases, *(name for text in code for name in _FOR_MAIL.findall(text))}
+    for name in weak:
+        if name in compared or (_OWN.fullmatch(name) and name not in others):
+            yield name
+
+
+def prefers_env_file(code: Iterable[str]) -> bool:
+    """Whether the site lets its ``.env`` replace the variables that it is started with."""
+    return any(map(_OVERRIDES.search, code))

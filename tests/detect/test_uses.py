@@ -1,0 +1,244 @@
+"""Variables are recognized by what the code does with them, whatever their names."""
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from ood.detect.core.databases import SiteDatabases
+from ood.detect.core.loginadvice import fixed_login, login_warnings
+from ood.detect.core.project import Project
+from tests.detect.support import Tree, package
+
+LOGIN = {"SERVIDOR": "host", "USUARIO": "user", "CLAVE": "password", "BASE": "database"}
+OPTIONS = "{{ host: {0}SERVIDOR, user: {0}USUARIO, password: {0}CLAVE, database: {0}BASE }}"
+FROM_ENV = OPTIONS.format("process.env.")
+MYSQL = "const mysql = require('mysql2/promise')\n"
+JWT = "const jwt = require('jsonwebtoken')\n"
+
+
+def site(files, *dependencies):
+    files = {"app.js": files} if isinstance(files, str) else files
+    return SiteDatabases(Project(Tree({"package.json": package(*dependencies), **files})))
+
+
+def traced(files, engine="mariadb"):
+    """Return the parts of the login by variable, without those that every site gets."""
+    usual = site("").variables(engine)
+    found = site(files).variables(engine).items()
+    return {
+        name: value.removeprefix(f"{{{engine}.").removesuffix("}")
+        for name, value in found
+        if name not in usual
+    }
+
+
+class DatabaseVariableTests(SynchronousTestCase):
+    def test_options_are_traced_within_a_file(self):
+        names = "SERVIDOR, USUARIO, CLAVE, BASE"
+        for code in (
+            f"mysql.createPool({FROM_ENV})",
+            f"const {{ {names} }} = process.env\nmysql.createPool({OPTIONS.format('')})",
+            f"const env = schema.parse(process.env); mysql.createPool({OPTIONS.format('env.')})",
+            f"const base: Options = {FROM_ENV}\nawait mysql.createConnection({{ ...base, a: 1 }})",
+            f"function login() {{ return {FROM_ENV} }}\nmysql.createPool(login())",
+            f"class A {{ constructor() {{ this.a = {FROM_ENV}; mysql.createPool(this.a) }} }}",
+            f"const quote = /['`]/; // it's\nmysql.createPool(Object.freeze({FROM_ENV}))",
+            """const { SERVIDOR: host, USUARIO: user = 'root' } = process.env
+            const password = process.env['CLAVE']?.trim() ?? '', database = need('BASE')
+            mysql.createPool({ host, user, password, database, /* port: process.env.OLD */ })""",
+            """const e = process.env
+            mysql.createPool(`mysql://${e.USUARIO}:${encodeURIComponent(e.CLAVE)}@`
+              + e.SERVIDOR + `:3306/${e.BASE}?ssl=false`)""",
+        ):
+            self.assertEqual(traced(MYSQL + code), LOGIN, code)
+
+    def test_options_are_traced_through_other_files(self):
+        mail = "{ host: process.env.CORREO, user: process.env.YO, password: process.env.OTRA }"
+        for settings, code in (
+            (f"module.exports = {FROM_ENV}", "mysql.createPool(require('./src/settings'))"),
+            (
+                f"export default {{ mail: {mail}, db: {FROM_ENV} }}",
+                "import all from '@/settings'\nmysql.createPool(all.db)",
+            ),
+            (
+                f"export const mail = {mail}\nexport const db = {FROM_ENV}",
+                "import { db as login } from './src/settings/index.js'\nmysql.createPool(login)",
+            ),
+            (
+                f"exports.test = {mail}; exports.production = {FROM_ENV}",
+                "const c = require('./src/settings')[process.env.NODE_ENV]; mysql.createPool(c)",
+            ),
+        ):
+            files = {"src/settings/index.ts": settings, "app.js": MYSQL + code}
+            self.assertEqual(traced(files), LOGIN, code)
+
+    def test_each_library_is_understood(self):
+        nest = ", ".join(f"{part}: config.get<string>('{name}')" for name, part in LOGIN.items())
+        for code in (
+            """const { Sequelize } = require('sequelize'); const e = process.env
+            new Sequelize(e.BASE, e.USUARIO, e.CLAVE, { host: e.SERVIDOR, dialect: 'mysql' })""",
+            f"module.exports = {{ production: {{ client: 'mysql2', connection: {FROM_ENV} }} }}",
+            f"export default defineConfig({{ dialect: 'mysql', dbCredentials: {FROM_ENV} }})",
+            f"""import {{ TypeOrmModule }} from '@nestjs/typeorm'
+            @Module({{ imports: [TypeOrmModule.forRootAsync({{
+              useFactory: async (config: Config) => ({{ type: 'mysql', {nest} }}) }})] }})""",
+            f"app.register(require('@fastify/mysql'), {FROM_ENV})",
+        ):
+            self.assertEqual(traced(code), LOGIN, code)
+            self.assertEqual(traced(code, "postgres"), {}, code)
+
+    def test_urls_are_traced(self):
+        for engine, code in (
+            ("postgres", "new (require('pg').Pool)({ connectionString: process.env.enlace })"),
+            ("postgres", "const pgp = require('pg-promise')(); pgp(process.env.enlace)"),
+            (
+                "postgres",
+                """import { enlace } from '$env/static/private'; import postgres from 'postgres'
+                postgres(enlace, { max: 1 })""",
+            ),
+            ("redis", "import Redis from 'ioredis'; new Redis(process.env.enlace!)"),
+            ("mongodb", "require('mongoose').connect(process.env.enlace || 'mongodb://db/a')"),
+            ("mongodb", "import { MongoClient as M } from 'mongodb'; new M(process.env.enlace)"),
+            ("mongodb", "require('connect-mongo').create({ mongoUrl: process.env.enlace })"),
+            (
+                "mongodb",
+                """const mongoose = require('mongoose')
+                const open = async (url) => { return mongoose.connect(url) }
+                open(isTest ? process.env.TEST_LINK : process.env.enlace.replace('<a>', b))""",
+            ),
+        ):
+            self.assertEqual(traced(code, engine), {"enlace": "url"}, code)
+        settings = {"config/config.json": {"production": {"use_env_variable": "JAWS"}}}
+        self.assertEqual(traced(settings), {"JAWS": "url"})
+
+    def test_url_to_which_the_code_appends_a_name_stays_valid(self):
+        code = "require('mongoose').connect(`${process.env.MONGODB_URI}/${NAME}`)"
+        url = site(code).variables("mongodb")["MONGODB_URI"]
+        self.assertTrue(url.endswith("{mongodb.port}/{mongodb.database}?appName="), url)
+
+    def test_mongodb_is_recognized_by_names_and_examples(self):
+        example = {".env.example": "STORE=mongodb://localhost/a", "app.js": "open(env.DB_URI)"}
+        found = site(example, "mongoose").variables("mongodb")
+        self.assertEqual(found, dict.fromkeys(("STORE", "DB_URI"), "{mongodb.url}"))
+
+    def test_dialect_is_set(self):
+        code = "new (require('sequelize'))('a', 'b', 'c', { dialect: process.env.MOTOR })"
+        self.assertEqual(traced(code, "postgres"), {"MOTOR": "postgres"})
+
+    def test_use_overrules_a_name(self):
+        self.assertEqual(
+            traced(MYSQL + "mysql.createPool({ host: process.env.DB_URL })"), {"DB_URL": "host"}
+        )
+        both = site("require('mongoose').connect(process.env.DATABASE_URL)", "mysql2", "mongoose")
+        self.assertNotIn("DATABASE_URL", both.variables("mariadb"))
+
+    def test_other_variables_never_get_the_login(self):
+        for code in (
+            f"require('nodemailer').createTransport({FROM_ENV})",
+            f"require('mssql').connect({FROM_ENV})",
+            f"send({{ type: 'login', ...{FROM_ENV}, database: 1 }})",
+            MYSQL + "mysql.createPool({ host: 'db.example', password: process.env.CLAVE })",
+            MYSQL + "mysql.createPool({ port: process.env.PORT, user: process.env.NODE_OPTIONS })",
+            MYSQL + "mysql.createPool({}).query(process.env.CLAVE)",
+            MYSQL + f"// mysql.createPool({FROM_ENV})",
+            f"module.exports = {{ test: {{ client: 'mysql', connection: {FROM_ENV} }} }}",
+        ):
+            self.assertEqual(traced(code), {}, code)
+
+    def test_libsql_url_without_a_value_is_a_file(self):
+        code = "import { createClient } from '@libsql/client'\ncreateClient({ url: %s })"
+        found = site(code % "`${process.env.DONDE}`, authToken: process.env.PASE")
+        self.assertEqual((found.variable_of_file(), found.unused_tokens()), ("DONDE", ["PASE"]))
+        self.assertEqual(site(code % "process.env.DONDE ?? 'file:a.db'").variable_of_file(), "")
+        own = {"app.js": code % "process.env.DONDE", ".env": "DONDE=libsql://a.example"}
+        self.assertEqual(site(own).variable_of_file(), "")
+
+    def test_odd_code_is_no_error_and_takes_bounded_time(self):
+        for code in (
+            "(" * 100_000,
+            "mysql.createPool(" * 5_000,
+            "a." * 50_000 + "b()",
+            "`${" * 30_000,
+            "x = /" * 20_000,
+            "import export default from = => ? : function ( ) { , : } = ; const { = 1",
+            "const a = { ...b }, b = { ...a }, c = c; mysql.createPool(a, c)",
+            "".join(f"a{n} = a{n + 1} || a{n + 1};" for n in range(3_000)) + "mysql.createPool(a0)",
+        ):
+            found = site(MYSQL + JWT + code)
+            self.assertEqual((found.traced("mariadb"), found.secrets()), (set(), ()))
+
+
+class LoginWarningTests(SynchronousTestCase):
+    def test_fixed_parts_are_named_with_their_place_but_no_password(self):
+        code = "mysql.createPool({ host: 'localhost', user: 'root',\npassword: 'hunter2' })"
+        (warning,) = login_warnings(site(MYSQL + code), "shop", "mariadb")
+        self.assertIn("user 'root' (app.js, line 2) and password (app.js, line 3)", warning)
+        self.assertNotIn("hunter2", warning)
+        url = "require('postgres')(`postgres://${env.UNO}:${env.DOS}@db.example/shop`)"
+        self.assertIn("host 'db.example'", fixed_login(site(url), "postgres")[0])
+
+    def test_defaults_and_setup_connections_are_not_fixed(self):
+        for code in (
+            "mysql.createPool({ database: process.env.BASE || 'shop' })",
+            "mysql.createPool({ database: options.name || 'shop', host: process.env.DONDE })",
+            f"mysql.createConnection({{ database: 'mysql' }}); mysql.createPool({FROM_ENV})",
+        ):
+            self.assertEqual(login_warnings(site(MYSQL + code), "shop", "mariadb"), [], code)
+
+    def test_database_that_nothing_reads_gets_the_placeholders(self):
+        (warning,) = login_warnings(site("open(settings)"), "shop", "postgres")
+        self.assertIn("-s env.NAME '{postgres.url}'", warning)
+        for code in ("new (require('pg').Pool)()", "open(process.env.DATABASE_URL)"):
+            self.assertEqual(login_warnings(site(code), "shop", "postgres"), [], code)
+
+
+class SecretTests(SynchronousTestCase):
+    def test_variable_that_signs_is_a_secret(self):
+        for code in (
+            JWT + "jwt.sign({ id }, process.env.firma, { expiresIn: '1h' })",
+            JWT + "const key = process.env.firma || 'abc'\nconst make = (id) => jwt.sign(id, key)",
+            "import { sign } from 'jsonwebtoken'; sign(user, process.env.firma as string)",
+            "app.use(require('express-session')({ secret: process.env.firma }))",
+            "import session from 'cookie-session'; session({ keys: [process.env.firma] })",
+            "app.use(require('cookie-parser')(process.env.firma))",
+            "app.keys = [process.env.firma]",
+            "this.tokens.signAsync(user, { secret: process.env.firma, expiresIn: '1d' })",
+            """import { SignJWT } from 'jose'
+            const key = new TextEncoder().encode(process.env.firma)
+            await new SignJWT(user).setProtectedHeader({ alg: 'HS256' })
+              .sign(key)""",
+        ):
+            self.assertEqual(site({"src/app/api/auth/login/route.ts": code}).secrets(), ("firma",))
+
+    def test_keys_of_others_are_not_made_up(self):
+        for code in (
+            JWT + "jwt.verify(token, process.env.firma)",
+            JWT + "jwt.sign(user, process.env.firma, { algorithm: 'RS256' })",
+            JWT + "const a = { secret: process.env.firma }; jwt.sign(user, user.secret)",
+            "require('crypto').createHmac('sha256', process.env.firma)",
+            "require('next-auth')({ providers: [GitHub({ clientSecret: process.env.firma })] })",
+        ):
+            self.assertEqual(site(code).secrets(), (), code)
+
+    def test_library_gets_the_secret_that_it_reads_itself(self):
+        self.assertEqual(site("", "better-auth").secrets(), ("BETTER_AUTH_SECRET",))
+        self.assertEqual(site("env.AUTH_SECRET", "next-auth").secrets(), ("AUTH_SECRET",))
+
+    def test_lifetime_without_a_default_gets_one(self):
+        code = JWT + "jwt.sign(a, b, { expiresIn: %s })"
+        self.assertEqual(site(code % "process.env.VIDA").lifetimes(), {"VIDA": "1d"})
+        for other in ("process.env.VIDA || '2h'", "Number(process.env.VIDA)", "env.VIDA * 60"):
+            self.assertEqual(site(code % other).lifetimes(), {}, other)
+
+    def test_placeholders_are_told_from_real_values(self):
+        def found(env, code=""):
+            known = site({".env": env, "app.js": code})
+            return [*known.guessable_passwords(), *known.guessable_secrets()]
+
+        for value in ("change_me", '"ChangeMe123!"', "admin # a", "<password>", "your-secret-here"):
+            self.assertEqual(found(f"ADMIN_PASSWORD={value}"), ["ADMIN_PASSWORD"], value)
+        self.assertEqual(found("", "process.env.ADMIN_PASS || 'admin123'"), ["ADMIN_PASS"])
+        self.assertEqual(found("DOOR_KEY=1234", "a === process.env.DOOR_KEY"), ["DOOR_KEY"])
+        self.assertEqual(found("firma=secret", JWT + "jwt.sign(a, process.env.firma)"), ["firma"])
+        for env in ("PASSWORD=", "PASSWORD=k8Zq0vX2", "SMTP_PASSWORD=change_me", "DB_PASS=root"):
+            self.assertEqual(found(env), [], env)
+        database = MYSQL + "mysql.createPool({ password: process.env.PASSWORD })"
+        self.assertEqual(found("PASSWORD=root", database), [])

@@ -1,0 +1,138 @@
+"""Sites get the variables and builds that their code needs, or a warning that names the cause."""
+
+from __future__ import annotations
+
+import json
+import os
+from typing import Any
+
+from twisted.trial.unittest import SkipTest, SynchronousTestCase
+
+from ood.plugins.ood_databases import SYSTEMD
+from tests import FOR_REGISTRY
+from tests.integration.test_databases import AS, THIS_MACHINES
+from tests.support.apps import UNREACHABLE
+from tests.support.databases import NO_POSTGRES
+from tests.support.http import get
+from tests.support.ood import RunningOod
+
+NAME = "site.example"
+INIT_SECONDS = 600
+LISTEN = "require('http').createServer(%s).listen(process.env.PORT)\n"
+ROOMS = """
+const { SERVIDOR, PUERTO, USUARIO, CLAVE } = process.env
+const pool = new (require('pg').Pool)({ host: SERVIDOR, port: PUERTO, user: USUARIO,
+  password: CLAVE, database: 'postgres' })
+pool.query('CREATE TABLE IF NOT EXISTS rooms (id int)').then(() => {
+  %s})
+""" % (LISTEN % "(_, response) => response.end('rooms')")
+ADS = """
+const db = require('@libsql/client').createClient({ url: `${process.env.DONDE}` })
+if (process.argv[2] !== 'build') db.execute('CREATE TABLE IF NOT EXISTS ads (n)').then(() => {
+  %s})
+""" % (
+    LISTEN
+    % """async (request, response) => {
+    if (request.url === '/add') await db.execute('INSERT INTO ads VALUES (1)')
+    response.end(String((await db.execute('SELECT * FROM ads')).rows.length))
+  }"""
+)
+PAGES = """(_, response) => require('fs').readFile('../frontend/dist/index.html', (error, page) =>
+  response.writeHead(error ? 404 : 200).end(page))"""
+
+
+class SiteVariableTests(SynchronousTestCase):
+    def setUp(self) -> None:
+        self.service = RunningOod(environment=FOR_REGISTRY)
+        self.addCleanup(self.service.close)
+        self.service.start()
+        self.source = self.service.directory / "source"
+
+    def write(self, files: dict[str, Any]) -> None:
+        for name, content in files.items():
+            path = self.source / name
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(content if isinstance(content, str) else json.dumps(content))
+
+    def said(self, *arguments: str, status: int = 0) -> str:
+        """Run a command, and return its output on one line."""
+        done = self.service.run(*arguments, seconds=INIT_SECONDS)
+        if done.returncode != status and UNREACHABLE.search(done.stdout + done.stderr):
+            raise SkipTest("the npm registry can't be reached")
+        self.assertEqual(done.returncode, status, done.stdout + done.stderr)
+        return " ".join((done.stdout + done.stderr).split())
+
+    def init(self, files: dict[str, Any], *options: str) -> str:
+        self.write(files)
+        self.addCleanup(self.service.run, "delete", NAME, "--purge")
+        return self.said("init", NAME, str(self.source), *AS, *options)
+
+    def page(self, path: str = "/") -> str:
+        return get(self.service.http_port, NAME, path).body.decode()
+
+    def test_placeholder_password_is_replaced_and_stays(self) -> None:
+        server = "process.loadEnvFile()\n" + LISTEN % "(_, out) => out.end(process.env.PASSWORD)"
+        said = self.init({".env": "PASSWORD=change_me\n", "server.js": server})
+        self.assertIn(f"ood config -a {NAME} -g env.PASSWORD", said)
+        password = self.service.ood("config", "-a", NAME, "-g", "env.PASSWORD").strip()
+        self.assertRegex(password, "^[0-9a-f]{64}$")
+        self.said("start", NAME)
+        self.write({".env": "PASSWORD=admin\n"})
+        self.assertNotIn("guess", self.said("update", NAME))
+        self.assertEqual(self.page(), password)
+
+    def test_password_of_a_running_site_is_only_warned_of(self) -> None:
+        server = LISTEN % "(_, out) => out.end(String(process.env.ADMIN_PASSWORD))"
+        self.init({"server.js": server})
+        self.write({".env": "ADMIN_PASSWORD=admin\n"})
+        self.assertIn("anybody could guess the value of ADMIN_PASSWORD", self.said("update", NAME))
+        self.assertNotIn("ADMIN_PASSWORD", self.service.ood("config", "-a", NAME))
+
+    def test_release_command_gets_the_data_directory(self) -> None:
+        files = {"server.js": LISTEN % "", "Procfile": 'release: touch "$MARK" "$OTHER"\n'}
+        files["ood.json"] = '{"env": {"OTHER": "{data}/other", "MARK": "{data}/overruled"}}'
+        self.init(files, "--env", "MARK={data}/mark")
+        data = self.service.home / "apps" / NAME / "data"
+        self.assertLessEqual({"mark", "other"}, {*os.listdir(data)})
+
+    def test_libsql_keeps_its_rows_across_an_update(self) -> None:
+        scripts = {"build": "node server.js build", "start": "node server.js"}
+        package = {"scripts": scripts, "dependencies": {"@libsql/client": "0.15.15"}}
+        self.init({"package.json": package, "server.js": ADS})
+        self.said("start", NAME)
+        self.assertEqual(self.page("/add"), "1")
+        self.write({"README": "new"})
+        self.said("update", NAME)
+        self.assertEqual(self.page(), "1")
+
+    def test_database_name_in_the_code_is_the_cause_and_its_advice_helps(self) -> None:
+        if NO_POSTGRES or (os.geteuid() == 0 and SYSTEMD.is_dir()):
+            raise SkipTest(NO_POSTGRES or THIS_MACHINES)
+        cause = "fixes the database's name 'postgres' (server.js, line 4)"
+        files = {"package.json": {"dependencies": {"pg": "8.13.1"}}, "server.js": ROOMS}
+        files["Procfile"] = "web: node server.js\n"
+        self.assertIn(cause, self.init(files, "--database", "postgres"))
+        self.said("start", NAME, status=1)
+        why = self.said("why", NAME)
+        self.assertIn(cause, why)
+        self.assertIn("write process.env.DB_NAME there", why)
+        self.write({"server.js": ROOMS.replace("'postgres'", "process.env.DB_NAME")})
+        self.said("update", NAME)
+        self.said("start", NAME)
+        self.assertEqual(self.page(), "rooms")
+
+    def test_missing_front_end_is_reported_until_the_start_script_builds_it(self) -> None:
+        def root(start: str) -> dict[str, Any]:
+            return {"package.json": {"workspaces": ["*end"], "scripts": {"start": start}}}
+
+        members = {
+            "backend/package.json": {"name": "backend", "scripts": {"start": "node index.js"}},
+            "backend/index.js": LISTEN % PAGES.replace("frontend/dist", "front' + 'end/dist"),
+            "frontend/package.json": {"scripts": {"build": "mkdir dist && cp index.html dist"}},
+            "frontend/index.html": "Board",
+        }
+        self.init({**root("npm start -w backend"), **members}, "--directory", "backend")
+        self.assertIn("its sources have a front end in frontend", self.said("start", NAME))
+        self.write(root("npm run build -w frontend && npm start -w backend"))
+        self.said("update", NAME)
+        self.assertEqual(self.page(), "Board")
