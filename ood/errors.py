@@ -146,10 +146,11 @@ class MissingPackagesError(OodError):
     code = "missing_packages"
     http_status = 409
 
-    def __init__(self, what: str, packages: tuple[str, ...]) -> None:
+    def __init__(self, what: str, packages: tuple[str, ...], hint: str = "") -> None:
+        """:param hint: how to install it, if the system has no package."""
         super().__init__(
             f"this machine doesn't have {what}",
-            f"install it: sudo apt install {quote(packages[0])}",
+            hint or f"install it: sudo apt install {quote(packages[0])}",
         )
         self.packages = packages
 

@@ -92,7 +92,8 @@ def _has_name(entry: Mapping[str, Any]) -> bool:
 
 
 def _server(one: Mapping[str, Any]) -> str:
-    return f"{one['machine'] or one['host']}:{one['port']}"
+    host: str = one["machine"] or one["host"]
+    return f"{host}:{one['port']}" if one["port"] else host
 
 
 def _note(one: Mapping[str, Any]) -> str:
@@ -112,9 +113,9 @@ def _note(one: Mapping[str, Any]) -> str:
 def add(
     invocation: Invocation, app: str, engine: str | None, url: str | None, url_file: str | None
 ) -> None:
-    """Give an app a database: postgres, mariadb or redis.
+    """Give an app a database: postgres, mariadb, mongodb or redis.
 
-    Its server is installed if it is missing. Variables that you have set stay as they are.
+    Its server is installed if Debian has it. Variables that you have set stay as they are.
     Other users see a URL in the command line while the command runs.
     """
     if [engine, url, url_file].count(None) != 2:

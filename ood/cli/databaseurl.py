@@ -11,7 +11,7 @@ from ood.errors import Fault, InvalidError
 
 USUAL = "DATABASE_URL"
 _URL = re.compile(r"""(["']?)([A-Za-z][\w+.-]*://.*)\1""")
-_DATABASE = re.compile(r"(?:postgres|mysql|mariadb|redis|valkey)[\w+]*://", re.IGNORECASE)
+_DATABASE = re.compile(r"(?:postgres|mysql|mariadb|mongodb|redis|valkey)[\w+]*://", re.IGNORECASE)
 
 
 def read_url(path: str) -> str:

@@ -94,7 +94,7 @@ DECIDING_SETTINGS = ("script", "cwd", *SOURCE_OPTIONS)
 @click.option(
     "--database",
     metavar="ENGINE",
-    help="Create a database: postgres, mariadb, redis, several with commas; or none.",
+    help="Create a database: postgres, mariadb, mongodb, redis, several with commas; or none.",
 )
 @click.option("--port", metavar="N", help="Its own port on 127.0.0.1.")
 @click.option("--default", "default", is_flag=True, help="Receive requests for unknown hosts.")

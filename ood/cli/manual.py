@@ -25,6 +25,7 @@ TOPICS = (
     "databases",
     "postgres",
     "mariadb",
+    "mongodb",
     "backups",
     "deploying",
     "files",

@@ -7,13 +7,16 @@ variables and directories.
 from __future__ import annotations
 
 import os
+import pwd
+import shutil
 import subprocess
 from collections.abc import Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from typing import Any
 
 from ood.common import userfiles
-from ood.common.system import SYSTEM_ENVIRONMENT
+from ood.common.system import OUTSIDE, SYSTEM_ENVIRONMENT, SYSTEM_PATH
+from ood.errors import StartupError
 
 
 def run_program(
@@ -54,3 +57,25 @@ def run_program(
             check=False,
             **other,
         )
+
+
+def service_user(name: str, server: str) -> pwd.struct_passwd:
+    """Return the user of a server that ood runs, which is created if necessary.
+
+    :raises StartupError: it can't be created.
+    """
+    with suppress(KeyError):
+        return pwd.getpwnam(name)
+    useradd = shutil.which("useradd", path=SYSTEM_PATH)
+    if useradd is not None:
+        home = ("--no-create-home", "--home-dir", "/nonexistent")
+        shell = ("--shell", "/usr/sbin/nologin", "--comment", f"ood ({server})")
+        command = [useradd, "--system", "--user-group", *home, *shell, name]
+        if not os.access("/etc", os.W_OK):
+            command = [*OUTSIDE, *command]
+        run_program(command)
+    try:
+        return pwd.getpwnam(name)
+    except KeyError:
+        problem = f"{server} needs its own user, and {name} can't be created"
+        raise StartupError(problem, f"make it: useradd --system {name}") from None

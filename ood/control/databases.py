@@ -210,6 +210,8 @@ class DatabaseAdmin:
         if dumps and other is None and IInspectingEngine.providedBy(server):
             return await server.dump_command(login)
         program = server.dumping(login) if dumps else server.shell(login)
+        if program.user:
+            return program
         user = client_user(login)
         return msgspec.structs.replace(program, user="" if user is None else user.pw_name)
 

@@ -13,6 +13,9 @@ from ood.model.logins import Login
 LOOPBACK = "127.0.0.1"
 """Address for sites' connections, because not every driver supports sockets."""
 PASSWORD_BYTES = 24
+MONGODB = "mongodb"
+SRV = "+srv"
+"""End of the scheme of a URL whose servers are listed in the DNS."""
 UNENCODED = (
     "its password has a character that must be percent-encoded "
     "(@ as %40, # as %23, / as %2F, ? as %3F, [ as %5B, ] as %5D)"
@@ -72,10 +75,17 @@ def _host(login: Login) -> str:
 
 
 def url_of(scheme: str, login: Login) -> str:
-    host = f"[{login.host}]" if ":" in login.host else login.host
-    userinfo = f"{quote(login.user, safe='')}:{quote(login.password, safe='')}"
+    if login.port:
+        address = (
+            f"[{login.host}]:{login.port}" if ":" in login.host else f"{login.host}:{login.port}"
+        )
+    else:
+        scheme, address = scheme if "," in login.host else scheme + SRV, login.host
+    userinfo = f"{quote(login.user, safe='')}:{quote(login.password, safe='')}@"
+    if scheme.startswith(MONGODB) and not login.user:  # its drivers refuse an empty name
+        userinfo = ""
     options = f"?{login.options}" if login.options else ""
-    return f"{scheme}://{userinfo}@{host}:{login.port}/{quote(login.database, safe='')}{options}"
+    return f"{scheme}://{userinfo}{address}/{quote(login.database, safe='')}{options}"
 
 
 def parse_url(engine: str, port: int, url: str) -> Login:
@@ -85,15 +95,17 @@ def parse_url(engine: str, port: int, url: str) -> Login:
     :raises ValueError: it is invalid; the message has the reason, but not the URL.
     """
     parts = _split(url)
+    hosts = parts.netloc.rpartition("@")[2].lower()
+    is_listed = engine == MONGODB and ("," in hosts or parts.scheme.endswith(SRV))
     try:
-        found = parts.port or port
+        found = 0 if is_listed else parts.port or port
     except ValueError:
         raise ValueError("its port isn't a number") from None
     if not parts.hostname:
         raise ValueError("it has no host")
     return Login(
         engine=engine,
-        host=parts.hostname,
+        host=hosts if is_listed else parts.hostname,
         port=found,
         database=unquote(parts.path.removeprefix("/")),
         user=unquote(parts.username or ""),

@@ -6,6 +6,7 @@ import os
 import pwd
 import shutil
 import signal
+import socket
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -21,7 +22,9 @@ from ood.common.background import Background
 from ood.common.daemons import RunningProcess, running_in, start_program
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.common.userfiles import user_exists
+from ood.data.logins import LOOPBACK
 from ood.errors import MissingPackagesError, OodError, UnavailableError
+from ood.net.listen import port_is_free
 
 LOG = "log"
 LOG_BYTES_MAX = 10 << 20
@@ -195,3 +198,16 @@ def make_data(directory: Path, user: pwd.struct_passwd | None) -> None:
     data.mkdir(mode=0o700)
     if user is not None:
         os.chown(data, user.pw_uid, user.pw_gid)
+
+
+def free_server_port(directory: Path, first: int) -> int:
+    """Return a port for a new server, among others whose directories are named after theirs."""
+    ports = (port for port in range(first, 65536) if not (directory / str(port)).exists())
+    return next(filter(port_is_free, ports))
+
+
+def unused_port() -> int:
+    """Return a port for a temporary server."""
+    with socket.socket() as probe:
+        probe.bind((LOOPBACK, 0))
+        return int(probe.getsockname()[1])

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from ood.common import userfiles
 from ood.data.clients import Clients, DatabaseError, client_user
-from ood.data.core.dumpfiles import TITLES
+from ood.data.core.dumpfiles import AS_MONGODB_ARCHIVE, TITLES
 from ood.deploy.archives.unpack import separate
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.model.logins import ClientProgram, Login
@@ -36,7 +36,7 @@ class DumpUnpacker:
         :raises OodError: it is damaged, or isn't a dump for this database's engine.
         """
         with ExitStack() as stack:
-            dump = _open(path)
+            dump = _open(path, login.engine)
             stack.callback(os.close, dump)
             if login.engine in TITLES:
                 plain = stack.enter_context(tempfile.TemporaryFile(dir=self._directory)).fileno()
@@ -55,13 +55,15 @@ class DumpUnpacker:
             raise _explained(error) from None
 
 
-def _open(path: str) -> int:
+def _open(path: str, engine: str) -> int:
     try:
         return userfiles.open_file(path)
     except OSError as error:
         hint = ""
         if userfiles.is_file(f"{path}/toc.dat"):
             hint = "run pg_restore --file dump.sql DIRECTORY, and load dump.sql"
+        elif engine == "mongodb" and userfiles.is_directory(path):
+            hint = f"ood loads archives; {AS_MONGODB_ARCHIVE}"
         raise NotFoundError(f"can't read {path}: {error.strerror}", hint) from None
 
 

@@ -21,6 +21,7 @@ from typing import IO
 from ood.common.atomic import FULL_ERRORS, room_bytes
 from ood.common.bootstrap import become
 from ood.data.core.dumpfiles import (
+    AS_MONGODB_ARCHIVE,
     POSTGRES_CONTENTS,
     DumpError,
     RecodingCheck,
@@ -91,6 +92,8 @@ def _unpack_only_file(entries: Iterable[Entry], target: IO[bytes], engine: str) 
         if path.name == POSTGRES_CONTENTS or path.name.endswith(".dat.gz"):
             hint = "unpack it, run pg_restore --file dump.sql DIRECTORY, and load dump.sql"
             raise DumpError("it is a dump in PostgreSQL's directory format", hint)
+        if path.name.removesuffix(".gz").endswith((".bson", ".metadata.json")):
+            raise DumpError("it is a directory of mongodump, not an archive", AS_MONGODB_ARCHIVE)
         if len(names) > 1:
             problem = f"the archive has several files, such as {' and '.join(names)}"
             raise DumpError(problem, "unpack it, and load the dump")

@@ -11,6 +11,7 @@ class Login(msgspec.Struct, frozen=True, kw_only=True):
     """A site's credentials for its database.
 
     :ivar engine: name of the :class:`~ood.interfaces.data.IDatabaseEngine`.
+    :ivar port: 0 if ``host`` lists MongoDB's servers with their ports, or names an SRV record.
     :ivar database: its name; a number for Redis.
     :ivar password: secret; only ever put in root-only files, pipes and the site's environment.
     :ivar external: whether the database is managed outside ood, which never creates or drops it.
@@ -56,7 +57,7 @@ class ClientProgram(msgspec.Struct, frozen=True, kw_only=True):
     """A database client, set up with a site's credentials.
 
     :ivar secret: content of :data:`SECRET_FILE`.
-    :ivar user: the system user as whom root has to run it; only set in the API's answers.
+    :ivar user: the system user as whom root has to run it; by default the API names the site's.
     :ivar gaps: sentences on what the dump that it writes lacks.
     :ivar layout: to run before and after a dump, with the same user, variables and secret.
     """

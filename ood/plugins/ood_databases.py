@@ -15,6 +15,7 @@ from zope.interface import implementer
 from ood.data.clients import Clients
 from ood.data.engines.mariadb import MariadbEngine
 from ood.data.engines.mariadb_server import USER, ManagedMariadb, SystemMariadb
+from ood.data.engines.mongodb import MongodbEngine
 from ood.data.engines.postgres import ADMINISTRATOR, ManagedPostgres, PostgresEngine, SystemPostgres
 from ood.data.engines.redis import RedisEngine
 from ood.interfaces.data import IDatabaseEngine, IDatabaseEngineMaker
@@ -52,4 +53,5 @@ def _mariadb(reactor: Any, clock: IReactorTime, directory: Path) -> IDatabaseEng
 
 postgres = Maker("postgres", _postgres)
 mariadb = Maker("mariadb", _mariadb)
+mongodb = Maker("mongodb", MongodbEngine)
 redis = Maker("redis", RedisEngine)

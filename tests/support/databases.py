@@ -28,6 +28,11 @@ NO_POSTGRES = "" if any(PROGRAMS.glob("*/bin/postgres")) else "PostgreSQL (apt i
 """The package to install; empty if it is installed."""
 NO_REDIS = "" if shutil.which("redis-server") else "Redis (apt install redis-server)"
 NO_MARIADB = "" if shutil.which("mariadbd") else "MariaDB (apt install mariadb-server-core)"
+NO_MONGODB = (
+    ""
+    if all(map(shutil.which, ("mongod", "mongodump", "mongorestore")))
+    else "MongoDB and its tools (see CONTRIBUTING.md)"
+)
 
 MEMORY = Path("/dev/shm")
 """Keep data in memory: the servers spend more time waiting for the disk than working."""

@@ -8,9 +8,7 @@ from __future__ import annotations
 
 import os
 import pwd
-import shutil
 from collections.abc import Mapping
-from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -18,9 +16,8 @@ import msgspec
 from twisted.logger import Logger
 
 from ood.common.atomic import replace_file
-from ood.common.daemons import SYSTEM_PATH
-from ood.common.programs import run_program
-from ood.common.system import ETCD_USER, OUTSIDE
+from ood.common.programs import service_user
+from ood.common.system import ETCD_USER
 from ood.errors import StartupError
 
 CONFIGURATION = "etcd.json"
@@ -46,7 +43,7 @@ class EtcdFiles:
         self._source = source
         self.path = directory
         self.log = directory / LOG
-        self.user = etcd_user() if os.geteuid() == 0 else None
+        self.user = service_user(ETCD_USER, "etcd") if os.geteuid() == 0 else None
         self._earlier_bytes = 0
         try:
             self._make(directory, root=True)
@@ -168,25 +165,3 @@ def last_message(directory: Path) -> str:
         return str(msgspec.json.decode(line, type=_Line))  # noqa: TID251 - etcd wrote it
     except (OSError, IndexError, msgspec.MsgspecError):
         return ""
-
-
-def etcd_user() -> pwd.struct_passwd:
-    """Return etcd's user, which is created if necessary.
-
-    :raises StartupError: it can't be created.
-    """
-    with suppress(KeyError):
-        return pwd.getpwnam(ETCD_USER)
-    useradd = shutil.which("useradd", path=os.environ.get("PATH", "") + SYSTEM_PATH)
-    if useradd is not None:
-        home = ("--no-create-home", "--home-dir", "/nonexistent")
-        shell = ("--shell", "/usr/sbin/nologin", "--comment", "ood (etcd)")
-        command = [useradd, "--system", "--user-group", *home, *shell, ETCD_USER]
-        if not os.access("/etc", os.W_OK):
-            command = [*OUTSIDE, *command]
-        run_program(command)
-    try:
-        return pwd.getpwnam(ETCD_USER)
-    except KeyError:
-        problem = f"etcd needs its own user, and {ETCD_USER} can't be created"
-        raise StartupError(problem, f"make it: useradd --system {ETCD_USER}") from None

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import re
 
-TITLES = {"postgres": "PostgreSQL", "mariadb": "MariaDB", "redis": "Redis"}
+TITLES = {"postgres": "PostgreSQL", "mariadb": "MariaDB", "redis": "Redis", "mongodb": "MongoDB"}
 """Engines whose dumps are known. Those of other engines are passed on as they are."""
+MONGODB_ARCHIVE = b"\x6d\xe2\x99\x81"
+AS_MONGODB_ARCHIVE = "make one with: mongodump --db NAME --archive=FILE"
 POSTGRES_ARCHIVE = b"PGDMP"
 POSTGRES_CONTENTS = "toc.dat"
 """First file of a dump by ``pg_dump --format=tar``, or ``--format=directory``."""
@@ -23,7 +25,7 @@ _BINARY = (
     (b"REDIS0", "Redis"),
     (b"VALKEY0", "Redis"),
     (b"SQLite format 3\0", "SQLite"),
-    (b"\x6d\xe2\x99\x81", "MongoDB"),
+    (MONGODB_ARCHIVE, "MongoDB"),
 )
 _PREAMBLE = re.compile(rb"(?:\s+|(?:--|#|\\)[^\n]*|/\*.*?\*/;?)*", re.DOTALL)
 """Comments and client commands before the first statement, and thus before any data."""
@@ -88,6 +90,8 @@ def check_beginning(head: bytes, engine: str) -> None:
         raise DumpError(f"it is from {origin}, but this database is in {title}")
     if engine == "redis":
         raise DumpError("it is not a dump of Redis", "make one with: redis-cli --rdb FILE")
+    if engine == "mongodb":
+        raise DumpError("it is not an archive of mongodump", AS_MONGODB_ARCHIVE)
     rest = head[len(_preamble(head)) :]
     if _MESSAGE.match(rest):
         hint = "make it again, and keep that program's messages out of the file"

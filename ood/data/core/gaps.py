@@ -25,7 +25,12 @@ WORDS: Mapping[str, str] = {
     **dict.fromkeys(("DB", "DATABASE", "SQL", "TYPEORM"), ""),
 }
 """Database engines by the word in a variable's name; empty for any."""
-USUAL_PORTS: Mapping[str, int] = {"postgres": 5432, "mariadb": 3306, "redis": 6379}
+USUAL_PORTS: Mapping[str, int] = {
+    "postgres": 5432,
+    "mariadb": 3306,
+    "redis": 6379,
+    "mongodb": 27017,
+}
 LOCAL_HOSTS = frozenset({"", "localhost", "127.0.0.1", "::1"})
 SYSTEM_DIRECTORIES = (
     *("/bin", "/sbin", "/lib", "/lib64", "/usr/bin", "/usr/sbin", "/usr/lib", "/usr/share"),
@@ -59,6 +64,8 @@ class Reference(NamedTuple):
     name: str = ""
 
     def leads_to(self, engine: str, host: str, database: str) -> bool:
+        if "," in host:  # of a list of servers, a reference has all up to the first port
+            host = host.partition(":")[0]
         same_host = self.host == host or {self.host, host} <= LOCAL_HOSTS
         return same_host and self.engine in {"", engine} and self.database in {"", database}
 

@@ -10,6 +10,9 @@ from collections.abc import Iterator, Mapping, Sequence
 NAMES_SHOWN = 10
 """More tables would hide the result of the command."""
 
+NOUNS = {"mongodb": ("collection", "document")}
+"""What an engine has instead of tables and rows."""
+
 Counts = Mapping[str, int]
 
 
@@ -28,11 +31,12 @@ def comparison(engine: str, before: Counts | None, after: Counts) -> Iterator[st
         for table, rows in before.items()
         if after.get(table, rows) < rows
     ]
+    container, item = _nouns(engine)
     if gone:
-        yield f"Tables that are gone: {_listed(gone)}."
+        yield f"{container.title()}s that are gone: {_listed(gone)}."
     if smaller:
-        yield f"Tables with fewer rows: {_listed(smaller)}."
-    if gone or smaller:
+        yield f"{container.title()}s with fewer {item}s: {_listed(smaller)}."
+    if (gone or smaller) and engine != "mongodb":  # its dumps have checksums, too
         yield "If you didn't expect that, check the dump: not all SQL shows that it was cut off."
 
 
@@ -40,7 +44,14 @@ def _total(engine: str, counts: Counts) -> str:
     total = sum(counts.values())
     if engine == "redis":
         return f"{_count(total, 'key')} without expiry"
-    return f"{_count(len(counts), 'table')} with {_count(total, 'row')}" if counts else "no tables"
+    container, item = _nouns(engine)
+    if not counts:
+        return f"no {container}s"
+    return f"{_count(len(counts), container)} with {_count(total, item)}"
+
+
+def _nouns(engine: str) -> tuple[str, str]:
+    return NOUNS.get(engine, ("table", "row"))
 
 
 def _count(number: int, noun: str) -> str:

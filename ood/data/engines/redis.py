@@ -10,7 +10,6 @@ import os
 import pwd
 import re
 import shutil
-import socket
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from functools import partial
@@ -42,12 +41,19 @@ from ood.data.clients import (
 )
 from ood.data.contents.cloning import FileCopier
 from ood.data.core import redis as commands
-from ood.data.logins import LOOPBACK, new_login
-from ood.data.serverprocess import DATA, POLL_SECONDS, ServerProcess, account, make_data
+from ood.data.logins import new_login
+from ood.data.serverprocess import (
+    DATA,
+    POLL_SECONDS,
+    ServerProcess,
+    account,
+    free_server_port,
+    make_data,
+    unused_port,
+)
 from ood.errors import MissingPackagesError, UnavailableError
 from ood.interfaces.data import IMeasuringEngine, IRenewingEngine, IStagingEngine
 from ood.model.logins import SECRET_FILE, ClientProgram, Login
-from ood.net.listen import port_is_free
 
 NAMES = ("valkey", "redis")
 """Names of programs, packages and users; the first is preferred."""
@@ -183,10 +189,7 @@ class RedisEngine:
 
     async def login(self, name: str) -> Login:  # noqa: ARG002 - they have numbers
         find("server")
-        ports = range(USUAL_PORT, 65536)
-        port = next(
-            one for one in ports if not (self._directory / str(one)).exists() and port_is_free(one)
-        )
+        port = free_server_port(self._directory, USUAL_PORT)
         return new_login(self.name, port, "0", "")
 
     async def create(self, login: Login) -> None:
@@ -363,7 +366,7 @@ class RedisEngine:
 
         :raises DatabaseError: it can't read the dump.
         """
-        login = new_login(self.name, _unused_port(), "0", "")
+        login = new_login(self.name, unused_port(), "0", "")
         server = ClientProgram(
             arguments=("/bin/sh", "-c", 'exec "$@" >&2', "sh", find("server"), SECRET_FILE),
             secret=commands.trial_configuration(login, str(dump.parent.absolute()), dump.name),
@@ -403,9 +406,3 @@ def _copy(dump: Path, copy: Path, user: pwd.struct_passwd | None, interrupt: Eve
             raise
         reason = "there isn't enough disk space to load the dump"
         raise UnavailableError(reason, "free some space, then try again", 0) from None
-
-
-def _unused_port() -> int:
-    with socket.socket() as probe:
-        probe.bind((LOOPBACK, 0))
-        return int(probe.getsockname()[1])

@@ -41,10 +41,11 @@ CLIENT_SECONDS = 45.0
 """Interval for a working server that only its client program can check, which costs 20 ms."""
 RECOVERY_SECONDS = 45.0
 """Time for a server to start again after its disk was full."""
-PROGRAMS = frozenset({"postgres", "mariadbd", "mysqld", "redis-server", "valkey-server"})
+PROGRAMS = frozenset({"postgres", "mariadbd", "mysqld", "mongod", "redis-server", "valkey-server"})
 PACKAGED = {
     "postgres": ("postgresql", "/var/lib/postgresql"),
     "mariadb": ("mariadb", "/var/lib/mysql"),
+    "mongodb": ("mongod", "/var/lib/mongodb"),
     "redis": ("redis-server", "/var/lib/redis"),
 }
 """The units and data directories of Debian's packages."""
@@ -93,8 +94,9 @@ class _Server:
     def subject(self) -> str:
         login = self.login
         if login.external:
-            return f"{self.title} at {login.host}:{login.port}"
-        return f"{self.title} on port {login.port}" if login.engine == "redis" else self.title
+            return f"{self.title} at {login.host}{f':{login.port}' if login.port else ''}"
+        has_several = login.engine in {"mongodb", "redis"}
+        return f"{self.title} on port {login.port}" if has_several else self.title
 
 
 class DatabaseServers(Probe):
@@ -183,7 +185,9 @@ class DatabaseServers(Probe):
         # The site's password may only leave the machine in the way that its URL says.
         is_guarded = login.engine != "postgres" and login.options and not server.is_local
         is_socket = login.host.startswith(("/", "%")) or "host=" in login.options
-        if login.engine not in GREETINGS or is_guarded or is_socket:
+        # Its URL may ask for TLS from the first byte on, or lead to several servers.
+        needs_driver = login.engine == "mongodb" and login.external
+        if login.engine not in GREETINGS or is_guarded or is_socket or needs_driver:
             server.client_at = -math.inf
         return server
 

@@ -279,7 +279,7 @@ SERVICES = {
 """Usual services by port, with their packages; Debian doesn't have all of them."""
 
 
-ENGINES = {"3306": "mariadb", "5432": "postgres", "6379": "redis"}
+ENGINES = {"3306": "mariadb", "5432": "postgres", "6379": "redis", "27017": "mongodb"}
 """Databases that ood provides, by port."""
 
 

@@ -99,4 +99,4 @@ export const SIZES = [["G", 2 ** 30], ["M", 2 ** 20], ["K", 2 ** 10]];
 /** A database's label, without Redis's meaningless database numbers. */
 export const databaseName = ({ database, title }) => (/^\d+$/.test(database) ? title : `${database} in ${title}`);
 
-export const ENGINES = [["postgres", "PostgreSQL"], ["mariadb", "MariaDB"], ["redis", "Redis"]];
+export const ENGINES = [["postgres", "PostgreSQL"], ["mariadb", "MariaDB"], ["mongodb", "MongoDB"], ["redis", "Redis"]];

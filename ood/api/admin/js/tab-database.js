@@ -95,7 +95,7 @@ function card(database) {
   let current = null;
   return {
     node: h("section.card.stack", { "aria-label": name }, h("div.heading", h("h3", name), h("div.actions", buttons)),
-      h("dl.facts", fact("Size", size), fact("Server", h("dd", `${database.machine || database.host}:${database.port}${database.external ? ", not managed by ood" : ""}`)),
+      h("dl.facts", fact("Size", size), fact("Server", h("dd", `${database.machine || database.host}${database.port ? `:${database.port}` : ""}${database.external ? ", not managed by ood" : ""}`)),
         fact("Login is in", variables))),
     update(latest) {
       for (const item of buttons) ariaDisable(item, actions.work.has(database.app));

@@ -39,6 +39,11 @@ MARIADB_UNABLE = frozenset({1040, 1053, 1129, 1135})
 """Too many connections; shutting down; this host is blocked; no thread."""
 MARIADB_USER_LIMITS = frozenset({1203, 1226})
 """The site uses all of its connections; the server works."""
+MONGODB_MESSAGE = struct.pack("<I", 2013)
+"""The operation OP_MSG."""
+MONGODB_HELLO = b"\x10isMaster\0\1\0\0\0\x02$db\0\6\0\0\0admin\0\0"
+"""The fields of ``{isMaster: 1, $db: "admin"}`` in BSON."""
+MONGODB_PRIMARY = b"\x08ismaster\0\1"
 REDIS_UNABLE = (b"-LOADING", b"-MISCONF", b"-BUSY", b"-MASTERDOWN", b"-ERR max number")
 
 _MARIADB_HELLO = re.compile(rb"\n[^\0]*\0.{4}(.{8})\0.{18}(.{12})\0([^\0]*)", re.DOTALL)
@@ -101,6 +106,19 @@ def _mariadb_token(password: bytes, salt: bytes) -> bytes:
     return bytes(left ^ right for left, right in pairs) if password else b""
 
 
+def mongodb(_login: Login) -> Greeting:
+    """Ask whether the server takes writes, which needs no login."""
+    body = struct.pack("<IBI", 0, 0, len(MONGODB_HELLO) + 4) + MONGODB_HELLO
+    data = yield struct.pack("<III", len(body) + 16, 1, 0) + MONGODB_MESSAGE + body
+    while len(data) < 16:
+        data = yield b""
+    if data[12:16] != MONGODB_MESSAGE:
+        return Verdict(STRANGER)
+    while len(data) < int.from_bytes(data[:4], "little"):
+        data = yield b""
+    return Verdict("" if MONGODB_PRIMARY in data else "it takes no writes")
+
+
 def redis(login: Login) -> Greeting:
     """Log in and PING, which fails while the server can't save its data."""
     credentials = [word for word in (login.user, login.password) if word]
@@ -124,5 +142,6 @@ def _complaint(message: bytes) -> Verdict:
 GREETINGS: Mapping[str, Callable[[Login], Greeting]] = {
     "postgres": postgres,
     "mariadb": mariadb,
+    "mongodb": mongodb,
     "redis": redis,
 }

@@ -1,0 +1,117 @@
+"""MongoDB's settings, the names of a dump's databases, and the steps that install a server."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from typing import Literal
+
+import msgspec
+
+from ood.model.logins import Login
+
+ADMIN = "admin"
+INTERNAL = frozenset({"local", "config"})
+"""Databases that belong to the server."""
+OPTIONS = "authSource=admin&directConnection=true&appName=ood"
+"""Options of a site's URL. The last one absorbs the ``/NAME`` that many sites append to it."""
+REPLICA_SET = "ood"
+"""Transactions, change streams and reads as of one moment need a replica set, if only of one."""
+SETTINGS = (
+    "--quiet",
+    "--nounixsocket",
+    "--wiredTigerCacheSizeGB=0.25",  # the minimum; by default each server takes half the memory
+    "--wiredTigerEngineConfigString=log=(file_max=10MB,prealloc=false)",  # instead of 300 MB
+    "--setParameter=enableLocalhostAuthBypass=false",
+    "--setParameter=diagnosticDataCollectionEnabled=false",
+    "--setParameter=shutdownTimeoutMillisForSignaledShutdown=0",
+)
+REPLICATING = (f"--replSet={REPLICA_SET}", "--oplogSize=64")
+WITHOUT_EXPIRY = "--setParameter=ttlMonitorEnabled=false"
+"""Keeps a server from deleting documents while they are compared with a dump."""
+SNAPSHOT_LOST = "the server no longer has the moment at which the dump began"
+
+SERIES = "8.0"
+_REPOSITORIES = {
+    "bookworm": ("debian", "main", ("x86_64",)),
+    "trixie": ("debian", "main", ("x86_64",)),
+    "jammy": ("ubuntu", "multiverse", ("x86_64", "aarch64")),
+    "noble": ("ubuntu", "multiverse", ("x86_64", "aarch64")),
+}
+"""Distribution, component and processors of the vendor's server packages, by release."""
+_MANUAL = "https://www.mongodb.com/docs/manual/administration/install-on-linux/"
+
+Action = Literal[
+    "setup", "check", "counts", "size", "layout", "dump", "load", "compare", "probe", "empty"
+]
+
+
+class Job(msgspec.Struct, frozen=True, kw_only=True):
+    """The secret of :mod:`ood.data.engines.mongodb_program`.
+
+    :ivar key: the server's key, with which its users are set up.
+    :ivar snapshot: whether to read as of one moment, where the server can.
+    :ivar present: the databases that the site's server has before a load.
+    """
+
+    login: Login
+    key: str = ""
+    snapshot: bool = True
+    present: tuple[str, ...] = ()
+
+
+class Answer(msgspec.Struct, frozen=True, kw_only=True):
+    """:ivar numbers: documents by collection, or bytes by database."""
+
+    numbers: dict[str, int] = {}
+    adaptations: list[str] = []
+    omissions: list[str] = []
+
+
+class MongodbError(Exception):
+    """Its arguments are a problem and, optionally, a hint."""
+
+
+def destinations(
+    dumped: Collection[str], main: str, login: Login, present: Collection[str]
+) -> dict[str, str]:
+    """Map the databases of a dump to those that they are loaded into.
+
+    :param main: the one that the site's URL led to, if ood has written the dump.
+    :param present: the databases that the site has; its code may name them.
+    :raises MongodbError: they don't fit into an external database.
+    """
+    names = {name: name for name in dumped}
+    if login.external:
+        if len(names) > 1:
+            raise MongodbError(
+                f"the dump has the databases {', '.join(sorted(names))}, but the URL leads to one",
+                "dump only that: mongodump --db NAME --archive=FILE",
+            )
+        return dict.fromkeys(names, login.database)
+    own = [name for name in names if name != ADMIN]
+    if not main and len(own) == 1 and own[0] not in present:
+        main = own[0]
+    if main in names and login.database not in names:
+        names[main] = login.database
+    return names
+
+
+def installation(release: Mapping[str, str], processor: str) -> str:
+    """Return how to install the vendor's packages.
+
+    :param release: the content of ``/etc/os-release``.
+    """
+    name = release.get("UBUNTU_CODENAME") or release.get("VERSION_CODENAME", "")
+    distribution, component, processors = _REPOSITORIES.get(name, ("", "", ()))
+    if processor not in processors:
+        return f"use a server elsewhere, or look for packages for this system: {_MANUAL}"
+    key = f"/usr/share/keyrings/mongodb-server-{SERIES}.asc"
+    source = f"https://repo.mongodb.org/apt/{distribution} {name}/mongodb-org/{SERIES} {component}"
+    steps = (
+        "sudo apt-get install -y curl ca-certificates",
+        f"sudo curl -fsSLo {key} https://pgp.mongodb.com/server-{SERIES}.asc",
+        f"echo 'deb [signed-by={key}] {source}' | sudo tee /etc/apt/sources.list.d/mongodb.list",
+        "sudo apt-get update",
+        "sudo apt-get install -y mongodb-org-server mongodb-mongosh",
+    )
+    return f"install the vendor's packages, then repeat the command: {' && '.join(steps)}"

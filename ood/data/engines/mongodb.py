@@ -1,0 +1,300 @@
+"""MongoDB.
+
+Each site has its own server. MongoDB can't rename a database, nor move collections between two in
+one step, so only a whole data directory can be loaded beside the live one and then take its place.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from pwd import getpwnam, struct_passwd
+from typing import Any
+
+import msgspec
+from msgspec.structs import replace
+from twisted.internet.defer import DeferredLock
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.threads import deferToThread
+from zope.interface import implementer
+
+from ood.common.background import Background, to_the_end
+from ood.common.programs import service_user
+from ood.data.clients import (
+    COUNT_SECONDS,
+    Clients,
+    DatabaseError,
+    IEmptyingEngine,
+    IProbingEngine,
+    TakenError,
+    client_user,
+    open_dump,
+    undoing,
+)
+from ood.data.core.mongodb import (
+    ADMIN,
+    INTERNAL,
+    OPTIONS,
+    SNAPSHOT_LOST,
+    WITHOUT_EXPIRY,
+    Action,
+    Answer,
+    Job,
+)
+from ood.data.engines.alterations import undisturbed
+from ood.data.engines.mongodb_server import TRIAL, MongodbServer, mongod, program
+from ood.data.logins import database_name, new_login, url_of
+from ood.data.serverprocess import free_server_port
+from ood.deploy.archives.unpack import separate
+from ood.errors import OodError
+from ood.interfaces.data import IMeasuringEngine, IRenewingEngine, IStagingEngine
+from ood.model.copies import Adaptation
+from ood.model.logins import ClientProgram, LayoutQuery, Login
+from ood.system import accounts
+
+PROGRAM = "ood.data.engines.mongodb_program"
+USER = "mongodb"
+"""User of the vendor's package."""
+USUAL_PORT = 27017
+FIRST_PORT = 27020
+"""Leaves the usual ports to the vendor's services."""
+NAME_LENGTH_MAX = 63
+SCRATCH = re.compile(r"ood_check_[0-9a-f]{8}")
+"""Names of the databases in which backups are tested."""
+CONNECTING = "db = connect(process.env.MONGODB_URI); undefined"
+
+
+@implementer(IRenewingEngine, IStagingEngine, IEmptyingEngine, IProbingEngine, IMeasuringEngine)
+class MongodbEngine:
+    """:param directory: directory of the servers; each has a subdirectory named after its port.
+    :param user: their user if ood is root.
+    """
+
+    name = "mongodb"
+    title = "MongoDB"
+    packages = ()
+    schemes = ("mongodb", "mongodb+srv")
+    port = USUAL_PORT
+    file = "mongodb.archive"
+    transactional = False
+
+    def __init__(
+        self, reactor: Any, clock: IReactorTime, directory: Path, user: str = USER
+    ) -> None:
+        self._reactor, self._clock = reactor, clock
+        self._directory = directory
+        self._user_name = user
+        self._clients = Clients(reactor)
+        self._servers: dict[int, MongodbServer] = {}
+        self._loads: defaultdict[int, DeferredLock] = defaultdict(DeferredLock)
+        self._background = Background()
+
+    # -- servers
+
+    def _user(self) -> struct_passwd | None:
+        return service_user(self._user_name, self.title) if os.geteuid() == 0 else None
+
+    def _server(self, login: Login) -> MongodbServer:
+        if login.port not in self._servers:
+            self._servers[login.port] = MongodbServer(
+                self._reactor,
+                self._clock,
+                self._directory / str(login.port),
+                user=self._user,
+                set_up=self._set_up,
+                options=[WITHOUT_EXPIRY] if SCRATCH.fullmatch(login.database) else [],
+            )
+        return self._servers[login.port]
+
+    def start(self, logins: Sequence[Login]) -> None:
+        for login in logins:
+            if not login.external:
+                self._server(login).start()
+                if (self._server(login).directory / TRIAL).exists():
+                    self._background.run(f"cleaning up {login}", self._discard_trial(login))
+
+    async def _discard_trial(self, login: Login) -> None:
+        async with self._loads[login.port]:
+            await self._server(login).discard_trial()
+
+    async def leave(self) -> None:
+        await self._background.stop()
+        for server in [*self._servers.values()]:
+            await server.leave()
+
+    async def end(self) -> None:
+        await self._background.stop()
+        for server in [*self._servers.values()]:
+            await server.end()
+
+    async def _ready(self, login: Login) -> None:
+        if not login.external:
+            await self._server(login).ready(login)
+
+    # -- the client
+
+    def _program(self, action: Action, job: Job, user: struct_passwd | None) -> ClientProgram:
+        """Return a command that changes to ``user`` itself, who may be unable to read ood."""
+        account = accounts.find(None if user is None else user.pw_name, None)
+        secret = msgspec.json.encode(job).decode()
+        return ClientProgram(arguments=separate(PROGRAM, account, action).argv, secret=secret)
+
+    async def _run(self, action: Action, job: Job, stdin: int | None = None) -> Answer:
+        user = self._user() if job.key else self._client_user(job.login)
+        try:
+            output = await self._clients.run(self._program(action, job, user), stdin=stdin)
+        except DatabaseError as error:
+            raise _explained(error) from None
+        return msgspec.json.decode(output, type=Answer)  # noqa: TID251 - our program's answer
+
+    def _client_user(self, login: Login) -> struct_passwd | None:
+        """Return the site's user, or for a temporary database one that no site runs as."""
+        return self._user() if SCRATCH.fullmatch(login.database) else client_user(login)
+
+    async def _ask(self, action: Action, login: Login) -> Mapping[str, int]:
+        await self._ready(login)
+        return (await self._run(action, Job(login=login))).numbers
+
+    async def _set_up(self, login: Login, key: str) -> None:
+        await self._run("setup", Job(login=login, key=key))
+
+    # -- databases
+
+    async def login(self, name: str) -> Login:
+        mongod()
+        free = database_name(name, {ADMIN, *INTERNAL}, NAME_LENGTH_MAX)
+        port = free_server_port(self._directory, FIRST_PORT)
+        return replace(new_login(self.name, port, free, free), options=OPTIONS)
+
+    async def create(self, login: Login) -> None:
+        await deferToThread(self._user)
+        server = self._server(login)
+        if server.directory.exists():
+            raise TakenError(f"there is already a server on port {login.port}")
+        async with undoing(lambda: self.drop(login)):
+            server.create()
+            await server.ready(login)
+
+    async def drop(self, login: Login) -> None:
+        if not login.external:
+            await self._server(login).remove()
+            self._servers.pop(login.port, None)
+
+    async def set_password(self, login: Login) -> None:
+        await self._server(login).ready(login, renew=True)
+
+    async def check(self, login: Login) -> None:
+        if not login.database:
+            raise DatabaseError(
+                "the URL names no database",
+                "add the one that the site uses, which is test unless its code names another, as "
+                "in mongodb://USER:PASSWORD@HOST/test?authSource=admin",
+            )
+        await self._ask("check", login)
+
+    async def counts(self, login: Login) -> Mapping[str, int]:
+        return await self._ask("counts", login)
+
+    async def size(self, login: Login) -> int:
+        return sum((await self._ask("size", login)).values())
+
+    def shell(self, login: Login) -> ClientProgram:
+        mongosh = program("mongosh", "MongoDB's shell")
+        return ClientProgram(
+            arguments=(mongosh, "--quiet", "--norc", "--nodb", "--eval", CONNECTING, "--shell"),
+            env={"MONGODB_URI": url_of(self.name, login), "HOME": os.devnull},
+        )
+
+    # -- dumps
+
+    def dumping(self, login: Login) -> ClientProgram:
+        return self._dumping(Job(login=login))
+
+    def _dumping(self, job: Job) -> ClientProgram:
+        user = self._client_user(job.login)
+        layout = LayoutQuery(arguments=self._program("layout", job, user).arguments, text="")
+        starter = "" if user is None else "root"
+        return replace(self._program("dump", job, user), layout=layout, user=starter)
+
+    async def dump(self, login: Login, directory: Path) -> Sequence[str]:
+        await self._ready(login)
+        try:
+            doubts = await self._dump(Job(login=login), directory / self.file)
+        except DatabaseError as error:
+            if error.message != SNAPSHOT_LOST:
+                raise
+            (directory / self.file).unlink()
+            doubts = await self._dump(Job(login=login, snapshot=False), directory / self.file)
+        return [f"in the database {login.database}, {doubt}" for doubt in doubts]
+
+    async def _dump(self, job: Job, file: Path) -> Sequence[str]:
+        dumper = self._dumping(job)
+        layout = self._program("layout", job, self._client_user(job.login))
+        user = getpwnam(dumper.user) if dumper.user else None
+        try:
+            _, doubts = await undisturbed(
+                lambda: self._clients.dump_to(dumper, file, user=user),
+                file,
+                lambda: self._clients.query(layout, "", user, COUNT_SECONDS),
+            )
+        except DatabaseError as error:
+            raise _explained(error) from None
+        return doubts
+
+    async def compare(self, login: Login, directory: Path) -> None:
+        await self._ready(login)
+        await self._read("compare", Job(login=login), directory)
+
+    async def _read(self, action: Action, job: Job, directory: Path) -> Sequence[str]:
+        with open_dump(directory / self.file) as dump:
+            answer = await self._run(action, job, dump.fileno())
+        return [*map(Adaptation, answer.adaptations), *answer.omissions]
+
+    async def load(self, login: Login, directory: Path) -> Sequence[str]:
+        """Replace the whole content of the database by a dump.
+
+        An external database is emptied once the dump has been found intact, and stays incomplete
+        if the server then refuses it.
+        """
+        if login.external:
+            return await to_the_end(self._read("load", Job(login=login), directory))
+        remarks = await self.stage(login, directory)
+        await to_the_end(self.switch(login, keep_old=False))
+        return remarks
+
+    async def check_privileges(self, login: Login) -> None:
+        await self._ask("probe", login)
+
+    async def empty(self, login: Login) -> None:
+        await self._ask("empty", login)
+
+    # -- IStagingEngine
+
+    def can_stage(self, login: Login) -> bool:
+        return not login.external
+
+    async def stage(self, login: Login, directory: Path) -> Sequence[str]:
+        present: tuple[str, ...] = ()
+        with suppress(OodError):  # it may be damaged
+            present = tuple(await self._ask("size", login))
+        async with self._loads[login.port], self._server(login).staging(login) as trial:
+            return await self._read("load", Job(login=trial, present=present), directory)
+
+    async def switch(self, login: Login, *, keep_old: bool) -> str:
+        async with self._loads[login.port]:
+            return await self._server(login).switch(login, keep_old=keep_old)
+
+    async def unstage(self, login: Login) -> None:
+        if not login.external:
+            async with self._loads[login.port]:
+                await self._server(login).unstage()
+
+
+def _explained(error: DatabaseError) -> DatabaseError:
+    """Return the problem that the program has reported, or ``error`` if it has died."""
+    lines = error.stderr.splitlines()
+    return DatabaseError(*lines) if len(lines) in {1, 2} else error

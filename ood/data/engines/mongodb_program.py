@@ -1,0 +1,136 @@
+"""The program that talks to MongoDB, outside the service and as the site's user.
+
+It gets a :class:`~ood.data.core.mongodb.Job` as its secret, and an archive as its standard input.
+It prints a dump, a layout or an :class:`~ood.data.core.mongodb.Answer`. If it fails, its error
+output has a line with the problem, and may have one with a hint.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+import warnings
+from contextlib import suppress
+from typing import IO
+
+import dns.rdata
+import dns.resolver
+import msgspec
+from pymongo import MongoClient
+from pymongo.errors import OperationFailure, PyMongoError
+
+from ood.common.bootstrap import become
+from ood.data.core.mongodb import ADMIN, REPLICA_SET, Action, Answer, Job, MongodbError
+from ood.data.engines import mongodb_loader as loader
+from ood.data.engines.lifetime import end_with
+from ood.data.engines.mongodb_archive import Reader
+from ood.data.engines.mongodb_content import Client, Content
+from ood.data.logins import url_of
+from ood.model.logins import SECRET_FILE, Login
+
+CONNECT_MS = 30_000
+ANSWER_MS = 3_600_000
+"""Timeout for one command, which may build an index."""
+ELECTION_SECONDS_MAX = 120
+POLL_SECONDS = 0.05
+ROLES = [{"role": role, "db": ADMIN} for role in ("readWriteAnyDatabase", "dbAdminAnyDatabase")]
+"""The server is the site's alone, and its code may name any database."""
+
+
+def main(action: Action, user: str) -> int:
+    with open(SECRET_FILE, "rb") as secret:
+        job = msgspec.json.decode(secret.read(), type=Job)  # noqa: TID251 - written by the service
+    warnings.simplefilter("ignore")  # about options in the URL that are meant for Node's driver
+    if user:
+        if not job.login.port:  # the user may be unable to read the modules for DNS records
+            dns.rdata.load_all_types()  # type: ignore[no-untyped-call]
+        parent = os.getppid()
+        become(user)
+        end_with(parent)
+    try:
+        _do(action, job, sys.stdout.buffer)
+        sys.stdout.buffer.flush()
+    except MongodbError as error:
+        lines = error.args
+    except OperationFailure as error:
+        lines = (f"MongoDB: {loader.message_of(error)}",)
+    except (PyMongoError, ValueError, OSError) as error:
+        lines = (f"MongoDB: {str(error).partition(' (configured timeouts')[0]}",)
+    else:
+        return 0
+    print(*(" ".join(line.split()) for line in lines), sep="\n", file=sys.stderr)
+    return 1
+
+
+def _do(action: Action, job: Job, output: IO[bytes]) -> None:
+    if action == "setup":
+        _set_up(job)
+        output.write(msgspec.json.encode(Answer()))
+        return
+    with _connect(job.login) as client:
+        content = Content(client, job)
+        if not job.login.external:
+            _wait_for_primary(client)
+        if action == "dump":
+            content.dump(output)
+        elif action == "layout":
+            output.writelines(f"{line}\n".encode() for line in content.layout())
+        else:
+            output.write(msgspec.json.encode(_answer(action, content)))
+
+
+def _answer(action: Action, content: Content) -> Answer:
+    if action == "load":
+        return loader.Loader(content, Reader(sys.stdin.buffer)).load()
+    if action == "counts":
+        return Answer(numbers=content.counts())
+    if action == "size":
+        return Answer(numbers=content.sizes())
+    if action == "compare":
+        loader.Loader(content, Reader(sys.stdin.buffer)).compare()
+    elif action == "probe":
+        loader.probe(content)
+    elif action == "empty":
+        loader.empty(content)
+    else:  # unlike a ping, this needs a login
+        content.client[content.job.login.database].list_collection_names()
+    return Answer()
+
+
+def _connect(login: Login) -> Client:
+    return MongoClient(
+        url_of("mongodb", login),
+        connectTimeoutMS=CONNECT_MS,
+        serverSelectionTimeoutMS=CONNECT_MS,
+        socketTimeoutMS=ANSWER_MS,
+        readPreference="primary",
+        datetime_conversion="DATETIME_MS",
+        uuidRepresentation="unspecified",
+    )
+
+
+def _wait_for_primary(client: Client) -> None:
+    for _ in range(int(ELECTION_SECONDS_MAX / POLL_SECONDS)):
+        if client.admin.command("isMaster")["ismaster"]:
+            return
+        time.sleep(POLL_SECONDS)  # noqa: TID251 - this program has no reactor
+    raise MongodbError("MongoDB runs, but takes no writes")
+
+
+def _set_up(job: Job) -> None:
+    """Make a server the only member of its replica set, and give the site's user its password."""
+    login = job.login
+    options = "authSource=local&directConnection=true"
+    member = msgspec.structs.replace(login, user="__system", password=job.key, options=options)
+    with _connect(member) as client:
+        if client.admin.command("isMaster").get("isreplicaset"):
+            members = [{"_id": 0, "host": f"{login.host}:{login.port}"}]
+            with suppress(OperationFailure):  # it is still reading the configuration that it has
+                client.admin.command("replSetInitiate", {"_id": REPLICA_SET, "members": members})
+        _wait_for_primary(client)
+        # A URL that a site builds from the parts leads to the user in its database.
+        for database in (client[ADMIN], client[login.database]):
+            exists = database.command("usersInfo", login.user)["users"]
+            verb = "updateUser" if exists else "createUser"
+            database.command(verb, login.user, pwd=login.password, roles=ROLES, **loader.DURABLY)
