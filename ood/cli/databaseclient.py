@@ -36,6 +36,7 @@ NO_FILES = ("PSQLRC", "PSQL_HISTORY", "MYSQL_HISTFILE", "REDISCLI_HISTFILE", "RE
 """Variables that keep a client away from the site's own files."""
 SQL_CLIENTS = ("psql", "mariadb", "mysql")
 """Clients with commands that start programs, such as ``\\!``."""
+AS_SCRIPT = ("--eval", "await eval(require('fs').readFileSync(3, 'utf8'))")
 REDIS_CLIENTS = ("redis-cli", "valkey-cli")
 REDIS_ERROR = re.compile(
     rb"\n(?:(?:ERR|WRONGTYPE|WRONGPASS|NO(?:AUTH|PERM|SCRIPT|GROUP|REPLICAS)|BUSY(?:KEY|GROUP)?|OOM"
@@ -135,7 +136,16 @@ def _replacing(file: str) -> Iterator[int]:
 
 def _run_script(program: Program) -> int:
     """Run a client on this process's standard input; return its status."""
-    if os.path.basename(program["arguments"][0]) not in REDIS_CLIENTS:
+    client = os.path.basename(program["arguments"][0])
+    if client == "mongosh":  # its prompt would go on after errors, and exit with 0
+        arguments = [word for word in program["arguments"] if word != "--shell"]
+        with open(0, "rb", closefd=False) as script:
+            program = {
+                **program,
+                "arguments": [*arguments, *AS_SCRIPT],
+                "secret": script.read().decode(errors="replace"),
+            }
+    if client not in REDIS_CLIENTS:
         return _run(program, 0, 1, 2)
     tail, failed = b"\n", False
 

@@ -2,6 +2,7 @@
 # shellcheck shell=sh disable=SC2154
 
 POLICY=/usr/sbin/policy-rc.d
+MONGODB_SECONDS_MAX=60 # to download 150 MB
 
 # missing SCOPE: print "package service" for each package whose command or file is not there.
 missing() {
@@ -93,4 +94,20 @@ unpack_varnishtest() {
     printf '#!/bin/sh\nLD_LIBRARY_PATH=%s exec %s/usr/bin/varnishtest "$@"\n' \
         "$libraries" "$directory" >"$venv/bin/varnishtest"
     chmod +x "$venv/bin/varnishtest"
+}
+
+# fetch_mongodb: Debian has no MongoDB, so take conda-forge's if this machine has micromamba. ood
+# looks for servers only in the system's directories.
+fetch_mongodb() {
+    ! have mongod || return 0
+    prefix=/opt/ood-test-mongodb
+    if have micromamba && as_root timeout $MONGODB_SECONDS_MAX "$(command -v micromamba)" create -qy \
+        -p $prefix -c conda-forge mongodb=8.0 mongo-tools >>"$log" 2>&1 &&
+        $prefix/bin/mongod --version >>"$log" 2>&1; then
+        for program in mongod mongodump mongorestore mongoexport mongoimport; do
+            as_root ln -s $prefix/bin/$program /usr/local/bin/ 2>>"$log" || :
+        done
+    else
+        note "not here: MongoDB"
+    fi
 }

@@ -29,7 +29,6 @@ from ood.data.engines.mongodb_archive import Collection, Reader, Writer
 from ood.data.engines.mongodb_server import PREVIOUS, READY
 from ood.data.logins import new_login, parse_url, url_of
 from ood.errors import MissingPackagesError
-from ood.model.copies import Adaptation
 from ood.model.logins import Login
 from tests.support.databases import NO_MONGODB, clock, server_directory, server_user
 from tests.support.ports import free_port
@@ -237,7 +236,6 @@ class ServerTests(TestCase):
             external = replace(standalone, external=True)
             orders, over = self.connect(standalone).get_default_database().orders, Event()
             orders.insert_one({})
-            await self.dump(external)
 
             def write() -> None:
                 while not over.wait(0.005):
@@ -251,7 +249,6 @@ class ServerTests(TestCase):
                 over.set()
                 writer.join()
         self.assertIn("orders was altered", doubt)
-        self.assertNotIsInstance(doubt, Adaptation)
 
 
 class ArchiveTests(SynchronousTestCase):

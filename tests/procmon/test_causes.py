@@ -143,7 +143,7 @@ class CauseTests(SynchronousTestCase):
             self.assertTrue(found.text.endswith(about) and found.advice, message)
             self.assertNotIn("{", found.text + found.advice)
         refused = Thrown("Error", "connect ECONNREFUSED 127.0.0.1:27017", "ECONNREFUSED")
-        self.assertIn("MongoDB: start it, or install it", cause(code=1, thrown=refused).advice)
+        self.assertIn("ood database add shop mongodb", cause(code=1, thrown=refused).advice)
 
     def test_database_advice_has_the_command_to_run(self) -> None:
         """Advice for a database error has the command to run, with the names from the error."""

@@ -19,7 +19,7 @@ REPLICA_SET = "ood"
 SETTINGS = (
     "--quiet",
     "--nounixsocket",
-    "--wiredTigerCacheSizeGB=0.25",  # the minimum; by default each server takes half the memory
+    "--wiredTigerCacheSizeGB=0.5",  # instead of half the memory; less refuses large documents
     "--wiredTigerEngineConfigString=log=(file_max=10MB,prealloc=false)",  # instead of 300 MB
     "--setParameter=enableLocalhostAuthBypass=false",
     "--setParameter=diagnosticDataCollectionEnabled=false",

@@ -14,6 +14,10 @@ import warnings
 from contextlib import suppress
 from typing import IO
 
+# The driver warns of its own imports, and of options in a URL that are meant for Node's driver.
+warnings.simplefilter("ignore")
+
+# ruff: noqa: E402
 import dns.rdata
 import dns.resolver
 import msgspec
@@ -41,7 +45,6 @@ ROLES = [{"role": role, "db": ADMIN} for role in ("readWriteAnyDatabase", "dbAdm
 def main(action: Action, user: str) -> int:
     with open(SECRET_FILE, "rb") as secret:
         job = msgspec.json.decode(secret.read(), type=Job)  # noqa: TID251 - written by the service
-    warnings.simplefilter("ignore")  # about options in the URL that are meant for Node's driver
     if user:
         if not job.login.port:  # the user may be unable to read the modules for DNS records
             dns.rdata.load_all_types()  # type: ignore[no-untyped-call]

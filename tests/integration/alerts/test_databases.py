@@ -7,13 +7,15 @@ import signal
 import subprocess
 from pathlib import Path
 
+from twisted.trial.unittest import SkipTest
+
 from ood.data.engines.redis import find
 from ood.net.connect import accepts
 from ood.plugins.ood_databases import SYSTEMD
 from ood.problems.sources.databases import PROGRAMS
 from ood.system.listeners import find_listener
 from tests.integration.alerts.watched import OVER, SITE, WatchedTests, fill
-from tests.support.databases import NO_MARIADB, NO_POSTGRES, NO_REDIS
+from tests.support.databases import NO_MARIADB, NO_MONGODB, NO_POSTGRES, NO_REDIS
 from tests.support.ood import OOD, wait_until
 from tests.support.ports import free_port
 
@@ -56,6 +58,15 @@ class DatabaseTests(WatchedTests):
         broken.unlink()
         self.told(OVER, "PostgreSQL is stopped")
         wait_until(lambda: not self.problems(), "the errors are over, too")
+
+    def test_mongodb_that_hangs_is_told_with_the_command_that_helps(self) -> None:
+        if NO_MONGODB:
+            raise SkipTest(NO_MONGODB)
+        server = self.add("mongodb")
+        os.kill(server, signal.SIGSTOP)
+        self.addCleanup(os.kill, server, signal.SIGCONT)
+        self.follow(self.told("MongoDB on port", "kill -CONT"))
+        self.told(OVER, "MongoDB on port")
 
     def test_servers_of_every_engine_that_hang_are_told_with_the_command_that_helps(self) -> None:
         titles = {"postgres": "PostgreSQL doesn't", "mariadb": "MariaDB doesn't", "redis": "Redis"}

@@ -13,6 +13,7 @@ long run, as root, goes on after a broken promise and ends with a summary::
     OOD_PROMISES_SEED=1 OOD_PROMISES_SECONDS=3600 python -m tests.integration.promises
 
 It plays the seeds 1000, 1001 and so on, each on a new machine, which bounds its disk and memory.
+Where MongoDB is installed, every fourth is negative, which gives it a site with that engine.
 Without ``OOD_PROMISES_SECONDS``, it plays only the given seed: that replays a failure's commands,
 though not its timing. ``OOD_TEST_PYTHON`` names the interpreter of another ood to test.
 """

@@ -14,6 +14,8 @@ from tests.integration.transcript import Transcript, tally
 
 SEEDS_A_RUN = 1000
 """Distance between the first seeds of long runs; an hour plays a few dozen."""
+MONGODB_EVERY = 4
+"""One in so many seeds of a long run has a site with MongoDB, if that is installed."""
 
 
 def main() -> int:
@@ -25,6 +27,8 @@ def main() -> int:
     for current in itertools.count(seed * SEEDS_A_RUN) if seconds else [seed]:
         if time.monotonic() > end:
             break
+        if seconds and current % MONGODB_EVERY == 0 and not cannot_play(-current):
+            current = -current  # noqa: PLW2901
         if reason := cannot_play(current):
             sys.exit(f"seed {current}: {reason}")
         transcript = Transcript(current)

@@ -6,7 +6,7 @@ import random
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from tests.integration.promises.shapes import GROUPS, Shape
+from tests.integration.promises.shapes import GROUPS, MONGODB_SITE, SCHEMAS, Shape
 
 Weights = dict[str, float]
 
@@ -103,6 +103,8 @@ class Plan:
 def plan(seed: int) -> Plan:
     chance = random.Random(seed)
     shapes = tuple(shape for group in chance.sample(GROUPS, GROUPS_A_MACHINE) for shape in group)
+    if seed < 0:
+        shapes = (MONGODB_SITE, shapes[0])
     steps = [Step((Move("backup", shapes[0].name, 0),))]
     while len(steps) < STEPS:
         offers = {shape: _possible(shape, steps) for shape in shapes}
@@ -146,7 +148,7 @@ def _possible(shape: Shape, steps: Sequence[Step]) -> Weights:
     actions = EVERY_SITE | (DEPLOYED if shape.deployed else IN_PLACE)
     if shape.database:
         actions |= DATABASE | (MIGRATED if shape.deployed else {})
-        actions |= SQL if shape.database[1] != "redis" else {}
+        actions |= SQL if shape.database[1] in SCHEMAS else {}
     return {key: actions[key] for key in actions if key not in NEEDS or NEEDS[key] & done}
 
 

@@ -23,6 +23,7 @@ from tests.support.ood import PATIENCE_SECONDS, wait_until
 PROGRAMS = {
     "postgres": (str(PSQL), "pg_lsclusters"),
     "mariadb": ("mariadbd", "mariadb"),
+    "mongodb": ("mongod", "mongoimport", "mongoexport"),
     "redis": ("redis-server", "redis-cli"),
     "sqlite": ("/usr/bin/python3",),
 }

@@ -12,12 +12,14 @@ from tests.integration.transcript import Transcript
 NEIGHBOURS, DIRECTORIES, UPLOADS, PARTS, MARIADB = SEEDS = (2898, 110, 1630, 2647, 2762)
 STEPS = 12
 """The steps of each seed that the tests play."""
+MONGODB, MONGODB_STEPS = -2670, 5
+"""Fewer steps, because each load starts two servers."""
 
 
 class SeedCase(SynchronousTestCase):
-    def assert_promises_kept(self, seed: int) -> None:
+    def assert_promises_kept(self, seed: int, steps: int = STEPS) -> None:
         if reason := cannot_play(seed):
             raise SkipTest(reason)
-        with closing(play(Transcript(seed), lambda step: step <= STEPS)) as findings:
+        with closing(play(Transcript(seed), lambda step: step <= steps)) as findings:
             for finding in findings:
                 self.fail(finding.report)

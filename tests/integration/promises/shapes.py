@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cache
 
-ENGINES = ("postgres", "mariadb", "redis")
+ENGINES = ("postgres", "mariadb", "mongodb", "redis")
 CODE = "code"
 """The store that holds an app's version."""
 LINKED = "linked"
@@ -95,6 +95,8 @@ GROUPS: tuple[tuple[Shape, ...], ...] = (
     ),
 )
 """Sites that are on a machine together or not at all."""
+MONGODB_SITE = Shape("notes", ("mongodb", "uploads"), large=True)
+"""Only negative seeds have it, because Debian has no MongoDB."""
 
 
 def text(number: int) -> str:

@@ -108,4 +108,16 @@ const redis = {
   },
 };
 
-exports.open = (name) => ({ sqlite, postgres, mariadb, redis })[name] ?? directory(name);
+const inMongodb = (program, input, ...options) =>
+  run(program, [`--uri=${env.SITE_MONGODB}`, "--collection=writes", ...options], input);
+const toMongodb = (documents, mode) =>
+  inMongodb("mongoimport", documents.map((d) => JSON.stringify(d)).join("\n"), "--stopOnError", `--mode=${mode}`);
+const fromMongodb = async () =>
+  (await inMongodb("mongoexport", "")).split("\n").filter(Boolean).map((line) => JSON.parse(line));
+const mongodb = {
+  write: (number, body, times) => toMongodb([{ _id: number, body: `${body}`.repeat(times) }], "insert"),
+  read: async () => (await fromMongodb()).map(({ _id, body }) => [_id, md5(body)]),
+  damage: async () => toMongodb((await fromMongodb()).map(({ _id }) => ({ _id, body: "!" })), "upsert"),
+};
+
+exports.open = (name) => ({ sqlite, postgres, mariadb, mongodb, redis })[name] ?? directory(name);
