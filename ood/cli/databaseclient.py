@@ -20,6 +20,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from typing import Any
 
+from ood.cli.input import STDIN, read_text
 from ood.cli.relay import Stream, own_terminal, relay
 from ood.common import userfiles
 from ood.common.atomic import remedy
@@ -27,6 +28,7 @@ from ood.common.descriptors import content_of, file_with
 from ood.common.system import SYSTEM_PATH
 from ood.errors import OodError
 from ood.model.alterations import ATTEMPTS, altered_tables, doubts
+from ood.model.logins import SECRET_FILE
 
 WITH_SECRET = 'secret=/proc/self/fd/$1; shift; exec "$@" 3<"$secret"'  # noqa: S105
 """Shell script that opens the descriptor from which a database client reads its secret."""
@@ -36,7 +38,6 @@ NO_FILES = ("PSQLRC", "PSQL_HISTORY", "MYSQL_HISTFILE", "REDISCLI_HISTFILE", "RE
 """Variables that keep a client away from the site's own files."""
 SQL_CLIENTS = ("psql", "mariadb", "mysql")
 """Clients with commands that start programs, such as ``\\!``."""
-AS_SCRIPT = ("--eval", "await eval(require('fs').readFileSync(3, 'utf8'))")
 REDIS_CLIENTS = ("redis-cli", "valkey-cli")
 REDIS_ERROR = re.compile(
     rb"\n(?:(?:ERR|WRONGTYPE|WRONGPASS|NO(?:AUTH|PERM|SCRIPT|GROUP|REPLICAS)|BUSY(?:KEY|GROUP)?|OOM"
@@ -139,12 +140,8 @@ def _run_script(program: Program) -> int:
     client = os.path.basename(program["arguments"][0])
     if client == "mongosh":  # its prompt would go on after errors, and exit with 0
         arguments = [word for word in program["arguments"] if word != "--shell"]
-        with open(0, "rb", closefd=False) as script:
-            program = {
-                **program,
-                "arguments": [*arguments, *AS_SCRIPT],
-                "secret": script.read().decode(errors="replace"),
-            }
+        script = read_text(STDIN)
+        program = {**program, "arguments": [*arguments, "--file", SECRET_FILE], "secret": script}
     if client not in REDIS_CLIENTS:
         return _run(program, 0, 1, 2)
     tail, failed = b"\n", False

@@ -69,7 +69,7 @@ class ServerTests(TestCase):
     timeout = 600
 
     async def setUp(self) -> None:
-        self.directory = server_directory(self)
+        self.directory = server_directory(self, in_memory=False)
         self.patch(mongodb, "FIRST_PORT", free_port())
         self.engine = self.new_engine()
         self.login = await self.create("shop.example")

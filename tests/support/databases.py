@@ -64,9 +64,11 @@ class SmallMariadb(ManagedMariadb):
         return (*super().command(), *self.sizes)
 
 
-def server_directory(case: TestCase) -> Path:
+def server_directory(case: TestCase, *, in_memory: bool = True) -> Path:
     """Return a directory that every user can reach, with a path short enough for sockets."""
-    directory = Path(tempfile.mkdtemp(prefix="ood-db", dir=MEMORY if MEMORY.is_dir() else None))
+    directory = Path(
+        tempfile.mkdtemp(prefix="ood-db", dir=MEMORY if in_memory and MEMORY.is_dir() else None)
+    )
     directory.chmod(0o755)
     case.addCleanup(shutil.rmtree, directory)
     return directory

@@ -103,7 +103,7 @@ class Content:
             yield f"{self.label(collection).encode().hex()} {definition} {content:x}"
 
     def _has_snapshots(self, collection: Collection) -> bool:
-        is_replicated = "setName" in self._hello or self._hello.get("msg") == "isdbgrid"
+        is_replicated = "operationTime" in self._hello
         needed = VERSION_8 if collection.options.get("capped") else VERSION_5
         return self.job.snapshot and is_replicated and self.version >= needed
 

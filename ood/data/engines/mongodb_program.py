@@ -38,6 +38,8 @@ ANSWER_MS = 3_600_000
 """Timeout for one command, which may build an index."""
 ELECTION_SECONDS_MAX = 120
 POLL_SECONDS = 0.05
+INDEX_ROOM_MB = 50
+"""Free disk space below which a load builds no index; the default would refuse small ones, too."""
 ROLES = [{"role": role, "db": ADMIN} for role in ("readWriteAnyDatabase", "dbAdminAnyDatabase")]
 """The server is the site's alone, and its code may name any database."""
 
@@ -131,6 +133,8 @@ def _set_up(job: Job) -> None:
             members = [{"_id": 0, "host": f"{login.host}:{login.port}"}]
             with suppress(OperationFailure):  # it is still reading the configuration that it has
                 client.admin.command("replSetInitiate", {"_id": REPLICA_SET, "members": members})
+        with suppress(OperationFailure):  # before 7.1, there is no such limit
+            client.admin.command("setParameter", indexBuildMinAvailableDiskSpaceMB=INDEX_ROOM_MB)
         _wait_for_primary(client)
         # A URL that a site builds from the parts leads to the user in its database.
         for database in (client[ADMIN], client[login.database]):
