@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
+from shlex import quote
 from typing import Literal
 
 import msgspec
@@ -31,6 +32,7 @@ WITHOUT_EXPIRY = "--setParameter=ttlMonitorEnabled=false"
 SNAPSHOT_LOST = "the server no longer has the moment at which the dump began"
 
 SERIES = "8.0"
+KEYRING = f"/usr/share/keyrings/mongodb-server-{SERIES}.asc"
 _REPOSITORIES = {
     "bookworm": ("debian", "main", ("x86_64",)),
     "trixie": ("debian", "main", ("x86_64",)),
@@ -105,12 +107,12 @@ def installation(release: Mapping[str, str], processor: str) -> str:
     distribution, component, processors = _REPOSITORIES.get(name, ("", "", ()))
     if processor not in processors:
         return f"use a server elsewhere, or look for packages for this system: {_MANUAL}"
-    key = f"/usr/share/keyrings/mongodb-server-{SERIES}.asc"
     source = f"https://repo.mongodb.org/apt/{distribution} {name}/mongodb-org/{SERIES} {component}"
+    entry = f"deb [signed-by={KEYRING}] {source}"
     steps = (
         "sudo apt-get install -y curl ca-certificates",
-        f"sudo curl -fsSLo {key} https://pgp.mongodb.com/server-{SERIES}.asc",
-        f"echo 'deb [signed-by={key}] {source}' | sudo tee /etc/apt/sources.list.d/mongodb.list",
+        f"sudo curl -fsSLo {KEYRING} https://pgp.mongodb.com/server-{SERIES}.asc",
+        f"echo {quote(entry)} | sudo tee /etc/apt/sources.list.d/mongodb.list",
         "sudo apt-get update",
         "sudo apt-get install -y mongodb-org-server mongodb-mongosh",
     )

@@ -140,7 +140,7 @@ class Content:
         name, raw = self.storage(collection)
         database = self.client.get_database(collection.database, RAW)
         with self.client.start_session(causal_consistency=False) as session:
-            command: Mapping[str, Any] = {"find": name, **raw, **options}
+            command: dict[str, Any] = {"find": name, **raw, **options}
             batch = "firstBatch"
             while True:
                 cursor = database.command(command, session=session, codec_options=RAW)["cursor"]

@@ -140,4 +140,5 @@ def _set_up(job: Job) -> None:
         for database in (client[ADMIN], client[login.database]):
             exists = database.command("usersInfo", login.user)["users"]
             verb = "updateUser" if exists else "createUser"
-            database.command(verb, login.user, pwd=login.password, roles=ROLES, **loader.DURABLY)
+            user = {verb: login.user, "pwd": login.password, "roles": ROLES}
+            database.command({**user, **loader.DURABLY})
