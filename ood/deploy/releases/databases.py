@@ -109,15 +109,15 @@ async def provide_variables(
     own = [name for name in new if env[name] != usual.get(name)]
     notes = [f"generated values for {', '.join(own)}"] if own else []
     notes += [f"uses defaults from its example .env: {', '.join(taken)}"] if taken else []
-    quoted = quote(steps.context.env["OOD_APP"])
+    own_name = steps.context.env["OOD_APP"]
     notes += [
         f"its sources have a password that anybody could guess, so {name} is a random one; to "
-        f"show it: ood config -a {quoted} -g env.{name}"
+        f"show it: ood config -a {quote(own_name)} -g {quote(f'env.{name}')}"
         for name in passwords
         if name in new
     ]
     notes += [
-        _guessable(quoted, name, in_file=name in overridden)
+        _guessable(own_name, name, in_file=name in overridden)
         for name in weak
         if name in overridden or name not in {*env, *app.env}
     ]
@@ -145,9 +145,10 @@ def _generated(before: Mapping[str, str], project: Project) -> Iterator[str]:
 
 def _guessable(app: str, name: str, *, in_file: bool) -> str:
     remedy = (
-        f"change it in the .env of its sources, then: ood update {app}"
+        f"change it in the .env of its sources, then: ood update {quote(app)}"
         if in_file
-        else f'to set a random one: ood config -a {app} -s env.{name} "$(openssl rand -hex 16)"'
+        else f"to set a random one: ood config -a {quote(app)} -s {quote(f'env.{name}')} "
+        '"$(openssl rand -hex 16)"'
     )
     return f"warning: anybody could guess the value of {name} in its sources; {remedy}"
 
