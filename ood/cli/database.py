@@ -19,6 +19,8 @@ from ood.cli.access import ApiError
 from ood.cli.asking import choose, is_interactive, require_confirmation
 from ood.cli.databaseclient import is_stream, run_shell, write_dump
 from ood.cli.databaseurl import read_url
+from ood.cli.deploy import run_deployment, show_release
+from ood.cli.initsource import show_readiness
 from ood.cli.input import STDIN
 from ood.cli.names import APP
 from ood.cli.output import is_terminal
@@ -31,7 +33,7 @@ from ood.common.atomic import room_bytes
 from ood.detect.core.databases import TITLES, SiteDatabases, advice, question
 from ood.detect.core.project import Project
 from ood.detect.directory import Directory
-from ood.errors import ConflictError, NotFoundError
+from ood.errors import ConflictError, NotFoundError, OodError
 from ood.model.logins import NONE
 
 SPOOL = "/var/tmp"  # noqa: S108 - for files with random names
@@ -115,7 +117,8 @@ def add(
 ) -> None:
     """Give an app a database: postgres, mariadb, mongodb or redis.
 
-    Its server is installed if Debian has it. Variables that you have set stay as they are.
+    Its server is installed if Debian has it. If the app has migrations or a schema, its current
+    version is deployed again to create the tables. Variables that you have set stay as they are.
     Other users see a URL in the command line while the command runs.
     """
     if [engine, url, url_file].count(None) != 2:
@@ -125,11 +128,32 @@ def add(
     wanted = {"engine": engine} if url is None else {"url": url}
 
     async def work(session: CommandContext) -> None:
-        await add_database(session, app, wanted)
-        if not session.output.json:
+        added = await add_database(session, app, wanted, silent=session.output.json)
+        if added.get("needsRelease"):
+            await _create_tables(session, app)
+        if session.output.json:
+            session.output.value(added)
+        elif not added.get("needsRelease"):
             session.output.advise(f"To start using it: ood restart {quote(app)}")
 
     invocation.run(work)
+
+
+async def _create_tables(session: CommandContext, app: str) -> None:
+    try:
+        steps = await run_deployment(session, app_path(app, "deploy"), {"repeat": True})
+    except OodError:
+        session.output.remark(
+            f"The database stays, but has no tables yet. To try again: ood update {quote(app)}"
+        )
+        raise
+    assert steps.result is not None, "it succeeded"
+    if session.output.json:
+        return
+    if steps.result["running"]:
+        show_release(session, steps.result)
+    else:
+        await show_readiness(session, app)
 
 
 async def provide_databases(
@@ -162,21 +186,19 @@ async def add_database(
     wanted: Mapping[str, Any],
     *,
     silent: bool = False,
-) -> None:
-    """Add a database to an app, and report the result."""
+) -> Mapping[str, Any]:
+    """Add a database to an app; report and return the result."""
     from ood.cli.packages import install_missing
 
     path = app_path(app, "databases")
+    added: Mapping[str, Any]
     try:
         added = await session.client.ask("POST", path, wanted)
     except ApiError as error:
         await install_missing(session.invocation, error)
         added = await session.client.ask("POST", path, wanted)
     if silent:
-        return
-    if session.output.json:
-        session.output.value(added)
-        return
+        return added
     variables = (
         f"; credentials are in {', '.join(added['variables'])}" if added["variables"] else ""
     )
@@ -184,6 +206,7 @@ async def add_database(
     session.output.sentence(f"{app} has {name}{added['title']}{variables}")
     for note in added.get("notes", ()):
         session.output.sentence(note)
+    return added
 
 
 @subcommand("shell", "ood database shell wiki.example")

@@ -13,6 +13,7 @@ from ood.cli.asking import ROOT, confirm_root, is_interactive
 from ood.cli.deploy import run_deployment, with_source
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.status.describe import job_sentence
+from ood.detect.core.databases import SQL, TITLES
 from ood.model.logins import ASK, DATABASE
 
 
@@ -65,4 +66,27 @@ async def _init(session: CommandContext, app: str, order: Mapping[str, Any]) -> 
         output.say(f"{app} is running: {' '.join(steps.result['urls'][:1])}")
     else:
         await offer_sleep(session, app, steps.result)
-        output.advise(f"{app} is ready. Next: ood start {quote(app)}")
+        await show_readiness(session, app)
+
+
+async def show_readiness(session: CommandContext, app: str) -> None:
+    """Say whether a stopped app can be started, or what its database lacks."""
+    releases = (await session.client.ask("GET", app_path(app, "releases")))["releases"]
+    current: Mapping[str, Any] = next((record for record in releases if record["current"]), {})
+    start = f"ood start {quote(app)}"
+    # SQL comes last, because adding it builds the app, which may need the others.
+    missing = sorted(current.get("missingDatabases", ()), key=lambda engine: engine in SQL)
+    if missing:
+        known = (await session.client.ask("GET", "/databases"))["databases"]
+        added = {database["engine"] for database in known if database["app"] == app}
+        missing = [engine for engine in missing if engine not in added]
+    if missing:
+        titles = " and ".join(TITLES[engine] for engine in missing)
+        adding = " && ".join(f"ood database add {quote(app)} {quote(engine)}" for engine in missing)
+        session.output.advise(f"{app} is not ready: it needs {titles}. Next: {adding} && {start}")
+    elif (current.get("tables") or {}).get("failure"):
+        session.output.advise(
+            f"{app} is not ready: its tables are not set up. If it creates them itself: {start}"
+        )
+    else:
+        session.output.advise(f"{app} is ready. Next: {start}")

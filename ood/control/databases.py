@@ -21,8 +21,9 @@ from ood.data.databases import Databases, RemoteDatabase
 from ood.data.engines.alterations import undisturbed
 from ood.data.logins import parse_url
 from ood.data.unpacking import DumpUnpacker
-from ood.detect.core.databases import SiteDatabases
+from ood.detect.core.databases import SQL, SiteDatabases
 from ood.detect.core.loginadvice import login_warnings
+from ood.detect.core.migrations import Effect, find_step, release_commands
 from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.directory import Directory
 from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, OodError, UnsafeError
@@ -134,7 +135,23 @@ class DatabaseAdmin:
         if new:
             await self._configure(app, new)
         notes = (*self._databases.remarks(app, login), *(warnings if url is None else ()))
-        return msgspec.structs.replace(self._describe(app, login), notes=notes)
+        added = msgspec.structs.replace(self._describe(app, login), notes=notes)
+        return self._with_tables_step(added) if login.engine in SQL else added
+
+    def _with_tables_step(self, added: Database) -> Database:
+        """Say how a new database gets its tables."""
+        site = self._store.document.app(added.app)
+        cwd = Path(self._releases.placed(added.app, site).cwd)
+        depth = len(Path(site.directory).parts) if site.release else 0
+        files = Directory(cwd.parents[depth - 1] if depth else cwd)
+        project = Project(files, site.directory if depth else "")
+        commands, (_, step) = release_commands(project), find_step(project, "", added.engine)
+        if site.release is not None:
+            return msgspec.structs.replace(added, needs_release=bool(commands or step))
+        if step is None or step.title or step.effect is Effect.UNKNOWN:
+            return added
+        note = f"to create its tables: ood run {quote(added.app)} -- {step.command}"
+        return msgspec.structs.replace(added, notes=(*added.notes, note))
 
     def _login(self, url: str) -> Login:
         scheme = url.partition(":")[0].lower()

@@ -110,7 +110,7 @@ class Deployments:
         if isinstance(order, FixOrder):
             part_order = FixOrder(security=order.security, fixes=order.fixes, if_new=True)
         part_order = msgspec.structs.replace(part_order, fresh=order.fresh)
-        parts = of_same_source(self._store.document, name)
+        parts = [] if order.repeat else of_same_source(self._store.document, name)
         apps = (name, *parts) if any(self._app(app).is_program for app in (name, *parts)) else ()
         async with self.locked(name, *parts), self._recording(name, order) as record:
             note = DeploymentProgress(report, self._clock).note

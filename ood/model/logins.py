@@ -92,6 +92,8 @@ class Database(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar variables: the variables that pass its login to the site.
     :ivar machine: the machine of the cluster that has it; empty for this one.
     :ivar notes: what the user has to know about a new database, as sentences.
+    :ivar needs_release: whether a new database gets its tables from the app's next release, such as
+        one that is ordered with ``repeat``.
     """
 
     app: str
@@ -106,6 +108,7 @@ class Database(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     variables: tuple[str, ...] = ()
     machine: str = ""
     notes: tuple[str, ...] = ()
+    needs_release: bool = False
 
 
 class DumpFile(msgspec.Struct, frozen=True, kw_only=True):

@@ -49,6 +49,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar security: build the sources of the active release again, with the smallest updates that
         close known holes in its packages.
     :ivar fresh: install and build without packages and caches of earlier builds.
+    :ivar repeat: build the sources of the active release again, as for a new database.
     """
 
     source: str | None = None
@@ -59,6 +60,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     if_new: bool = False
     security: bool = False
     fresh: bool = False
+    repeat: bool = False
 
 
 class FixOrder(Order, frozen=True, kw_only=True):
@@ -104,6 +106,19 @@ class Commit(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     message: str
 
 
+class Tables(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """What the build of a release has done for the tables of the app's database.
+
+    :ivar engines: the databases that it has dealt with.
+    :ivar step: the kind of step that keeps the tables up to date; empty if there is none.
+    :ivar failure: why the project's step hasn't set the tables up; empty if it has.
+    """
+
+    engines: tuple[str, ...] = ()
+    step: str = ""
+    failure: str = ""
+
+
 class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """:ivar name: also the name of its directory.
     :ivar time: RFC 3339 in UTC.
@@ -121,6 +136,8 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar commit: what was checked out, if it came from a git repository.
     :ivar build: whether it was ordered with ``build``.
     :ivar fixes: security fixes that its sources lack, and that the next release inherits.
+    :ivar tables: absent in releases of older versions.
+    :ivar missing_databases: engines that a new app needed, and didn't have.
     """
 
     name: str
@@ -138,6 +155,14 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     commit: Commit | None = None
     build: bool = False
     fixes: tuple[Fix, ...] = ()
+    tables: Tables | None = None
+    missing_databases: tuple[str, ...] = ()
+
+    def is_prepared_for(self, engine: str) -> bool:
+        """Whether the app had this database when the release was built, and got its tables."""
+        if self.tables is not None:
+            return engine in self.tables.engines and not self.tables.failure
+        return any(f"{{{engine}." in value for value in self.found.get("env", {}).values())
 
 
 class Build(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

@@ -3,7 +3,7 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.core.databases import Needs, SiteDatabases
-from ood.detect.core.migrations import migration
+from ood.detect.core.migrations import schema_step
 from ood.detect.core.project import Project
 from tests.detect.support import Tree, package
 
@@ -133,4 +133,5 @@ class MigrationTests(SynchronousTestCase):
             ("", ["knex"], knex, {"prestart": "knex migrate:latest"}),
         ):
             tree = Tree({"package.json": package(*used, scripts=named), **files})
-            self.assertEqual(migration(Project(tree)), expected)
+            step = schema_step(Project(tree))
+            self.assertEqual(step.command if step else "", expected)

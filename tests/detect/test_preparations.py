@@ -7,7 +7,7 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.core.databases import SiteDatabases
-from ood.detect.core.migrations import migration
+from ood.detect.core.migrations import schema_step
 from ood.detect.core.project import Project
 from ood.detect.detection import plan, with_migration
 from tests.detect.support import Tree, package
@@ -123,9 +123,9 @@ class DataTests(SynchronousTestCase):
 
     def test_drizzle_migrates_if_it_has_a_journal_and_pushes_otherwise(self) -> None:
         files = {"package.json": package(dev=["drizzle-kit"]), "drizzle.config.ts": "x"}
-        self.assertEqual(migration(Project(Tree(files))), "drizzle-kit push")
+        self.assertEqual(schema_step(Project(Tree(files))).command, "drizzle-kit push")
         files["src/db/meta/_journal.json"] = "{}"
-        self.assertEqual(migration(Project(Tree(files))), "drizzle-kit migrate")
+        self.assertEqual(schema_step(Project(Tree(files))).command, "drizzle-kit migrate")
 
     def test_url_variable_of_prisma_7_is_read_from_its_config_file(self) -> None:
         """Prisma 7's URL variable is read from its config file instead of the schema."""

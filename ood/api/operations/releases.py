@@ -57,6 +57,7 @@ _ORDER = Body(
         "ifNew": _SWITCH,
         "security": _SWITCH,
         "fresh": _SWITCH,
+        "repeat": _SWITCH,
     },
 )
 """Used for validation only; the schema is generated from :class:`~ood.model.release.Order`."""
@@ -98,8 +99,9 @@ def _without_tokens(records: object) -> object:
 
 def _order(body: Mapping[str, Any]) -> Order:
     others = (key for key in ("source", "ref", "build", "script") if body.get(key))
-    faults = [Fault(key, "is that of the current release", f"{key} or security") for key in others]
-    values = _ORDER.parse(body, faults if body.get("security") is True else [])
+    same = next((key for key in ("security", "repeat") if body.get(key) is True), "")
+    faults = [Fault(key, "is that of the current release", f"{key} or {same}") for key in others]
+    values = _ORDER.parse(body, faults if same else [])
     return msgspec.convert({key: one for key, one in values.items() if one is not None}, Order)
 
 

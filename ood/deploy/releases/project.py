@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import shlex
 from collections.abc import Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -13,10 +12,10 @@ from typing import Any
 from msgspec import structs
 
 from ood.common import userfiles
-from ood.deploy.releases.databases import Provided
 from ood.deploy.releases.installing import OLD_OPENSSL, Installation
 from ood.deploy.releases.managers import on_machine
 from ood.deploy.releases.ownapi import API, ApiAddress
+from ood.deploy.releases.releasecommands import ReleaseCommands
 from ood.deploy.releases.steps import Steps
 from ood.detect import detection
 from ood.detect.core import appjson
@@ -34,12 +33,11 @@ from ood.detect.core.frontends import (
 )
 from ood.detect.core.imports import hashes_with_md4
 from ood.detect.core.managers import LOCK_FILES
-from ood.detect.core.migrations import migration
 from ood.detect.core.plan import Build, Copy, Plan, Question, Result, Server, Site
 from ood.detect.core.planning import DIRECTORY
 from ood.detect.core.project import PACKAGE, BrokenPackageError, Project
 from ood.detect.core.saving import NO_OVERLAP_NOTE
-from ood.detect.core.serving import RELEASE, exists, processes, prunable
+from ood.detect.core.serving import exists, prunable
 from ood.detect.core.startquestion import SCRIPT
 from ood.detect.core.variables import absent_files
 from ood.detect.directory import Directory
@@ -49,7 +47,7 @@ from ood.model.apptypes import STATIC, WORKER
 from ood.model.document import FOUND, App, to_plain
 from ood.model.release import Order
 from ood.model.schema.apptypes import UNSUPPORTED_KEYS
-from ood.system.command import OWN_PROGRAMS, NodeRuntime
+from ood.system.command import NodeRuntime
 
 TO_OWN_API = (
     f"grep -rlZE '{LOOPBACK}' --include='*.js' --include='*.mjs' --include='*.html' -- \"$1\" | "
@@ -80,8 +78,7 @@ class ProjectBuild:
 
     :param files: the sources, without files that ood has added.
     :param config: settings from the site's own file.
-    :param databases: databases that ood provides; None for a part of a site, which has no release
-        command.
+    :param commands: None if no release command is to run.
     """
 
     def __init__(
@@ -93,9 +90,9 @@ class ProjectBuild:
         files: Directory,
         *,
         config: Mapping[str, Any],
-        databases: Provided | None,
+        commands: ReleaseCommands | None,
     ) -> None:
-        self._databases = databases
+        self._commands = commands
         self._shared: Sequence[str] = config.get("shared") or ()
         self._steps = steps
         self._runtime = runtime
@@ -145,7 +142,7 @@ class ProjectBuild:
             self._order, answers={DIRECTORY: directory}, script=None, build=False
         )
         site = ProjectBuild(
-            self._steps, self._runtime, app, order, self._files, config={}, databases=None
+            self._steps, self._runtime, app, order, self._files, config={}, commands=None
         )
         outside, self._steps.context = (
             self._steps.context,
@@ -220,44 +217,14 @@ class ProjectBuild:
         options = [*found.settings.get("nodeArgs", ()), OLD_OPENSSL]
         return Detected({**found.settings, "nodeArgs": options}, found.notes)
 
-    async def _run_release_command(self, plan: Plan, shared: Sequence[str]) -> None:
-        """Run the release command of a Procfile or app.json, or apply the migrations of a database
-        that ood provides.
+    async def _run_release_commands(self, plan: Plan, shared: Sequence[str]) -> None:
+        """:param shared: the paths that the program is known to write to."""
+        if self._commands is not None:
+            await self._commands.run(self._files, plan, (*self._shared, *shared))
 
-        It is the last step that can fail, and may need the build's dependencies.
-
-        :param shared: the paths that the program is known to write to.
-        """
-        databases = self._databases
-        if databases is None:
-            return
-        project = Project(self._files, plan.directory)
-        command = processes(project).get(RELEASE, "") or appjson.before_release(project)
-        if not command and databases.migrates:
-            command = migration(project)
-        if not command:
-            return
-        data: AbstractAsyncContextManager[None] = nullcontext()
-        before = self._steps.before_migration
-        if before is not None and (attached := await before()):
-            release = os.path.basename(self._steps.context.target)
-            data = attached(release, plan.directory, (*self._shared, *shared))
-        self._steps.has_migrated = True
-        self._steps.begin(f"running the release command ({command})")
-        programs = os.path.join(self._steps.context.target, plan.directory, OWN_PROGRAMS)
-        self._steps.context = self._steps.context.with_program_directories(programs)
-        shell = ("sh", "-c", command)
-        try:
-            async with data:
-                await self._steps.run(
-                    shell, directory=plan.directory, env={"HOME": self._steps.context.home}
-                )
-        except ReleaseError as error:
-            needed = ",".join(databases.missing)
-            if not needed:
-                raise
-            hint = f"create its database, too: --database {shlex.quote(needed)}"
-            raise ReleaseError(error.message, hint, error.log) from None
+    async def _prune(self, plan: Plan) -> None:
+        if self._commands is None or not self._commands.keeps_tools:
+            await self._installation.prune(plan)
 
     async def _write_files(self, plan: Plan) -> None:
         """Add or replace the files that installation and build need."""
@@ -281,9 +248,9 @@ class ProjectBuild:
             raise _nothing_to_build()
         if self._settled:
             await self._installation.link_manager(plan)
-            await self._run_release_command(plan, ())
+            await self._run_release_commands(plan, ())
             if self._prunable_settled(plan):
-                await self._installation.prune(plan)
+                await self._prune(plan)
             return Detected()
         result = self._migrating(self._result(plan))
         for copy in result.copies:
@@ -296,13 +263,13 @@ class ProjectBuild:
             found = self._with_settings(found, result.directory, result.serving.script)
             found = await self._with_old_hashes(found, Project(self._files, result.directory))
         await self._installation.link_manager(plan)
-        await self._run_release_command(plan, found.settings.get("shared", ()))
+        await self._run_release_commands(plan, found.settings.get("shared", ()))
         if not isinstance(result.serving, Site):
             if pages := detection.pages_beside(self._files, result):
                 self._for_visitors = True
                 found = await self._with_pages(found, pages)
             if result.prune:
-                await self._installation.prune(plan)
+                await self._prune(plan)
             return self._as_worker(found) if self._is_worker(result) else self._alone(found, result)
         if plan.manager is not None:
             await self._remove_sources(plan, result.serving)
@@ -323,6 +290,8 @@ class ProjectBuild:
         if plan.lacking:
             hint = "install it for all users, and repeat the command"
             raise ReleaseError(f"it needs {plan.lacking}, which isn't installed", hint)
+        if self._commands is not None and self._commands.need_tools(self._files, plan):
+            return replace(plan, whole=True)
         return plan
 
     def _result(self, plan: Plan) -> Result:
@@ -337,7 +306,7 @@ class ProjectBuild:
         return result or Result("files", Site())
 
     def _migrating(self, result: Result) -> Result:
-        if self._databases is None or not self._databases.migrates_at_start:
+        if self._commands is None or not self._commands.migrates_at_start:
             return result
         return detection.with_migration(self._files, result)
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import os
 import random
-from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping
+from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -32,9 +32,11 @@ from ood.deploy.releases.files import ReleaseFiles, Rescue, make_owned_directory
 from ood.deploy.releases.fixes import Fixing
 from ood.deploy.releases.npm import LOCK, is_open, lock, unpack_project
 from ood.deploy.releases.project import ProjectBuild, copy_package_file, site_directories
+from ood.deploy.releases.releasecommands import ReleaseCommands
 from ood.deploy.releases.reuse import Reuse
 from ood.deploy.releases.steps import BuildContext, Progress, Steps
 from ood.deploy.releases.successor import NothingNewError, Successor
+from ood.deploy.releases.tables import SiteTables
 from ood.deploy.releases.unfinished import UnfinishedBuilds
 from ood.detect.core.commands import COMMAND_FILE
 from ood.detect.core.databases import SiteDatabases
@@ -277,7 +279,7 @@ class ReleaseStore(TaskService):
         else:
             site = _site_file(name, Directory(target, confined=True))
         digest: str = await self._in_thread(digest_of, target)
-        successor.check_sources(source, digest)
+        successor.check_sources(source, digest, self._engines(name, app))
         app, order = _with_site_file(app, successor.order, site)
         copy_package_file(Directory(target, confined=True), steps)
         base, directory = site_directories(Directory(target, confined=True), app, order)
@@ -301,6 +303,10 @@ class ReleaseStore(TaskService):
         located = {key: value for key, value in own if DATA in value and key not in app.env}
         steps.context = steps.context.with_variables(self._filled(name, app, located))
         paths = self._detected(name, app).get("shared", ())
+        tables = SiteTables(
+            name, app, provided.env, self._databases, successor.current, is_added=order.repeat
+        )
+        commands = ReleaseCommands(steps, provided, tables)
         found = await ProjectBuild(
             steps,
             runtime,
@@ -308,7 +314,7 @@ class ReleaseStore(TaskService):
             order,
             files,
             config=site.config,
-            databases=provided if migrate else None,
+            commands=commands if migrate else None,
         ).make_ready()
         await self._conclude(name, steps, static=found.settings.get("type") == STATIC)
         await sources.settle()
@@ -321,12 +327,17 @@ class ReleaseStore(TaskService):
             found=_with_variables({**plugins, **found.settings}, provided.env),
             config=site.config,
             config_file=site.name,
-            notes=(*found.notes, *provided.notes, *site.notes),
+            notes=(*found.notes, *provided.notes, *tables.notes, *site.notes),
             digest=digest,
             built_in=built_in_digest(app.env),
             node=node,
             commit=commit,
+            tables=tables.record if migrate else None,
+            missing_databases=provided.missing,
         )
+
+    def _engines(self, name: str, app: App) -> Sequence[str]:
+        return self._databases.engines(name) if self._databases and app.is_program else ()
 
     async def _conclude(self, name: str, steps: Steps, *, static: bool) -> None:
         """Seal a release whose last command has ended, if its site is confined."""

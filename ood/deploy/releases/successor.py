@@ -1,11 +1,10 @@
-"""What a new release takes over from the current one: its fixes, and for a security update its
-sources.
-"""
+"""What a new release takes over from the current one: its fixes, and on request its sources."""
 
 from __future__ import annotations
 
 import os
 import re
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
@@ -20,6 +19,7 @@ from ood.deploy.core.releases import ArchiveSource, GitSource, NpmSource, Source
 from ood.deploy.releases.build import source_of
 from ood.deploy.releases.files import ReleaseFiles
 from ood.deploy.releases.fixes import Fixed, Fixing
+from ood.detect.core.databases import SQL
 from ood.errors import InvalidError, ReleaseError, without_logins
 from ood.model import semver
 from ood.model.builtin import built_in_digest
@@ -38,19 +38,20 @@ class NothingNewError(Exception):
 class Successor:
     """Relates one new release to the current one.
 
-    :ivar order: the order, with the current release's options if it is a security update.
+    :ivar order: the order, with the current release's options if it repeats its sources.
+    :ivar current: the record of the current release, if any.
     """
 
     def __init__(self, name: str, app: App, order: Order, files: ReleaseFiles) -> None:
         self._name, self._app, self._files = name, app, files
-        self._current = files.read(name, app.release) if app.release else None
-        self._repeated = self._current if order.security else None
+        self.current = files.read(name, app.release) if app.release else None
+        self._repeated = self.current if order.security or order.repeat else None
         self._ordered = order.fixes if isinstance(order, FixOrder) else ()
         self._fixed = Fixed()
         self.order = structs.replace(order, build=self._repeated.build) if self._repeated else order
 
     def source(self, account: SystemUser) -> Source:
-        """Return the source; for a security update at the current commit or version."""
+        """Return the source; if it is repeated, at the current commit or version."""
         own, current = self.order.source or self._app.cwd, self._repeated
         if current is None:
             return source_of(own, self.order.ref, account)
@@ -72,18 +73,20 @@ class Successor:
                 return GitSource(url, commit)
         return source
 
-    def check_sources(self, source: Source, digest: str) -> None:
+    def check_sources(self, source: Source, digest: str, engines: Sequence[str]) -> None:
         """Compare the fetched sources with those of the current release.
 
+        :param engines: those of the app's databases; a new one needs its tables.
         :raises NothingNewError: they are the same, and no new release is forced.
-        :raises ReleaseError: a security update would publish other sources.
+        :raises ReleaseError: the same sources were ordered, and these differ.
         """
-        current = self._current
+        current = self.current
         if current is None:
             return
-        if not self.order.security:
+        if self._repeated is None:
             is_same = (current.digest, current.built_in) == (digest, built_in_digest(self._app.env))
-            if self.order.if_new and is_same and not self.order.fresh:
+            is_prepared = all(map(current.is_prepared_for, {*engines} & {*SQL}))
+            if self.order.if_new and is_same and is_prepared and not self.order.fresh:
                 raise NothingNewError
         elif digest != current.digest and not isinstance(source, GitSource | NpmSource):
             raise self._other_sources(current, "has changed")
@@ -101,7 +104,7 @@ class Successor:
         :raises ReleaseError: a security update would change nothing.
         :raises NothingNewError: the same, if no new release is forced.
         """
-        inherited, waived = self._current.fixes if self._current else (), self._app.acknowledged
+        inherited, waived = self.current.fixes if self.current else (), self._app.acknowledged
         kept = (fix for fix in inherited if not {*fix.advisories} <= {*waived})
         fixed = await fixing.apply(
             tuple(dict.fromkeys((*kept, *self._ordered))), self._earlier_lock
@@ -110,7 +113,7 @@ class Successor:
         ordered = {(fix.package, fix.version) for fix in self._ordered}
         is_resolved_anew = bool(fixed.own_files)  # which may have brought the fixed versions
         if self.order.security and not made & ordered and not is_resolved_anew:
-            if self.order.if_new and self._current is not None:
+            if self.order.if_new and self.current is not None:
                 raise NothingNewError
             names = ", ".join(sorted({fix.package for fix in self._ordered}))
             raise ReleaseError(

@@ -3,12 +3,19 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
-from shlex import quote
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from enum import Enum, auto
+from shlex import join, quote
 
+from ood.detect.core import appjson
 from ood.detect.core.imports import loaded_files
 from ood.detect.core.managers import LIFECYCLE
-from ood.detect.core.project import ENDINGS, Project
+from ood.detect.core.project import Project
+from ood.detect.core.schematools import Sources, Tool, tools_of
+from ood.detect.core.scripts import expanded, own_files
+from ood.detect.core.serving import RELEASE, processes
+from ood.detect.core.workspaces import built_before
 
 SCRIPTS = (
     "migrate:deploy",
@@ -21,43 +28,231 @@ SCRIPTS = (
     "migration:run",
 )
 """Usual names of scripts that apply migrations, those for production first."""
-DRIZZLE_JOURNALS = tuple(f"{'*/' * depth}meta/_journal.json" for depth in (1, 2, 3))
+_OTHER_SCRIPTS = re.compile(
+    r"(?:db[:-])?migrat(?:e|ions?)(?:[:-](?:up|run|db|apply|production))?|run[:-]migrations?|db:deploy"
+)
+_SETUP_SCRIPTS = re.compile(
+    r"(?:db|database|schema)[:_-]?(?:init|setup|sync|schema|tables)"
+    r"|(?:init|setup|sync)[:_-]?(?:db|database|schema)|create[:_-]?tables",
+    re.IGNORECASE,
+)
+_SEED_SCRIPTS = re.compile(r"(?:\w+[:-])?seeds?(?:[:-](?:run|all|db|prod))?")
 _FOR_DEVELOPERS = re.compile(r"\b(?:dev|reset|create|generate|make|rollback|down|undo)\b")
+_UNSUITABLE = re.compile(
+    r"seed|\b(?:drop|fresh|revert|test|development|local|docker|watch|nodemon|force)\b",
+    re.IGNORECASE,
+)
+"""Marks a command that does more than create tables, or does so elsewhere."""
 _STARTS = ("prestart", "start", "prestart:prod", "start:prod", "production")
 """Scripts that may apply migrations on every start."""
 _MIGRATES = re.compile(r"migrat|\.sync\(", re.IGNORECASE)
 """Code of a server that creates its tables itself."""
+_JOURNAL = re.compile(r"migrat|SequelizeMeta|typeorm_metadata", re.IGNORECASE)
+_CREATES = re.compile(r"\bCREATE\s+TABLE\b", re.IGNORECASE)
+_SCHEMA_FILE = re.compile(
+    r"(?i)(?:^|/)(?:\w*[_.-])?(?:schema|init|database|db|tables|setup|structure)\.sql\Z"
+)
+_OWN_DATABASE = (
+    r"/^\s*((CREATE|DROP)\s+DATABASE\b|USE\s)/I{:a;/;/!{N;ba};s/^[^;]*;//};/^\\c(onnect)?\s/d"
+)
+"""Makes sed remove the statements that choose a database of the developer's."""
+_CLIENTS = {
+    "postgres": "psql --no-psqlrc --quiet --single-transaction --set ON_ERROR_STOP=1 --file -",
+    "mariadb": 'MYSQL_PWD="$OOD_DATABASE_PASSWORD" mariadb --no-defaults -h "$OOD_DATABASE_HOST" '
+    '-P "$OOD_DATABASE_PORT" -u "$OOD_DATABASE_USER" "$OOD_DATABASE_DATABASE"',
+}
 
 
-def migration(project: Project) -> str:
-    """Return a shell command that migrates; empty if the site migrates itself or needs none."""
-    if any("migrat" in project.scripts.get(name, "") for name in _STARTS):
-        return ""
-    if project.uses("prisma") and project.has_directory("prisma/migrations"):
-        return "prisma migrate deploy"
+class Effect(Enum):
+    """What a step does to a database that has tables."""
+
+    MIGRATES = auto()
+    """It applies what its journal doesn't have yet."""
+    ADAPTS = auto()
+    """It makes the tables match a schema, but drops no data."""
+    UNKNOWN = auto()
+    """It may drop data."""
+
+
+@dataclass(frozen=True)
+class SchemaStep:
+    """The way in which a project creates its tables.
+
+    :ivar title: describes a command that is too long to show.
+    :ivar files: those that the command loads without naming them.
+    :ivar is_conventional: whether it is the documented way to deploy with its tool. Other steps are
+        inferred, and the site may do without them.
+    """
+
+    command: str
+    effect: Effect = Effect.MIGRATES
+    title: str = ""
+    files: tuple[str, ...] = ()
+    is_conventional: bool = False
+
+    @property
+    def kind(self) -> str:
+        """Identifies the step across releases, in which its command may change."""
+        return self.effect.name.lower()
+
+    def suits(self, tables: Mapping[str, int]) -> bool:
+        """Whether it is safe to begin using the step on a database.
+
+        :param tables: numbers of rows.
+        """
+        if self.effect is Effect.MIGRATES:
+            return not tables or any(map(is_journal, tables))
+        return not any(tables.values())
+
+
+def is_journal(table: str) -> bool:
+    """Whether a table is one in which a tool records the migrations that it has applied."""
+    return _JOURNAL.search(table) is not None
+
+
+def release_commands(project: Project) -> tuple[str, ...]:
+    """Return the project's own commands for each release, in Dokku's order."""
+    commands = (appjson.before_release(project), processes(project).get(RELEASE, ""))
+    return tuple(dict.fromkeys(filter(None, commands)))
+
+
+def find_step(project: Project, base: str, engine: str) -> tuple[Project, SchemaStep | None]:
+    """Return a site's step with the package that has it, which may be another of its workspace.
+
+    :param base: the directory of the workspace.
+    """
+    step = schema_step(project, engine)
+    if step is None and base != project.directory and not _migrates_at_start(project):
+        for directory in built_before(Project(project.files, base), project.directory):
+            package = Project(project.files, directory)
+            if shared := schema_step(package, engine):
+                return package, replace(shared, is_conventional=False)
+    return project, step
+
+
+def _migrates_at_start(project: Project) -> bool:
+    return any("migrat" in project.scripts.get(name, "") for name in _STARTS)
+
+
+def schema_step(project: Project, engine: str = "") -> SchemaStep | None:
+    """Return the project's migrations, or else its way to create tables from a schema.
+
+    :param engine: that of its database, if ood provides it.
+    :return: None if the site creates its tables itself, or has no known way to.
+    """
+    if _migrates_at_start(project):
+        return None
+    sources = Sources(project)
+    tools = tools_of(sources)
+    step = next(_migrations(project, tools), None) or next(_pushes(sources, tools, engine), None)
+    is_needless = step and not step.is_conventional and any(tool.is_automatic for tool in tools)
+    return None if is_needless else step
+
+
+def _migrations(project: Project, tools: Sequence[Tool]) -> Iterator[SchemaStep]:
+    """Yield the ways to apply migrations, the best first."""
+    with_migrations = [tool for tool in tools if tool.has_migrations]
+    for tool in (tool for tool in with_migrations if tool.name == "prisma"):
+        yield _of_tool(tool, tool.migrate)
+    has_command = any(tool.migrate for tool in with_migrations)
+    for name in _usual_scripts(project):
+        seeds = has_command and "seed" in expanded(project, _call(name))
+        if not seeds and not _lacks_migrations(project, name, tools):
+            files = tuple(file for tool in tools for file in tool.files)
+            yield SchemaStep(_call(name), files=files, is_conventional=True)
+    if project.uses("@adonisjs/lucid"):
+        yield SchemaStep("node build/ace.js migration:run --force", is_conventional=True)
+    for tool in with_migrations:
+        if tool.is_conventional:
+            yield _of_tool(tool, tool.migrate)
+        for name in _plain_scripts(project):
+            if "migrat" in name.lower() and _applies(project, name, tool):
+                yield _of_tool(tool, _call(name))
+        if tool.migrate:
+            yield _of_tool(tool, tool.migrate)
+    for name in filter(_OTHER_SCRIPTS.fullmatch, _plain_scripts(project)):
+        if not _lacks_migrations(project, name, tools):
+            yield SchemaStep(_call(name))
+
+
+def _pushes(sources: Sources, tools: Sequence[Tool], engine: str) -> Iterator[SchemaStep]:
+    """Yield the ways to create tables without migrations, the best first."""
+    project = sources.project
+    for tool in (tool for tool in tools if tool.push):
+        is_own = tool.push.startswith("node -e")
+        yield SchemaStep(
+            tool.push,
+            Effect.ADAPTS if tool.push_keeps_data else Effect.UNKNOWN,
+            title=f"the models of {tool.name}" if is_own else "",
+            files=tool.files,
+            is_conventional=tool.is_conventional and not any(_usual_scripts(project)),
+        )
+    for name in filter(_SETUP_SCRIPTS.fullmatch, _plain_scripts(project)):
+        yield SchemaStep(_call(name), Effect.UNKNOWN)
+    if engine in _CLIENTS:
+        files = [path for path in sources.named(r"\.sql\Z") if _CREATES.search(project.text(path))]
+        path = next(filter(_SCHEMA_FILE.search, files), files[0] if len(files) == 1 else "")
+        if path and not _UNSUITABLE.search(path):
+            reading = join(("sed", "-E", _OWN_DATABASE, "--", path))
+            yield SchemaStep(f"{reading} | {_CLIENTS[engine]}", Effect.UNKNOWN, title=path)
+
+
+def _of_tool(tool: Tool, command: str) -> SchemaStep:
+    return SchemaStep(command, files=tool.files, is_conventional=tool.is_conventional)
+
+
+def _call(script: str) -> str:
+    return f"npm run {quote(script)}"
+
+
+def _usual_scripts(project: Project) -> Iterator[str]:
     for name in SCRIPTS:
         command = project.scripts.get(name, "")
         if command and not _FOR_DEVELOPERS.search(command):
-            return f"npm run {quote(name)}"
-    if project.uses("knex") and any(project.has(f"knexfile{end}") for end in ENDINGS):
-        return "knex migrate:latest"
-    if project.uses("@adonisjs/lucid"):
-        return "node build/ace.js migration:run --force"
-    if project.uses("drizzle-kit") and project.configuration("drizzle.config"):
-        has_migrations = any(any(project.matching(one)) for one in DRIZZLE_JOURNALS)
-        return "drizzle-kit migrate" if has_migrations else "drizzle-kit push"
-    return "prisma db push" if project.uses("prisma") else ""
+            yield name
+
+
+def _plain_scripts(project: Project) -> Iterator[str]:
+    """Yield the scripts that neither seed nor drop, those for production first."""
+    for name in sorted(project.scripts, key=lambda name: "prod" not in name):
+        text = f"{name} {expanded(project, _call(name))}".replace("create-tables", "")
+        if not _UNSUITABLE.search(text) and not _FOR_DEVELOPERS.search(text):
+            yield name
+
+
+def _applies(project: Project, script: str, tool: Tool) -> bool:
+    """Whether a script applies a tool's migrations."""
+    command = expanded(project, _call(script))
+    texts = (command, *map(project.text, own_files(project, command)))
+    return any(re.search(tool.applies, text) for text in texts)
+
+
+def _lacks_migrations(project: Project, script: str, tools: Sequence[Tool]) -> bool:
+    """Whether a script is left from a template, in a project that pushes its schema."""
+    pushing = (tool for tool in tools if tool.push and not tool.has_migrations)
+    return any(_applies(project, script, tool) for tool in pushing)
+
+
+def seed_command(project: Project) -> str:
+    """Return the command that fills a new database with example or initial data, if any."""
+    if script := next(filter(_SEED_SCRIPTS.fullmatch, project.scripts), ""):
+        return _call(script)
+    settings = project.configuration("prisma.config")
+    has_seed = "seed" in project.table("prisma") or re.search(r"\bseed\s*:", settings)
+    return "npx prisma db seed" if has_seed else ""
 
 
 def migration_at_start(project: Project, script: str) -> str:
-    """Like :func:`migration`, for a file-based database that the server doesn't migrate.
+    """Return the command for a file-based database that the server doesn't migrate.
 
     The file only exists in a running release.
     """
-    command = migration(project)
-    if not command or any(_MIGRATES.search(one.text) for one in loaded_files(project, [script])):
+    step = schema_step(project)
+    if step is None or step.effect is Effect.UNKNOWN:
         return ""
-    return command
+    if any(_MIGRATES.search(module.text) for module in loaded_files(project, [script])):
+        return ""
+    return step.command
 
 
 def needs_prisma_client(project: Project, builds: Iterable[str]) -> bool:

@@ -11,6 +11,8 @@ import shlex
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from ood.detect.core.databases import TITLES
+
 
 @dataclass(frozen=True)
 class SiteFacts:
@@ -29,6 +31,8 @@ class SiteFacts:
     :ivar serves: whether it depends on a framework for servers.
     :ivar handed: whether ood listens for it and hands over connections.
     :ivar unset: environment variables that its code reads, but that aren't set.
+    :ivar missing_database: the engine of a database that it needs and has no address for.
+    :ivar database_variables: the variables that would lead to that database.
     :ivar port_variable: the unset variable that holds its port; only determined while it runs.
     :ivar memory_mb: the machine's memory.
     :ivar unavailable_node: the Node that its files require but that isn't available, if any.
@@ -51,6 +55,8 @@ class SiteFacts:
     silent: bool = False
     handed: bool = True
     unset: tuple[str, ...] = ()
+    missing_database: str = ""
+    database_variables: frozenset[str] = frozenset()
     port_variable: str = ""
     memory_mb: int = 0
     unavailable_node: str = ""
@@ -263,6 +269,16 @@ def unset(site: SiteFacts) -> str:
         "documentation or its developer can tell you their values (for a secret that only it "
         "uses, the output of openssl rand -hex 32 will do). To set them: "
         f"ood config -a {{app}} {quoted}{RESTART}"
+    )
+
+
+def missing_database(site: SiteFacts) -> tuple[str, str]:
+    """Return the explanation and the advice for a site without the database that it needs."""
+    engine = site.missing_database
+    return (
+        f"it needs {TITLES[engine]}, and has no database",
+        "if it has one elsewhere, see: ood help databases. To create one: "
+        f"ood database add {{app}} {shlex.quote(engine)}{RESTART}",
     )
 
 

@@ -19,6 +19,7 @@ from ood.procmon.core.advice import (
     SiteFacts,
     elsewhere,
     larger_heap,
+    missing_database,
     other_node,
     silent,
     unset,
@@ -122,16 +123,33 @@ class Cause:
         return "" if self.kind in ("killed", "unseen") or self.text == BY_ITSELF else self.text
 
 
+UNEXPLAINED = frozenset({"exception", "exit", "ended", "rejection", "database-login"})
+"""Kinds of causes that may be mere effects of a missing database."""
+
+
 def explain(facts: ExitFacts) -> Cause:
     err, log = (tuple(map(without_colours, lines)) for lines in (facts.err, facts.log))
     facts = replace(facts, err=err, log=log)
     cause = (
         _by_ood(facts) or _heap(facts) or _line_ends(facts) or _by_signal(facts) or _by_exit(facts)
     )
+    cause = _for_lack_of_database(facts.site, cause) or cause
     values = {"app": facts.app, "cwd": facts.cwd}
     cause = _by_fixed_login(facts.site, cause)
     advice = _for_sources(cause.advice) if facts.refused else cause.advice
     return Cause(cause.kind, cause.text, _filled(advice, values), cause.error)
+
+
+def _for_lack_of_database(site: SiteFacts, cause: Cause) -> Cause | None:
+    """Return the missing database as the cause, in place of a variable or an unexplained exit."""
+    if cause.kind == "variable":
+        is_cause = cause.text.rpartition(" ")[2] in site.database_variables
+    else:
+        is_cause = cause.kind in UNEXPLAINED
+    if not site.missing_database or not is_cause:
+        return None
+    text, advice = missing_database(site)
+    return Cause("no-database", text, advice, cause.error)
 
 
 def _for_sources(advice: str) -> str:

@@ -6,7 +6,7 @@ import os
 import re
 import shlex
 from collections.abc import Iterable, Iterator
-from contextlib import AbstractContextManager, nullcontext
+from contextlib import AbstractContextManager, nullcontext, suppress
 from pathlib import Path
 
 from ood.common import userfiles
@@ -34,6 +34,13 @@ HEAD_BYTES = 4096
 
 _OWN_PORT = re.compile(r"(?:APP|SERVER|HTTP|WEB|API|NODE|LISTEN|EXPRESS|BACKEND|SERVICE)_?PORT")
 """Variables in which programs expect their own port, not a database's."""
+_NO_LOGIN = re.compile(
+    r"client password must be a string|no PostgreSQL user name|Access denied for user ''@"
+    r"|(?i:no database connection string)|Dialect needs to be explicitly supplied"
+)
+"""Errors of drivers that were given no login."""
+_OF_DATABASE = re.compile(rf"DB|DATABASE|SQL|PG|POSTGRES|REDIS|MONGO|_UR[IL]|{_NO_LOGIN.pattern}")
+"""Text that makes it worth searching the sources for the need of a database."""
 _MAJOR = re.compile(r"(?<![\d.])(\d{2})(?!\d)")
 _REFUSED_LOGIN = re.compile(
     r"permission denied for|must be owner of|authentication failed|Access denied for user"
@@ -57,6 +64,7 @@ def site_facts(
     programs = Path(app.cwd, OWN_PROGRAMS)
     files = Directory(Path(app.cwd), confined=True)
     unset = _unset(app, files)
+    engine, variables = _missing_database(app, files, () if running else (*unset, *output))
     unavailable = app.node_choice.lacking if app.node_choice is not None else ""
     return SiteFacts(
         handed=app.handoff != "never",
@@ -74,6 +82,8 @@ def site_facts(
         silent=running and is_worker(files, to_plain(app)),
         serves=running and is_server(files),
         unset=() if running else unset,
+        missing_database=engine,
+        database_variables=variables,
         port_variable=next((name for name in unset if running and _OWN_PORT.fullmatch(name)), ""),
         memory_mb=total_bytes() >> 20,
         unavailable_node=unavailable,
@@ -99,6 +109,25 @@ def _unset(app: App, files: Directory) -> tuple[str, ...]:
         return needed_variables(Project(files), app.script or "", app.env)
     except BrokenPackageError:
         return ()
+
+
+def _missing_database(
+    app: App, files: Directory, evidence: Iterable[str]
+) -> tuple[str, frozenset[str]]:
+    """Return the engine of a database that the app lacks, with its variables.
+
+    :param evidence: unset variables and output. Without a sign in them, the app may well have a
+        database that a file of its own names.
+    """
+    text = "\n".join(evidence)
+    if _OF_DATABASE.search(text):
+        with suppress(BrokenPackageError):
+            site = SiteDatabases(Project(files))
+            for engine in site.needs(app.env).engines:
+                variables = frozenset(site.variables(engine))
+                if _NO_LOGIN.search(text) or any(name in text for name in variables):
+                    return engine, variables
+    return "", frozenset()
 
 
 def _lts_lines() -> set[int]:

@@ -2,7 +2,7 @@
 
 import * as actions from "./actions.js";
 import { appPath, request } from "./api.js";
-import { withUpload } from "./deploying.js";
+import { deploy, withUpload } from "./deploying.js";
 import { List, h, show, text } from "./dom.js";
 import { ENGINES, bytes, databaseName, percent } from "./format.js";
 import { redraw, reloadOn } from "./live.js";
@@ -77,9 +77,11 @@ function add(app, taken, done) {
     title: `A database for ${app}`, ok: "Add", fields: [field("engine", "Type", kinds, "See the app's documentation for the one it needs.")],
     body: h("p", "The app gets the connection details as environment variables at its next restart."),
     submit: async () => {
-      const { notes, variables } = await request("POST", appPath(app, "databases"), { engine: kinds.value });
+      const { needsRelease, notes, variables } = await request("POST", appPath(app, "databases"), { engine: kinds.value });
       outcomes.delete(app);
-      toast(`Database added to ${app}`, "ok", [variables.length ? "Restart the app to use it." : "Its usual variables were set already, so the app doesn't use it yet.", ...notes].join(" "));
+      if (needsRelease) deploy(app, appPath(app, "deploy"), { repeat: true }).catch(showError);
+      const next = needsRelease ? "The app is being deployed again to create its tables." : "Restart the app to use it.";
+      toast(`Database added to ${app}`, "ok", [variables.length ? next : "Its usual variables were set already, so the app doesn't use it yet.", ...notes].join(" "));
       await done();
     },
   });

@@ -1,0 +1,119 @@
+"""Runs the commands that prepare a site's data for a release: its own, or its migrations."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
+from shlex import quote
+
+from ood.deploy.releases.databases import Provided
+from ood.deploy.releases.steps import Steps
+from ood.deploy.releases.tables import SiteTables
+from ood.detect.core.databases import SiteDatabases
+from ood.detect.core.migrations import find_step, release_commands, seed_command
+from ood.detect.core.plan import Plan
+from ood.detect.core.project import Files, Project
+from ood.detect.core.scripts import needs_tools
+from ood.errors import ReleaseError
+from ood.system.command import OWN_PROGRAMS
+
+
+class ReleaseCommands:
+    """They are the last step of a build that can fail, and may need its development dependencies.
+
+    :ivar keeps_tools: whether a command that the user was offered needs those, too.
+    """
+
+    def __init__(self, steps: Steps, databases: Provided, tables: SiteTables) -> None:
+        self._steps = steps
+        self._databases = databases
+        self._tables = tables
+        self.migrates_at_start = databases.migrates_at_start
+        self.keeps_tools = False
+
+    def need_tools(self, files: Files, plan: Plan) -> bool:
+        """Whether development dependencies must be installed for the commands."""
+        project = Project(files, plan.directory)
+        if commands := release_commands(project):
+            seed = seed_command(project) if self._tables.is_new and self._tables.engine else ""
+            return needs_tools(project, "; ".join((*commands, seed)))
+        at_start = self.migrates_at_start and SiteDatabases(project).is_in_files()
+        if not self._databases.migrates and not at_start:
+            return False
+        owner, step = find_step(project, plan.base, self._tables.engine)
+        if step is None:
+            return False
+        seed = seed_command(owner) if self._tables.is_new else ""
+        return needs_tools(owner, f"{step.command}; {seed}", *step.files)
+
+    async def run(self, files: Files, plan: Plan, shared: Sequence[str]) -> None:
+        """:param shared: the paths that the program is known to write to."""
+        project, tables = Project(files, plan.directory), self._tables
+        if commands := release_commands(project):
+            await self._run(plan, project, {command: command for command in commands}, shared, {})
+            if tables.is_new and tables.engine:
+                self._offer_seed(plan, project, " ".join(commands))
+            return
+        if not self._databases.migrates:
+            return
+        owner, step = find_step(project, plan.base, tables.engine)
+        if step is None:
+            return
+        if not await tables.admit(step):
+            self.keeps_tools = tables.decline(step, _for_user(plan, owner, step.command))
+            return
+        try:
+            titled = {step.title or step.command: step.command}
+            await self._run(plan, owner, titled, shared, tables.login if step.title else {})
+        except ReleaseError as error:
+            if not tables.tolerate(step, error):
+                raise
+            return
+        if await tables.confirm(step):
+            self._offer_seed(plan, owner, step.command)
+
+    def _offer_seed(self, plan: Plan, project: Project, done: str) -> None:
+        seed = seed_command(project)
+        if seed and "seed" not in done:
+            self._tables.offer_seed(_for_user(plan, project, seed))
+            self.keeps_tools = "prisma" in seed or needs_tools(project, seed)
+
+    async def _run(
+        self,
+        plan: Plan,
+        project: Project,
+        commands: Mapping[str, str],
+        shared: Sequence[str],
+        env: Mapping[str, str],
+    ) -> None:
+        """:param commands: by their titles."""
+        steps = self._steps
+        target = steps.context.target
+        data: AbstractAsyncContextManager[None] = nullcontext()
+        if steps.before_migration is not None and (attached := await steps.before_migration()):
+            data = attached(os.path.basename(target), plan.directory, shared)
+        steps.has_migrated = True
+        places = dict.fromkeys((project.directory, plan.directory, plan.base))
+        programs = (os.path.join(target, place, OWN_PROGRAMS) for place in places)
+        steps.context = steps.context.with_program_directories(*programs)
+        env = {**env, "HOME": steps.context.home}
+        try:
+            async with data:
+                for title, command in commands.items():
+                    steps.begin(f"running the release command ({title})")
+                    await steps.run(("sh", "-c", command), directory=project.directory, env=env)
+        except ReleaseError as error:
+            needed = ",".join(self._databases.missing)
+            if not needed:
+                raise
+            hint = f"create its database, too: --database {quote(needed)}"
+            raise ReleaseError(error.message, hint, error.log) from None
+
+
+def _for_user(plan: Plan, project: Project, command: str) -> str:
+    """Return the arguments of ``ood run`` for a command in the directory of ``project``."""
+    if project.directory == plan.directory:
+        return command
+    place = os.path.relpath(project.directory or ".", plan.directory or ".")
+    return f"sh -c {quote(f'cd {quote(place)} && PATH={OWN_PROGRAMS}:$PATH {command}')}"

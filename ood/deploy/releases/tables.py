@@ -1,0 +1,151 @@
+"""Decides by a database's content whether a step may run on it, and looks at the result."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from shlex import quote
+
+from msgspec import structs
+
+from ood.detect.core.databases import SQL
+from ood.detect.core.migrations import Effect, SchemaStep, is_journal
+from ood.errors import OodError, ReleaseError
+from ood.interfaces.data import IDatabases
+from ood.model.document import App
+from ood.model.placeholders import DATABASE
+from ood.model.release import Release, Tables
+
+PARTS = ("url", "host", "port", "database", "user", "password")
+
+
+class SiteTables:
+    """The tables of a site's SQL database, during one build.
+
+    :param wanted: the variables that lead the site to its databases.
+    :param current: the release that the site has so far.
+    :param is_added: whether the release is built for a database that was just added.
+    :ivar engine: that of the database; empty if ood can't be sure that the site uses it.
+    :ivar is_new: whether no earlier release has created its tables.
+    :ivar record: for the new release.
+    :ivar notes: for the user.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        app: App,
+        wanted: Mapping[str, str],
+        databases: IDatabases | None,
+        current: Release | None,
+        *,
+        is_added: bool,
+    ) -> None:
+        self._name, self._databases = name, databases
+        self._earlier = None if current is None else current.tables
+        self._before: Mapping[str, int] | None = None
+        engines = tuple(databases.engines(name)) if databases else ()
+        used = [engine for engine in engines if engine in SQL]
+        is_certain = len(used) == 1 and not _leads_elsewhere(app.env, wanted, used[0])
+        self.engine = used[0] if is_certain else ""
+        self.is_new = is_added or current is None or not all(map(current.is_prepared_for, used))
+        self._is_added = is_added
+        self.record = Tables(engines=engines, step=self._earlier.step if self._earlier else "")
+        self.notes: list[str] = []
+
+    @property
+    def login(self) -> dict[str, str]:
+        """The variables for ood's own commands, such as ``OOD_DATABASE_URL``."""
+        if self._databases is None or not self.engine:
+            return {}
+        known = self._databases.placeholders(self._name)
+        return {
+            f"OOD_DATABASE_{part.upper()}": known[f"{{{self.engine}.{part}}}"] for part in PARTS
+        }
+
+    async def admit(self, step: SchemaStep) -> bool:
+        """Whether a step may run."""
+        if self.is_new or not self._is_routine(step):
+            self._before = await self._counts()
+        if self._is_routine(step):
+            return True
+        if self._before is None or (step.effect is Effect.UNKNOWN and not self.is_new):
+            return False
+        return step.suits(self._before)
+
+    def _is_routine(self, step: SchemaStep) -> bool:
+        """Whether a step may run whatever the database contains."""
+        if step.is_conventional and step.effect is Effect.MIGRATES:
+            return True
+        if step.effect is Effect.UNKNOWN or self._is_added:
+            return False
+        if self._earlier is None or (step.is_conventional and not self.engine):
+            return step.is_conventional
+        return self._earlier.step == step.kind
+
+    def decline(self, step: SchemaStep, command: str) -> bool:
+        """Explain why a step isn't run; return whether the user was offered its ``command``."""
+        if step.effect is Effect.UNKNOWN:  # it is only for a new database
+            return False
+        why = "ood can't look into its database"
+        if self._before is not None:
+            why = "its database has tables from elsewhere"
+        offer = "" if step.title else f". To run it: ood run {quote(self._name)} -- {command}"
+        self.notes.append(f"ood doesn't apply {step.title or step.command}, because {why}{offer}")
+        return bool(offer)
+
+    def tolerate(self, step: SchemaStep, error: ReleaseError) -> bool:
+        """Record the failure of a step that is inferred and unproven; return whether it is."""
+        if step.is_conventional or self._is_routine(step):
+            return False
+        self._fail(" ".join(filter(None, (f"{error.message}:", *_errors(error)))).rstrip(":"))
+        return True
+
+    async def confirm(self, step: SchemaStep) -> bool:
+        """Record a step that has ended well; return whether it has created the first tables."""
+        self.record = structs.replace(self.record, step=step.kind)
+        if self._before is None:
+            return self.is_new and self._earlier is None
+        if any(not is_journal(name) for name in self._before):
+            return False
+        after = await self._counts()
+        created = [name for name in after or () if not is_journal(name)]
+        if created:
+            self.notes.append(f"created {len(created)} table{'s' * (len(created) > 1)}")
+        elif after is not None:
+            self._fail(f"{step.title or step.command} has created none")
+        return bool(created)
+
+    def offer_seed(self, command: str) -> None:
+        self.notes.append(
+            "it has a seed script, which may add example data or accounts with known passwords. "
+            f"To run it: ood run {quote(self._name)} -- {command}"
+        )
+
+    def _fail(self, reason: str) -> None:
+        self.record = structs.replace(self.record, step="", failure=reason)
+        again = f"To try again: ood update {quote(self._name)}"
+        self.notes.append(f"its tables are not set up: {reason}. {again}")
+
+    async def _counts(self) -> Mapping[str, int] | None:
+        """Return the number of rows by table; None if that can't be known."""
+        if self._databases is None:
+            return None
+        for login in self._databases.of(self._name):
+            if login.engine == self.engine:
+                try:
+                    return await self._databases.engine(self.engine).counts(login)
+                except OodError:
+                    return None
+        return None
+
+
+def _leads_elsewhere(env: Mapping[str, str], wanted: Mapping[str, str], engine: str) -> bool:
+    """Whether the user has pointed one of the database's variables at another one."""
+    locating = {f"{{{engine}.{part}}}" for part in ("url", "host", "database")}
+    names = (name for name, value in wanted.items() if value in locating and name in env)
+    return any(not DATABASE.search(env[name]) for name in names)
+
+
+def _errors(error: ReleaseError) -> list[str]:
+    """Return the first line of a command's output that names an error, if any."""
+    return [line.strip().rstrip(".") for line in error.log if "error" in line.lower()][:1]

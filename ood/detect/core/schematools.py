@@ -1,0 +1,305 @@
+"""How each ORM applies migrations, and how it creates tables without any."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from functools import cached_property
+from shlex import join, quote
+
+from ood.detect.core.project import CONFIGURATION_ENDINGS, Project
+
+DEPTH_MAX = 6
+"""How deep in the sources to look."""
+FILES_MAX = 3_000
+"""Directory entries to examine."""
+CHARACTERS_MAX = 4_000_000
+"""Amount of code to read, which takes a few tenths of a second."""
+
+_NO_SOURCES = re.compile(
+    r"\..*|node_modules|dist|build|public|static|assets|tests?|e2e|__tests__|docs|examples?"
+    r"|.*\.(?:d|test|spec)\.[jt]s"
+)
+_CODE = re.compile(r"\.[cm]?[jt]s\Z")
+_MIGRATION = re.compile(r"(?:^|/)[^/]*migrations?/.*\.(?:[cm]?[jt]s|sql)\Z", re.IGNORECASE)
+_COMMENT = re.compile(r"^[ \t]*(?://|/?\*).*", re.MULTILINE)
+_SYNC = re.compile(r"\.sync\(\s*[){]")
+_CONDITION = re.compile(
+    r"\bif\s*\([^\n]{0,100}(?:env\b|dev|prod|sync)[^\n]{0,100}\)[^;}]*\Z", re.IGNORECASE
+)
+CONDITION_CHARACTERS_MAX = 300
+"""Distance within which an ``if`` is taken to guard a call."""
+
+DRIZZLE_JOURNALS = tuple(f"{'*/' * depth}meta/_journal.json" for depth in (1, 2, 3))
+TYPEORM_ENTITIES = (
+    "const { DataSource } = require('typeorm'), url = process.env.OOD_DATABASE_URL;"
+    "new DataSource({ type: url.startsWith('postgres') ? 'postgres' : 'mysql', url,"
+    " entities: ['dist/**/*.entity.js', 'dist/**/entit{y,ies}/*.js'], synchronize: true })"
+    ".initialize().then((source) => source.destroy())"
+)
+"""Creates the tables of compiled entities, for NestJS sites, whose options no tool can load."""
+SEQUELIZE_MODELS = (
+    "import(require('path').resolve(process.argv[1])).then(async (all) => {"
+    " await (all.sequelize || all.default.sequelize).sync(); process.exit() })"
+)
+
+
+class Sources:
+    """A project's own files, without packages, build output and tests."""
+
+    def __init__(self, project: Project) -> None:
+        self.project = project
+
+    @cached_property
+    def paths(self) -> tuple[str, ...]:
+        """The files, those nearest to the top first."""
+        found: list[str] = []
+        directories, left = [""], FILES_MAX
+        for directory in directories:
+            names = self.project.names(directory)[:left]
+            left -= len(names)
+            for name in (name for name in names if not _NO_SOURCES.fullmatch(name)):
+                path = posixpath.join(directory, name)
+                if not self.project.has_directory(path):
+                    found.append(path)
+                elif path.count("/") < DEPTH_MAX:
+                    directories.append(path)
+        return tuple(found)
+
+    @cached_property
+    def code(self) -> Mapping[str, str]:
+        """The text of code files by path, without lines of comments."""
+        found, left = {}, CHARACTERS_MAX
+        for path in self.named(_CODE):
+            text = self.project.text(path)
+            if (left := left - len(text)) < 0:
+                break
+            found[path] = _COMMENT.sub("", text)
+        return found
+
+    def named(self, pattern: str | re.Pattern[str]) -> Iterator[str]:
+        return filter(re.compile(pattern).search, self.paths)
+
+    def containing(self, *patterns: str) -> Iterator[str]:
+        """Yield the code files that match all patterns."""
+        for path, text in self.code.items():
+            if all(re.search(pattern, text) for pattern in patterns):
+                yield path
+
+    def is_imported(self, path: str) -> bool:
+        stem = re.escape(posixpath.basename(_CODE.sub("", path)))
+        return any(self.containing(rf"""(?:from|require|import)[ (]*["'][^"'\n]*/{stem}["'.]"""))
+
+
+@dataclass(frozen=True)
+class Tool:
+    """An ORM as a project has set it up.
+
+    :ivar applies: matches a command or code that applies its migrations.
+    :ivar migrate: the command for that, if no script of the project does it.
+    :ivar push: the command that creates the tables of a schema without migrations.
+    :ivar push_keeps_data: whether ``push`` refuses to drop data, so that updates can repeat it.
+    :ivar files: those that its commands load.
+    :ivar is_automatic: whether the server creates the tables itself, also in production.
+    :ivar is_conventional: whether the project is laid out for the tool's documented deployment.
+    """
+
+    name: str
+    applies: str
+    has_migrations: bool
+    migrate: str = ""
+    push: str = ""
+    push_keeps_data: bool = True
+    files: tuple[str, ...] = ()
+    is_automatic: bool = False
+    is_conventional: bool = False
+
+
+def tools_of(sources: Sources) -> list[Tool]:
+    finders = (_prisma, _knex, _drizzle, _sequelize, _typeorm, _mikro_orm, _kysely)
+    return [tool for find in finders if (tool := find(sources))]
+
+
+def _prisma(sources: Sources) -> Tool | None:
+    project = sources.project
+    if not project.uses("prisma"):
+        return None
+    schema = next(sources.named(r"(?:^|/)schema\.prisma\Z"), "prisma/")
+    is_found = schema.startswith(("prisma/", "schema.prisma")) or "prisma" in project.package
+    option = (
+        "" if is_found or project.configuration("prisma.config") else f" --schema {quote(schema)}"
+    )
+    has_usual = any(project.matching("prisma/migrations/*/migration.sql"))
+    has_any = has_usual or any(sources.named(r"/migration\.sql\Z"))
+    return Tool(
+        "prisma",
+        r"prisma migrate deploy",
+        has_any,
+        f"prisma migrate deploy{option}",
+        f"prisma db push{option}",
+        is_conventional=has_usual or not (has_any or option or project.names("prisma/migrations")),
+    )
+
+
+def _knex(sources: Sources) -> Tool | None:
+    file = next(sources.named(r"(?:^|/)knexfile\.[cm]?[jt]s\Z"), "")
+    if not sources.project.uses("knex"):
+        return None
+    option = f" --knexfile {quote(file)}" if "/" in file else ""
+    return Tool(
+        "knex",
+        r"knex\b[^&;]*migrate:latest|\.migrate\s*\.latest\(",
+        any(sources.named(_MIGRATION))
+        or (bool(file) and "directory" in sources.project.text(file)),
+        f"knex migrate:latest{option}" if file else "",
+        files=(file,),
+        is_conventional=file.endswith("js") and not option,
+    )
+
+
+def _drizzle(sources: Sources) -> Tool | None:
+    project = sources.project
+    file = next(sources.named(r"(?:^|/)drizzle\.config\.(?:[cm]?[jt]s|json)\Z"), "")
+    if not project.uses("drizzle-kit", "drizzle-orm"):
+        return None
+    is_usual = file in {f"drizzle.config.{end}" for end in ("ts", "js", "json")}
+    option = "" if is_usual else f" --config {quote(file)}"
+    has_kit = bool(file) and project.uses("drizzle-kit")
+    has_usual = any(any(project.matching(pattern)) for pattern in DRIZZLE_JOURNALS)
+    has_any = has_usual or any(sources.named(r"meta/_journal\.json\Z|/snapshot\.json\Z"))
+    return Tool(
+        "drizzle",
+        r"drizzle-kit migrate|drizzle-orm/[\w-]+/migrator",
+        has_any,
+        f"drizzle-kit migrate{option}" if has_kit else "",
+        f"drizzle-kit push{option}" if has_kit else "",
+        is_conventional=has_kit and is_usual and has_usual == has_any,
+    )
+
+
+def _sequelize(sources: Sources) -> Tool | None:
+    project = sources.project
+    if not project.uses("sequelize", "sequelize-typescript"):
+        return None
+    program = "sequelize-cli" if project.uses("sequelize-cli") else "npx --yes sequelize-cli@6"
+    command = f"{program} db:migrate"
+    migration = next(sources.named(_MIGRATION), "")
+    if not project.has(".sequelizerc"):
+        settings = next(sources.named(r"(?:^|/)config/config\.(?:json|c?js)\Z"), "")
+        places = ("--config", settings, "--migrations-path", posixpath.dirname(migration))
+        command = f"{command} {join(places)}" if settings else ""
+    models = next(sources.named(r"(?:^|/)models/index\.[cm]?js\Z"), "")
+    exports = "sequelize" in project.text(models) if models else False
+    return Tool(
+        "sequelize",
+        r"\bdb:migrate(?![:\w])|\bumzug\b",
+        bool(migration),
+        command,
+        join(("node", "-e", SEQUELIZE_MODELS, models)) if exports else "",
+        is_automatic=any(map(_syncs_always, _server_code(sources))),
+    )
+
+
+def _server_code(sources: Sources) -> Iterator[str]:
+    """Yield the code files that aren't scripts to be run by hand."""
+    for path, text in sources.code.items():
+        is_script = re.search(r"seed|script|sync|migrat|setup|init|reset", path, re.IGNORECASE)
+        if ".sync(" in text and (not is_script or sources.is_imported(path)):
+            yield text
+
+
+def _syncs_always(code: str) -> bool:
+    starts = (call.start() for call in _SYNC.finditer(code))
+    before = (code[max(start - CONDITION_CHARACTERS_MAX, 0) : start] for start in starts)
+    return not all(map(_CONDITION.search, before))
+
+
+def _typeorm(sources: Sources) -> Tool | None:
+    project = sources.project
+    if not project.uses("typeorm"):
+        return None
+    exported = sources.containing(r"new (?:\w+\.)?DataSource\(", r"\bexports?\b")
+    file = next((path for path in exported if not re.search("seed|test", path)), "")
+    program = _typeorm_program(project, file)
+    is_plain = "build" in project.scripts and not any(sources.containing("namingStrategy"))
+    entities = join(("node", "-e", TYPEORM_ENTITIES)) if is_plain else ""
+    return Tool(
+        "typeorm",
+        r"\bmigration:run\b|\.runMigrations\(",
+        any(sources.named(_MIGRATION)) or any(sources.containing(r"\bMigrationInterface\b")),
+        program and f"{program} migration:run",
+        f"{program} schema:sync" if program else entities,
+        push_keeps_data=False,
+        files=(file,),
+        is_automatic=any(sources.containing(r"\b(?:synchronize|migrationsRun)\s*:\s*true")),
+    )
+
+
+def _typeorm_program(project: Project, file: str) -> str:
+    """Return TypeORM's command for the data source in ``file``; empty if it can't be loaded."""
+    if not file:
+        has_settings = any(project.has(f"ormconfig{end}") for end in CONFIGURATION_ENDINGS)
+        return "typeorm" if has_settings else ""
+    if not file.endswith("ts"):
+        return f"typeorm -d {quote(file)}"
+    options = f"node_modules/typeorm/cli.js -d {quote(file)}"
+    if project.uses("ts-node") and project.package.get("type") != "module":
+        aliases = " -r tsconfig-paths/register" if project.uses("tsconfig-paths") else ""
+        return f"ts-node{aliases} {options}"
+    if compiled := _compiled(project, file):
+        return f"typeorm -d {quote(compiled)}"
+    return f"tsx {options}" if project.uses("tsx") else ""
+
+
+def _compiled(project: Project, file: str) -> str:
+    """Return the file that the build has made of a TypeScript file; empty if there is none."""
+    script = re.sub(r"ts\Z", "js", file)
+    tails = (script, script.partition("/")[2])
+    places = (f"{out}/{tail}" for out in ("dist", "build", "lib") for tail in tails)
+    return next(filter(project.has, places), "")
+
+
+def _mikro_orm(sources: Sources) -> Tool | None:
+    project = sources.project
+    if not project.uses("@mikro-orm/core", "@mikro-orm/cli"):
+        return None
+    has_program = project.uses("@mikro-orm/cli")
+    automatic = r"\.(?:updateSchema\(|schema\.update\()|[mM]igrator(?:\(\))?\.up\("
+    return Tool(
+        "mikro-orm",
+        r"\bmigration:up\b|[mM]igrator(?:\(\))?\.up\(",
+        any(sources.named(_MIGRATION)),
+        "mikro-orm migration:up" if has_program else "",
+        "mikro-orm schema:update --run --safe" if has_program else "",
+        files=tuple(sources.named(r"mikro-orm\.config\.")),
+        is_automatic=any(
+            ".listen(" in sources.code[path] or sources.is_imported(path)
+            for path in sources.containing(automatic)
+        ),
+    )
+
+
+def _kysely(sources: Sources) -> Tool | None:
+    project = sources.project
+    if not project.uses("kysely"):
+        return None
+    file = next(sources.containing(r"\.migrateToLatest\("), "")
+    is_loaded = bool(file) and (".listen(" in sources.code[file] or sources.is_imported(file))
+    command = "" if is_loaded or not file else _running(project, file)
+    has_program = project.uses("kysely-ctl")
+    return Tool(
+        "kysely",
+        r"kysely migrate[: ]latest|\.migrateToLatest\(",
+        bool(file) or any(sources.named(_MIGRATION)),
+        "kysely migrate:latest" if has_program else command,
+    )
+
+
+def _running(project: Project, file: str) -> str:
+    """Return the command that runs one of the project's files."""
+    if not file.endswith("ts"):
+        return f"node {quote(file)}"
+    runner = next(filter(project.uses, ("tsx", "ts-node")), "")
+    return join((runner, file) if runner else ("node", _compiled(project, file) or file))

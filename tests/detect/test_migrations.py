@@ -1,0 +1,122 @@
+"""The choice of the step that creates a project's tables."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from ood.detect.core.migrations import Effect, SchemaStep, find_step, schema_step, seed_command
+from ood.detect.core.project import Project
+from ood.detect.core.scripts import needs_tools
+from tests.detect.support import Tree, package
+from tests.integration import orms
+
+
+def step_of(files: Mapping[str, Any], **scripts: str) -> SchemaStep | None:
+    own = files["package.json"]
+    changed = {**own, "scripts": {**own.get("scripts", {}), **scripts}}
+    return schema_step(Project(Tree({**files, "package.json": changed})), "postgres")
+
+
+def chosen(files: Mapping[str, Any], **scripts: str) -> str:
+    step = step_of(files, **scripts)
+    return "" if step is None else step.title or step.command
+
+
+class ChoiceTests(SynchronousTestCase):
+    def test_each_orm_migrates_if_it_has_migrations_and_pushes_otherwise(self) -> None:
+        typeorm = "ts-node node_modules/typeorm/cli.js -d src/data-source.ts"
+        self.assertEqual(
+            {name: chosen(files) for name, files in orms.ORMS.items()},
+            {
+                "drizzle-push": "drizzle-kit push",
+                "drizzle": "npm run db:migrate",
+                "prisma-push": "prisma db push",
+                "prisma": "prisma migrate deploy",
+                "knex": "knex migrate:latest --knexfile db/knexfile.js",
+                "sequelize-models-mariadb": "the models of sequelize",
+                "sequelize-mariadb": "npx --yes sequelize-cli@6 db:migrate"
+                " --config config/config.json --migrations-path migrations",
+                "typeorm-entities": "the models of typeorm",
+                "typeorm-sync": f"{typeorm} schema:sync",
+                "typeorm": f"{typeorm} migration:run",
+                "mikro-orm-push": "mikro-orm schema:update --run --safe",
+                "mikro-orm": "mikro-orm migration:up",
+                "kysely": "node migrator.js",
+                "kysely-ctl": "kysely migrate:latest",
+                "sql-file-mariadb": "shop.sql",
+            },
+        )
+
+    def test_script_is_found_by_what_it_runs(self) -> None:
+        scripts = {
+            "orm": "typeorm-ts-node-commonjs -d src/data-source.ts",
+            "migrations:fresh": "npm run orm schema:drop && npm run orm migration:run",
+            "migrations:test": "NODE_ENV=test npm run orm migration:run",
+            "typeorm:run-migrations": "npm run orm -- migration:run",
+        }
+        self.assertEqual(chosen(orms.ORMS["typeorm"], **scripts), "npm run typeorm:run-migrations")
+
+    def test_own_migrator_without_migrations_gives_way_to_a_push(self) -> None:
+        files = {**orms.DRIZZLE, "db/up.ts": "import 'drizzle-orm/node-postgres/migrator'"}
+        self.assertEqual(chosen(files, **{"db:migrate": "tsx db/up.ts"}), "drizzle-kit push")
+
+    def test_script_that_seeds_is_not_a_setup(self) -> None:
+        files = {"package.json": package("pg")}
+        self.assertEqual(chosen(files, **{"db:init": "node init.js"}), "npm run db:init")
+        for scripts in (
+            {"db:init": "node init.js && npm run fill", "fill": "node seed.js"},
+            {"db:init": "node init.js", "postdb:init": "node seed.js"},
+        ):
+            self.assertEqual(chosen(files, **scripts), "")
+
+    def test_server_that_always_creates_its_tables_needs_no_step(self) -> None:
+        for name, code in (
+            ("sequelize-mariadb", "db.sequelize.sync().then(listen)"),
+            ("typeorm", "forRoot({ synchronize: true })"),
+        ):
+            self.assertEqual(chosen({**orms.ORMS[name], "app.js": code}), "")
+            self.assertNotEqual(chosen({**orms.ORMS[name], "app.js": f"// {code}"}), "")
+            self.assertNotEqual(chosen({**orms.ORMS[name], "seed.js": "sync({force: true})"}), "")
+
+    def test_package_of_the_workspace_has_the_schema(self) -> None:
+        tree = Tree(
+            {
+                "package.json": {"workspaces": ["apps/*", "packages/*"]},
+                "apps/web/package.json": package("@shop/db", name="web"),
+                "packages/db/package.json": package("prisma", name="@shop/db"),
+                "packages/db/prisma/migrations/1/migration.sql": "",
+            }
+        )
+        owner, step = find_step(Project(tree, "apps/web"), "", "postgres")
+        self.assertEqual((owner.directory, step.command), ("packages/db", "prisma migrate deploy"))
+
+    def test_migrations_begin_only_without_tables_or_with_their_journal(self) -> None:
+        step = step_of(orms.ORMS["sequelize-mariadb"])
+        databases = ({}, {"users": 3, "SequelizeMeta": 1}, {"users": 0})
+        self.assertEqual([*map(step.suits, databases)], [True, True, False])
+
+    def test_pushes_begin_only_without_rows(self) -> None:
+        step = step_of(orms.ORMS["typeorm-sync"])
+        self.assertIs(step.effect, Effect.UNKNOWN)
+        self.assertEqual([*map(step.suits, ({"users": 0}, {"users": 1}))], [True, False])
+
+    def test_seed_is_a_script_or_prisma_s(self) -> None:
+        for values, wanted in (
+            ({"scripts": {"seed:undo": "x", "db:seed": "x"}}, "npm run db:seed"),
+            ({"prisma": {"seed": "tsx seed.ts"}}, "npx prisma db seed"),
+            ({"scripts": {"seed:make": "x"}}, ""),
+        ):
+            self.assertEqual(seed_command(Project(Tree({"package.json": values}))), wanted)
+
+    def test_development_packages_are_needed_only_if_the_command_uses_one(self) -> None:
+        tools = ["sequelize-cli", "@mikro-orm/cli", "tsx", "dotenv", "jest"]
+        own = package("knex", dev=tools, scripts={"up": "sequelize db:migrate"})
+        files = {"package.json": own, "a.js": "require('dotenv')", "b.js": "require('knex')"}
+        project = Project(Tree(files))
+        for command in ("npm run up", "mikro-orm migration:up", "node a.js", "knex -f k.ts"):
+            self.assertTrue(needs_tools(project, command), command)
+        for command in ("node b.js", "knex migrate:latest", "echo done"):
+            self.assertFalse(needs_tools(project, command), command)

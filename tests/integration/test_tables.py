@@ -1,0 +1,200 @@
+"""A site's tables are created by what its project has, and its rows survive an update.
+
+Real ORMs are installed from the npm registry: ``OOD_TEST_ORMS=all`` runs every one, and
+``OOD_TEST_ORMS=knex,kysely`` the named ones.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shlex
+from collections.abc import Mapping
+from typing import Any
+
+from twisted.trial.unittest import SkipTest, SynchronousTestCase
+
+from ood.plugins.ood_databases import SYSTEMD
+from tests import FOR_REGISTRY
+from tests.integration.orms import ORMS, server
+from tests.support.apps import UNREACHABLE
+from tests.support.databases import NO_MARIADB, NO_POSTGRES
+from tests.support.http import get
+from tests.support.ood import RunningOod
+
+HOST = f"tables-{os.getpid()}.test"
+BUILD_SECONDS = 1800
+USUAL_ORMS = "drizzle-push"
+"""Tested in every run."""
+THIS_MACHINES = "root's databases would be in this machine's own server"
+
+PSQL = """
+const sql = (text) => require('child_process')
+  .execFileSync('psql', [process.env.DATABASE_URL, '-XqAtc', text]).toString().trim();
+const add = (name) => sql(`INSERT INTO users (name) VALUES ('${name}')`);
+const all = () => sql('SELECT name FROM users').split('\\n').filter(Boolean)
+  .map((name) => ({ name }));
+"""
+CREATE = "psql -Xf tables.txt"
+SEED = """psql "$DATABASE_URL" -Xc "INSERT INTO users VALUES ('demo')" """
+
+
+def plain_site(**scripts: str) -> dict[str, Any]:
+    """Return a site that needs PostgreSQL, and nothing from the registry."""
+    return {
+        "package.json": {
+            "scripts": {"start": "node server.js", **scripts},
+            "dependencies": {"pg": "file:vendor/pg"},
+        },
+        "vendor/pg/package.json": {"name": "pg", "version": "8.0.0"},
+        "server.js": server(PSQL),
+        "tables.txt": "DROP TABLE IF EXISTS users; CREATE TABLE users (name text);",
+    }
+
+
+class SiteCase(SynchronousTestCase):
+    skip = NO_POSTGRES or (THIS_MACHINES if os.geteuid() == 0 and SYSTEMD.is_dir() else None)
+
+    def setUp(self) -> None:
+        self.service = RunningOod(environment=FOR_REGISTRY)
+        self.addCleanup(self.service.close)
+        self.service.start()
+        self.source = self.service.directory / "source"
+        self.addCleanup(self.service.run, "delete", HOST, "--purge", "--yes")
+
+    def write(self, files: Mapping[str, Any]) -> None:
+        for name, content in files.items():
+            path = self.source / name
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(content if isinstance(content, str) else json.dumps(content))
+
+    def ood(self, *arguments: str) -> str:
+        done = self.service.run(*arguments, seconds=BUILD_SECONDS)
+        output = done.stdout + done.stderr
+        if done.returncode and UNREACHABLE.search(output):
+            raise SkipTest(f"a download is not available: {output[-500:]}")
+        self.assertEqual(done.returncode, 0, output)
+        return output
+
+    def init(self, files: Mapping[str, Any], *options: str) -> str:
+        self.write(files)
+        return self.ood("init", HOST, str(self.source), *options)
+
+    def follow(self, output: str, lead: str) -> str:
+        """Run the commands that ``output`` has after ``lead``."""
+        found = re.search(rf"{lead}: (ood .*)", output)
+        assert found is not None, output
+        return "".join(self.ood(*shlex.split(line)[1:]) for line in found[1].split(" && "))
+
+    def users(self, new: str = "") -> list[str]:
+        answer = get(self.service.http_port, HOST, f"/users/{new}")
+        self.assertEqual(answer.status, 200, answer.body)
+        return list(answer.json())
+
+    def update(self) -> str:
+        with (self.source / "version").open("a") as file:
+            file.write("+")
+        return self.ood("update", HOST)
+
+    def assert_user_survives_update(self) -> None:
+        self.assertEqual(self.users("ada"), ["ada"])
+        self.update()
+        self.assertEqual(self.users(), ["ada"])
+
+
+class TablesTests(SiteCase):
+    def test_site_without_its_database_is_not_ready_until_the_advice_is_followed(self) -> None:
+        output = self.init(plain_site(**{"db:setup": CREATE, "db:seed": SEED}))
+        self.assertIn("is not ready: it needs PostgreSQL", output)
+        output = self.follow(output, "Next")
+        self.assertIn("created 1 table", output)
+        self.assertEqual(self.users(), [])
+        self.follow(output, "To run it")
+        self.assertIn("nothing new", self.ood("update", HOST))
+        self.assertNotIn("seed", self.update())
+        self.assertEqual(self.users(), ["demo"])
+
+    def test_adding_a_database_publishes_no_other_sources_but_an_update_does(self) -> None:
+        self.init(plain_site(**{"db:setup": CREATE}))
+        self.write({"version": "2"})
+        added = self.service.run("database", "add", HOST, "postgres")
+        self.assertEqual(added.returncode, 1)
+        self.assertIn("has changed", added.stderr)
+        (self.source / "version").unlink()
+        self.follow(added.stderr, "To try again")
+        self.ood("start", HOST)
+        self.assertEqual(self.users("ada"), ["ada"])
+
+    def test_failed_schema_file_is_named_and_tried_again(self) -> None:
+        own = "CREATE DATABASE shop\n  WITH OWNER = me;\n\\c shop\nCREATE TABLE users (name {});\n"
+        files = {**plain_site(), "db/schema.sql": own.format("txet")}
+        output = self.init(files, "--database", "postgres")
+        self.assertIn('type "txet" does not exist', output)
+        self.assertIn("is not ready", output)
+        self.write({"db/schema.sql": own.format("text")})
+        self.follow(output, "To try again")
+        self.ood("start", HOST)
+        self.assert_user_survives_update()
+
+    def test_inferred_steps_leave_a_database_with_data_alone(self) -> None:
+        self.init(plain_site(), "--database", "postgres")
+        self.ood("run", HOST, "--", "sh", "-c", f"{CREATE}; {SEED}")
+        self.ood("start", HOST)
+        self.write(plain_site(**{"db:setup": CREATE}))
+        self.update()
+        self.ood("database", "add", HOST, "postgres")
+        self.write(plain_site(**{"migrate:up": CREATE}))
+        self.assertIn("has tables from elsewhere", self.update())
+        self.assertEqual(self.users(), ["demo"])
+
+    def test_setup_is_not_run_on_a_database_that_the_user_has_chosen(self) -> None:
+        files = plain_site(**{"db:setup": "touch $HOME/ran"})
+        self.init(files, "--database", "postgres", "--env", "DATABASE_URL=postgres:///mine")
+        self.assertEqual([*self.service.home.glob("apps/*/data/ran")], [])
+
+    def test_predeploy_and_release_both_run_with_their_development_tools(self) -> None:
+        files = plain_site()
+        files["package.json"]["devDependencies"] = {"note": "file:vendor/note"}
+        files["vendor/note/package.json"] = {"name": "note", "version": "1.0.0", "bin": "note.sh"}
+        files["vendor/note/note.sh"] = "#!/bin/sh\necho $1 >> $HOME/steps\n"
+        files["Procfile"] = "release: note release\nweb: node server.js\n"
+        files["app.json"] = {"scripts": {"dokku": {"predeploy": "note predeploy"}}}
+        self.init(files, "--database", "none")
+        steps = self.service.home / "apps" / HOST / "data/steps"
+        self.assertEqual(steps.read_text().split(), ["predeploy", "release"])
+
+    def test_why_names_the_missing_database_instead_of_its_variable(self) -> None:
+        files = plain_site(**{"db:setup": CREATE})
+        check = "if (!process.env.DATABASE_URL) throw new Error('DATABASE_URL is not set');"
+        self.init({**files, "server.js": check + files["server.js"]})
+        self.service.run("start", HOST)
+        output = " ".join(self.ood("why", HOST, "-n", "1").split())
+        self.assertIn("it needs PostgreSQL, and has no database", output)
+        self.assertNotIn("VALUE", output)
+        self.follow(output.partition(f"restart {HOST}")[0] + f"restart {HOST}", "To create one")
+        self.assertEqual(self.users("ada"), ["ada"])
+
+
+class OrmTests(SiteCase):
+    def keeps_a_user(self, name: str) -> None:
+        engine = "mariadb" if name.endswith("mariadb") else "postgres"
+        if engine == "mariadb" and NO_MARIADB:
+            raise SkipTest(NO_MARIADB)
+        output = self.init(ORMS[name], "--database", engine)
+        self.assertIn("created 1 table", output)
+        self.ood("start", HOST)
+        self.assert_user_survives_update()
+
+
+def _add_tests() -> None:
+    wanted = os.environ.get("OOD_TEST_ORMS", USUAL_ORMS)
+    for name in ORMS if wanted == "all" else wanted.split(","):
+
+        def test(self: OrmTests, name: str = name) -> None:
+            self.keeps_a_user(name)
+
+        setattr(OrmTests, f"test_{name.replace('-', '_')}_keeps_a_user_across_an_update", test)
+
+
+_add_tests()
