@@ -62,8 +62,13 @@ DRIZZLE_MIGRATIONS = {
 }
 PRISMA = {
     "package.json": _package("@prisma/client@6.19 @prisma/adapter-pg@6.19 pg@8", "prisma@6.19"),
-    # With an adapter, Prisma needs no engines from outside the registry.
-    "prisma.config.ts": "import { PrismaPg } from '@prisma/adapter-pg';"
+    # With an adapter, Prisma needs no engines from outside the registry. The adapter can't read
+    # the catalog's types "char" (18) and name (19), so they are declared as text (25).
+    "prisma.config.ts": "import { PrismaPg } from '@prisma/adapter-pg'; import pg from 'pg';"
+    "const { addFields } = pg.Result.prototype;"
+    "pg.Result.prototype.addFields = function (fields) {"
+    " for (const field of fields) if ([18, 19].includes(field.dataTypeID)) field.dataTypeID = 25;"
+    " addFields.call(this, fields) };"
     "export default { experimental: { adapter: true }, engine: 'js',"
     f" adapter: async () => new PrismaPg({{ connectionString: {URL} }}) }}",
     "prisma/schema.prisma": 'generator client {\n provider = "prisma-client-js"\n'

@@ -151,8 +151,7 @@ def _knex(sources: Sources) -> Tool | None:
     return Tool(
         "knex",
         r"knex\b[^&;]*migrate:latest|\.migrate\s*\.latest\(",
-        any(sources.named(_MIGRATION))
-        or (bool(file) and "directory" in sources.project.text(file)),
+        any(sources.named(_MIGRATION)) or bool(file and not option),
         f"knex migrate:latest{option}" if file else "",
         files=(file,),
         is_conventional=file.endswith("js") and not option,
