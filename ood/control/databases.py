@@ -150,7 +150,8 @@ class DatabaseAdmin:
             return msgspec.structs.replace(added, needs_release=bool(commands or step))
         if step is None or step.title or step.effect is Effect.UNKNOWN:
             return added
-        note = f"to create its tables: ood run {quote(added.app)} -- {step.command}"
+        command = step.command
+        note = f"to create its tables: ood run {quote(added.app)} -- {command}"
         return msgspec.structs.replace(added, notes=(*added.notes, note))
 
     def _login(self, url: str) -> Login:

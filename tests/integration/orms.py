@@ -148,7 +148,8 @@ TYPEORM_MIGRATIONS = {
 }
 MIKRO_ORM = {
     "package.json": _package(
-        "@mikro-orm/core@6 @mikro-orm/postgresql@6 @mikro-orm/migrations@6", "@mikro-orm/cli@6"
+        "@mikro-orm/core@6.6.17 @mikro-orm/postgresql@6.6.17 @mikro-orm/migrations@6.6.17",
+        "@mikro-orm/cli@6.6.17",
     ),
     "mikro-orm.config.js": "const { defineConfig, EntitySchema } ="
     " require('@mikro-orm/postgresql');"

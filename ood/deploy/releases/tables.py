@@ -14,6 +14,7 @@ from ood.interfaces.data import IDatabases
 from ood.model.document import App
 from ood.model.placeholders import DATABASE
 from ood.model.release import Release, Tables
+from ood.text.encoding import without_colours
 
 PARTS = ("url", "host", "port", "database", "user", "password")
 
@@ -97,7 +98,7 @@ class SiteTables:
         """Record the failure of a step that is inferred and unproven; return whether it is."""
         if step.is_conventional or self._is_routine(step):
             return False
-        self._fail(" ".join(filter(None, (f"{error.message}:", *_errors(error)))).rstrip(":"))
+        self._fail(": ".join((without_colours(error.message).rstrip("."), *_errors(error))))
         return True
 
     async def confirm(self, step: SchemaStep) -> bool:
@@ -148,4 +149,6 @@ def _leads_elsewhere(env: Mapping[str, str], wanted: Mapping[str, str], engine: 
 
 def _errors(error: ReleaseError) -> list[str]:
     """Return the first line of a command's output that names an error, if any."""
-    return [line.strip().rstrip(".") for line in error.log if "error" in line.lower()][:1]
+    message = without_colours(error.message)
+    lines = (without_colours(line).strip().rstrip(".") for line in error.log)
+    return [line for line in lines if "error:" in line.lower() and line not in message][:1]

@@ -107,11 +107,12 @@ class Site:
                 ood("init", app, "--static", str(self.directory))
                 continue
             origin = ("--cwd", str(self.directory)) if shape.directory else (str(self.source),)
-            ood("init", app, *origin, "--env", f"SITE_APP={app}", "--database", "none")
+            engines = [store for store in stores if store in ENGINES]
+            databases = ("--database", ",".join(engines) or "none")
+            ood("init", app, *origin, "--env", f"SITE_APP={app}", *databases)
             if not shape.confined:
                 ood("config", "-a", app, "-s", "confine", "false")
-            for engine in filter(ENGINES.__contains__, stores):
-                ood("database", "add", app, engine)
+            for engine in engines:
                 ood("config", "-a", app, "-s", f"env.SITE_{engine.upper()}", f"{{{engine}.url}}")
             if shape.directory and shape.deployed:  # there, ood can't tell data from code
                 paths = ("data" if store == "sqlite" else store for store in stores)
