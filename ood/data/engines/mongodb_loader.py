@@ -89,13 +89,11 @@ class Loader:
         command = {"insert": name, "documents": [*map(RawBSONDocument, batch)], **raw}
         if self._content.version >= VERSION_8:
             command["bypassEmptyTsReplacement"] = True
+        # Documents may be older than their collection's validator.
+        bypass = {"bypassDocumentValidation": True} if "validator" in _options(collection) else {}
         with self._naming(collection):
-            try:  # documents may be older than their collection's validator
-                _run(
-                    self._content,
-                    collection.database,
-                    {**command, "bypassDocumentValidation": True},
-                )
+            try:
+                _run(self._content, collection.database, command | bypass)
             except OperationFailure as error:
                 if error.code not in DENIED:
                     raise
