@@ -15,6 +15,12 @@ SAME = {
     "CSV": "/old,/new\n/gone,https://b.example/x,302\n",
     "a spreadsheet's": '\n"Redirect from";"Redirect to";"Code"\r\n"/old";"/new";\r\n'
     "/gone; https://b.example/x; 302",
+    "status first": "status,old,new\n301,/old,/new\n302,/gone,https://b.example/x",
+    "status first, no header": "301;/old;/new\ntemporary;/gone;https://b.example/x",
+    "status first, in words": "301 /old /new\n302 /gone https://b.example/x",
+    "status second": "from,status,to\n/old,,/new\n/gone,302,https://b.example/x",
+    "a database's": "id,statusCode,new_url,old_url\n307,301,/new,/old\n8,302,https://b.example/x,/gone",
+    "numbered rows": "id,old,new,note\n307,/old,/new\n308,/gone,https://b.example/x,302",
     "tabs": "source\ttarget\ttype\n/old\t/new\t301\n/gone\thttps://b.example/x\t302\n",
     "a plugin's": "source,target,regex,code\n/old,/new,0,301\n/gone,https://b.example/x,0,302",
     "whole addresses": "https://www.a.example/old,/new\n"

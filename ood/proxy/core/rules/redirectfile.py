@@ -42,11 +42,12 @@ _PLACEHOLDER = re.compile(r"/(:(?!splat\b)[A-Za-z]\w*)")
 _TITLES = {
     "source": r"old|from|source|origin|request\w*|alte?|quelle|von|ancien\w*",
     "target": r"new|to|target|destination|neue?|ziel|nach|nouv\w*",
-    "status": r"code|type|http|redirect type",
+    "status": r"\w*code|type?|http|redirect type|statut|response",
     "enabled": r"status|enabled|active",
     "kind": r"regex|format|match\w*",
 }
 """Titles of a table's columns by purpose; the first match counts."""
+_WORD_BREAK = re.compile(r"_|(?<=[a-z])(?=[A-Z])")
 _OFF = frozenset({"disabled", "off", "no", "false", "inactive"})
 _EXPRESSION = frozenset({"1", "yes", "true", "regex"})
 
@@ -102,7 +103,7 @@ def _addressed(found: Mapping[tuple[str, str], Redirect]) -> dict[str, Redirect]
 def _rows(lines: list[str]) -> Iterator[tuple[int, Row | ValueError]]:
     """Yield the rows that define a redirect, with their line numbers."""
     delimiter = next((found[1] or found[2] for found in map(_TABLE.search, lines) if found), "")
-    columns: Mapping[str, int] = {"source": 0, "target": 1}
+    columns: Mapping[str, int] = {}
     first = True
     for number, line in enumerate(map(str.strip, lines), 1):
         if line[:1] in ("", "#") or _OF_A_MAP.fullmatch(line):
@@ -129,21 +130,36 @@ def _cells(cells: list[str], columns: Mapping[str, int]) -> Row | None:
 
     :raises ValueError: it can't be used.
     """
+    if not columns:
+        source, target, *others = *_status_last(cells), ""
+        return Row(source, target, tuple(others)) if any(cells) else None
     values = {name: cells[at] for name, at in columns.items() if at < len(cells)}
     if not any(cells) or values.get("enabled", "").lower() in _OFF:
         return None
     if values.get("kind", "").lower() in _EXPRESSION:
         raise ValueError("regular expressions can't be used")
-    rest = (values["status"],) if "status" in values else tuple(cells[2:])
-    return Row(values["source"], values.get("target", ""), rest)
+    # A column "status" may say whether a row is enabled, or hold its HTTP status.
+    titled = tuple(values[name] for name in ("status", "enabled") if name in values)
+    rest = titled if "status" in values else (*titled, *cells[2:])
+    return Row(values.get("source", ""), values.get("target", ""), rest)
+
+
+def _status_last(cells: list[str]) -> list[str]:
+    """Put a leading status behind source and target."""
+    first, *others = cells
+    if not others or not (_STATUS.fullmatch(first) or first.lower() in _NAMED_STATUSES):
+        return cells
+    source, target, *rest = *others, ""
+    return [source, target, first, *rest]
 
 
 def _columns(titles: list[str]) -> dict[str, int]:
     """Return the columns by their purpose."""
     found: dict[str, int] = {}
+    titles = [_WORD_BREAK.sub(" ", title).lower() for title in titles]
     for name, words in _TITLES.items():
         for at, title in enumerate(titles):
-            if at not in found.values() and re.search(rf"\b(?:{words})\b", title.lower()):
+            if at not in found.values() and re.search(rf"\b(?:{words})\b", title):
                 found[name] = at
                 break
     return found if {"source", "target"} <= found.keys() else {}
@@ -159,7 +175,7 @@ def _words(line: str) -> Row:
     status = _APACHE.get(words[0].lower())
     if status is not None:
         return _of_apache(words[1:], status)
-    source, target, *rest = *words, ""
+    source, target, *rest = *_status_last(words), ""
     if entry != line:
         target = target.removesuffix("$is_args$args")
         if "$" in target:
