@@ -10,17 +10,29 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from twisted.internet.defer import CancelledError
 from twisted.internet.threads import deferToThread
 
 from ood.cli.access import ApiError
 from ood.cli.output import Output
 from ood.cli.remote import SshTunnel
 from ood.cli.session import Invocation
-from ood.common.programs import run_program
+from ood.common.programs import run_detached, run_program
 from ood.errors import OodError
 
 SYSTEMD = Path("/run/systemd/system")
-QUIET = {"DEBIAN_FRONTEND": "noninteractive"}
+QUIET = {"DEBIAN_FRONTEND": "noninteractive", "LC_ALL": "C"}
+"""Nothing prompts, and errors are in English."""
+LOCK_SECONDS = 600
+"""How long to wait for another installation, such as that of an earlier, killed command."""
+PATIENT = ("-o", f"DPkg::Lock::Timeout={LOCK_SECONDS}")
+REPAIRS = (
+    ("dpkg --configure -a", ("dpkg", "--configure", "-a")),
+    ("--fix-broken", ("apt-get", "install", "-y", "--fix-broken", "--no-remove", *PATIENT)),
+)
+"""apt's advice after an installation that was cut off, and the command that follows it."""
+OUTLASTS_SSH = 'output=$("$@" 2>&1); status=$?; printf "%s\\n" "$output" >&2; exit $status'
+"""Script that holds a command's output, so that a broken connection doesn't end the command."""
 CAN_INSTALL = '[ "$(id -u)" = 0 ] && command -v apt-get'
 """Script that succeeds if its user can install packages."""
 
@@ -78,7 +90,9 @@ async def install_over_ssh(output: Output, ssh: SshTunnel, error: ApiError) -> N
     """
 
     def run(command: Sequence[str]) -> subprocess.CompletedProcess[str]:
-        return _run(ssh.command("env", *(f"{key}={QUIET[key]}" for key in QUIET), *command))
+        variables = (f"{key}={QUIET[key]}" for key in QUIET)
+        remote = ssh.command("env", *variables, "/bin/sh", "-c", OUTLASTS_SSH, "sh", *command)
+        return run_program(remote, env=os.environ)
 
     names = error.error.get("packages", ())
     if not names or (await deferToThread(run, ("sh", "-c", CAN_INSTALL))).returncode:
@@ -101,7 +115,11 @@ async def install(output: Output, package: Package, missing: OodError) -> None:
     if os.geteuid() != 0 or shutil.which("apt-get") is None:
         raise missing
     output.remark(f"Installing the package {package.name}, which ood needs for this ...")
-    await deferToThread(_install, package, _run, "sudo")
+    try:
+        await deferToThread(_install, package, _run, "sudo")
+    except CancelledError:  # the reactor waits for its threads
+        output.remark(f"Waiting until {package.name} is installed: apt must not be cut off ...")
+        raise
 
 
 def _install(package: Package, run: Run, prefix: str) -> None:
@@ -110,13 +128,17 @@ def _install(package: Package, run: Run, prefix: str) -> None:
     done = run(install)
     if done.returncode:  # the machine's lists of packages may be old, or missing
         run(("apt-get", "update"))
-        done = run(install)
+        done = run((*install, *PATIENT))
+    for advice, repair in REPAIRS:
+        if done.returncode and advice in done.stderr:
+            run(repair)
+            done = run((*install, *PATIENT))
     if done.returncode or (package.program and shutil.which(package.program) is None):
         errors = [line for line in done.stderr.splitlines() if line.startswith("E: ")]
         reason = errors[0].removeprefix("E: ") if errors else f"status {done.returncode}"
-        raise PackageError(
-            f"can't install {package.name}: {reason}", f"run: {prefix} {shlex.join(install)}"
-        )
+        commands = (*(repair for advice, repair in REPAIRS if advice in done.stderr), install)
+        hint = " && ".join(f"{prefix} {shlex.join(command)}" for command in commands)
+        raise PackageError(f"can't install {package.name}: {reason}", f"run: {hint}")
     if package.service and SYSTEMD.is_dir():
         run(("systemctl", "disable", "--now", package.service))
     elif package.service:
@@ -125,4 +147,4 @@ def _install(package: Package, run: Run, prefix: str) -> None:
 
 
 def _run(command: Sequence[str]) -> subprocess.CompletedProcess[str]:
-    return run_program(command, env={**os.environ, **QUIET})
+    return run_detached(command, {**os.environ, **QUIET})

@@ -12,11 +12,34 @@ import shutil
 import subprocess
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
+from tempfile import TemporaryFile
 from typing import Any
 
 from ood.common import userfiles
 from ood.common.system import OUTSIDE, SYSTEM_ENVIRONMENT, SYSTEM_PATH
 from ood.errors import StartupError
+
+
+def run_detached(
+    command: Sequence[str], env: Mapping[str, str]
+) -> subprocess.CompletedProcess[str]:
+    """Run a program that must not be cut off, and wait for its end.
+
+    Signals for this process's group or terminal don't reach it, and it writes to a file, because a
+    pipe would break with this process. All its output is returned as ``stderr``.
+    """
+    with TemporaryFile("w+", encoding="utf-8", errors="replace") as output:
+        status = subprocess.call(  # noqa: S603 - no shell
+            command,
+            env=env,
+            cwd="/",
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=output,
+            start_new_session=True,
+        )
+        output.seek(0)
+        return subprocess.CompletedProcess(command, status, "", output.read())
 
 
 def run_program(
