@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from shlex import quote
 from typing import Any
 
@@ -17,11 +18,12 @@ from ood.errors import OodError, WorkerError
 from ood.model.document import App
 from ood.procmon.baseapp import needs_new_workers, with_runtime_settings
 from ood.procmon.core.restart import LOOP_SECONDS
-from ood.procmon.crashes.record import Death
-from ood.procmon.rolling.trust import FIRST_PROBATION_SECONDS
+from ood.procmon.rolling import overlap
+from ood.procmon.rolling.replacement import Replacement, Trial
+from ood.procmon.rolling.trust import FIRST_PROBATION_SECONDS, was_edited
 from ood.procmon.workers.launcher import Launcher
 from ood.procmon.workers.slot import Slot
-from ood.procmon.workers.worker import Worker, WorkerOwner
+from ood.procmon.workers.worker import Worker
 from ood.system.machine import ONE_MORE, Headroom, headroom
 
 PROBATION_SECONDS_MAX = 10.0
@@ -36,8 +38,6 @@ START_SLACK_SECONDS = 5.0
 """Additional time to wait for a start after listenTimeout, because the worker itself gives up
 first.
 """
-CONFLICT_CAUSES = ("address-in-use", "locked")
-"""Causes of deaths that may be due to the old worker, which holds an exclusive resource."""
 
 
 def start_seconds(app: App) -> float:
@@ -220,11 +220,11 @@ class Restart:
             await self._start_first(slot, new, probation)
             return
         except OodError:
-            if target.overlap is not None or not (new.conflicted and slot.is_online):
+            if target.overlap is not None or not await self._is_in_the_way(slot, new, probation):
                 raise
         app.log(
-            "the new worker needs something that the old one has locked; stopping the old "
-            "one first, while requests wait"
+            "the new worker can't run beside the old one; stopping the old one first, while "
+            "requests wait"
         )
         app.exclusive = True
         try:
@@ -234,6 +234,29 @@ class Restart:
             raise
         app.log("this worked, so future restarts will do the same (overlap false)")
         app.context.found_exclusive(app.name)
+
+    async def _is_in_the_way(self, slot: Slot, new: Replacement, probation: float) -> bool:
+        """Whether the worker in ``slot`` is the reason why ``new`` has died.
+
+        Unless the error says so, the very program that is running is started once more beside it.
+        If that dies in the same way, the fault is not in the new release or settings.
+        """
+        app, old, death = self._app, slot.worker, new.death
+        if death is None or old is None or not slot.is_online:
+            return False
+        if overlap.is_conflict(app.name, death):
+            return True
+        runs_twice = sum(other.is_online for other in self._slots.values()) > 1
+        if runs_twice or not overlap.is_unexplained(app.name, death):
+            return False
+        if was_edited(old, self._clock):
+            return False
+        app.log("trying whether the running version can start beside itself")
+        trial = Trial(self._launcher, slot.instance, old.settings)
+        with suppress(OodError):
+            (await self._start(trial, probation if new.was_online else 0)).stop(drain=True)
+        failed_alike = trial.death is not None and overlap.are_alike(app.name, death, trial.death)
+        return failed_alike and slot.worker is old and self._abort_reason() is None
 
     async def _start_first(
         self, slot: Slot, new: Replacement, probation: float, *, quiet: bool = False
@@ -422,58 +445,3 @@ class Restart:
         """Return the number of old workers that still take up headroom."""
         now, workers = self._clock.seconds(), self._launcher.workers
         return sum(worker in workers and now < until for worker, until in self._draining.items())
-
-
-class Replacement(WorkerOwner):
-    """Owns a new worker, which gets no requests until it takes an old one's place.
-
-    :ivar worker: None after its end, or once it was taken.
-    :ivar conflicted: whether it died because the old worker holds an exclusive resource.
-    """
-
-    def __init__(self, launcher: Launcher, instance: int, settings: App) -> None:
-        self._app = launcher.app
-        self._launcher = launcher
-        self._failure: WorkerError | None = None
-        self.instance = instance
-        self.settings = settings
-        self.worker: Worker | None = None
-        self.conflicted = False
-
-    @property
-    def is_online(self) -> bool:
-        return self.worker is not None and self.worker.state == "online"
-
-    def start(self) -> None:
-        self.worker = self._launcher.launch(self.instance, self.settings, self, held=True)
-
-    def take(self) -> Worker:
-        """Hand the worker over to the caller.
-
-        :raises WorkerError: the worker doesn't respond, and has been stopped.
-        """
-        if self.worker is None or not self.is_online:
-            self.drop("the new worker doesn't respond")
-            raise self._failure or WorkerError(f"{self._app.name}: there is no new worker")
-        worker, self.worker = self.worker, None
-        return worker
-
-    def drop(self, why: str) -> None:
-        worker, self.worker = self.worker, None
-        if worker is not None:
-            self._failure = WorkerError(f"{self._app.name}: {why}")
-            worker.stop(drain=True)
-            self._app.changes.notify()
-
-    def failed(self, worker: Worker, death: Death) -> None:
-        self.worker = None
-        self.conflicted = self._app.record_death(death).cause in CONFLICT_CAUSES
-        self._failure = self._app.error_for(death, was_online=worker.was_online)
-        self._app.log(self._failure.message)
-
-    def retry_without_guard(self) -> None:
-        self.worker = None
-        try:
-            self.start()
-        except WorkerError as error:
-            self._failure = error

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import os
+import re
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from twisted.internet.interfaces import IReactorTime
 
@@ -15,6 +16,7 @@ from ood.model.globs import Globs
 from ood.procmon.baseapp import BaseApp, needs_new_workers
 from ood.procmon.core.watching import DEFAULTS
 from ood.procmon.workers.slot import Slot
+from ood.procmon.workers.worker import Worker
 
 FIRST_PROBATION_SECONDS = 3.0
 """How long the first new worker has to stay up before an old one drains. A refused connection or a
@@ -30,6 +32,13 @@ SECONDS_MAX = 0.1
 PACKAGES = "node_modules"
 """Only the direct entries of this directory are checked: installing a package replaces one."""
 _NOT_CODE = Globs((*(glob for glob in DEFAULTS if glob != PACKAGES), ".git", "cache", ".cache"))
+_PROGRAM = re.compile(
+    r".*\.(?:[cm]?[jt]sx?|node|sh|py)|\.env.*|package\.json"
+    r"|.*(?:config|settings|default|production).*\.(?:json5?|ya?ml|toml|ini)"
+)
+"""Names of code and configuration, as opposed to what a running app writes."""
+EDITS_SECONDS_MAX = 2.0
+"""Time limit for looking for edits, which only follows a failed start."""
 
 
 class Trust:
@@ -89,21 +98,50 @@ def changed_since(directory: str, moment: float, clock: IReactorTime) -> bool:
 
     :param moment: in seconds since 1970.
     """
-    deadline = clock.seconds() + SECONDS_MAX
+    return _may_have(directory, lambda _, status: status.st_ctime > moment, clock, SECONDS_MAX)
+
+
+def was_edited(worker: Worker, clock: IReactorTime) -> bool:
+    """Whether a worker's code or configuration may have changed since it started."""
+    moment = wall_time().timestamp() - (clock.seconds() - worker.started)
+    is_release = worker.settings.release is not None
+
+    def is_edited(name: str, status: os.stat_result) -> bool:
+        # The files of a release get hard links, which changes their ctime.
+        changed = status.st_mtime if is_release else status.st_ctime
+        return changed > moment and _PROGRAM.fullmatch(name) is not None
+
+    return _may_have(
+        worker.settings.cwd, is_edited, clock, EDITS_SECONDS_MAX, unsure=not is_release
+    )
+
+
+def _may_have(
+    directory: str,
+    matches: Callable[[str, os.stat_result], bool],
+    clock: IReactorTime,
+    seconds: float,
+    *,
+    unsure: bool = True,
+) -> bool:
+    """Whether a file or directory matches; ``unsure`` if they can't all be checked."""
+    deadline = clock.seconds() + seconds
     try:
         # with the owner's rights, because the owner could have placed a link there
         with as_user_of(directory):
-            for count, changed in enumerate(_ctimes(os.path.realpath(directory))):
-                if changed > moment or count > ENTRIES_MAX or clock.seconds() > deadline:
+            for count, entry in enumerate(_entries(os.path.realpath(directory))):
+                if matches(*entry):
                     return True
+                if count > ENTRIES_MAX or clock.seconds() > deadline:
+                    return unsure
     except OSError:
-        return True
+        return unsure
     return False
 
 
-def _ctimes(top: str) -> Iterator[float]:
-    """Yield the times when files and directories were changed."""
-    yield os.lstat(top).st_ctime
+def _entries(top: str) -> Iterator[tuple[str, os.stat_result]]:
+    """Yield names and status of files and directories."""
+    yield "", os.lstat(top)
     queue = deque([top])
     while queue:
         directory = queue.popleft()
@@ -112,6 +150,6 @@ def _ctimes(top: str) -> Iterator[float]:
             for entry in entries:
                 if _NOT_CODE.cover(entry.name):
                     continue
-                yield entry.stat(follow_symlinks=False).st_ctime
+                yield entry.name, entry.stat(follow_symlinks=False)
                 if entry.is_dir(follow_symlinks=False) and not packages:
                     queue.append(entry.path)
