@@ -13,6 +13,7 @@ from shlex import quote
 
 _LOGIN = re.compile(r"""([a-zA-Z][\w+.-]{,30}://)([^\s/:"<>?#]*)(:[^\s/"<>?#]*)?@""")
 """Takes linear time, because it also reads what sites write."""
+_APP = re.compile(r"(\bood (?:[a-z-]+ ){1,2})APP\b")
 _WEB_URL = re.compile(r"""https?://[^\s"<>]*""", re.IGNORECASE)
 
 
@@ -53,6 +54,13 @@ class OodError(Exception):
         self.message = without_logins(message)
         self.hint = without_logins(hint)
         super().__init__(self.message)
+
+    def name_app(self, name: str) -> None:
+        """Put an app's name in place of APP, which code that doesn't know it has suggested."""
+        self.message, self.hint = (
+            _APP.sub(lambda found: found[1] + quote(name), text)
+            for text in (self.message, self.hint)
+        )
 
     def __str__(self) -> str:
         """Return message and hint in one line."""

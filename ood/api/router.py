@@ -176,7 +176,12 @@ async def _call(
     named = dict(parameters)
     with suppress(KeyError, ValueError):  # no app has an invalid name
         named["app"] = parse_name(named["app"])
-    result = await handler(request, **named)
+    try:
+        result = await handler(request, **named)
+    except OodError as error:
+        if "app" in named:
+            error.name_app(named["app"])
+        raise
     if status == HTTPStatus.NO_CONTENT:
         request.setResponseCode(status)
         return b""

@@ -176,7 +176,7 @@ async def deploy_on_push(session: CommandContext, app: str) -> None:
         return
     branch = hook["branch"] or "the default branch"
     output.sentence(f"From now on, pushes to {branch} deploy {app}.", hang=0)
-    output.say("Add this webhook to the repository (GitHub, GitLab, Gitea, Forgejo):")
+    output.say("Add this webhook to the repository (GitHub, GitLab, Bitbucket, Gitea, Forgejo):")
     output.say(f"  URL     {hook['url']}")
     output.say(f"  Secret  {hook['secret']}")
     output.say("  Type    application/json, only for push events")

@@ -139,6 +139,7 @@ class Builds:
                 state = CANCELLED
                 raise
             except OodError as error:
+                error.name_app(app)
                 state, reason = QUESTION if isinstance(error, QuestionError) else FAILED, error
                 raise
             finally:

@@ -54,6 +54,7 @@ from ood.model.release import (
     FixOrder,
     OnStep,
     Order,
+    PushOrder,
     Release,
     WithData,
 )
@@ -109,6 +110,8 @@ class Deployments:
         part_order = Order(source=order.source, ref=order.ref, if_new=order.if_new)
         if isinstance(order, FixOrder):
             part_order = FixOrder(security=order.security, fixes=order.fixes, if_new=True)
+        elif isinstance(order, PushOrder):
+            part_order = order
         part_order = msgspec.structs.replace(part_order, fresh=order.fresh)
         parts = [] if order.repeat else of_same_source(self._store.document, name)
         apps = (name, *parts) if any(self._app(app).is_program for app in (name, *parts)) else ()
@@ -222,8 +225,9 @@ class Deployments:
                     release = await self._releases.build(
                         name, app, order, progress.step, before_migration
                     )
-                if release == self._app(name).release:
-                    progress.note(f"there is nothing new: {name} already runs this version")
+                if release == (self._app(name).release or OWN_DIRECTORY):
+                    if not isinstance(order, PushOrder):  # that may have been held back
+                        progress.note(f"there is nothing new: {name} already runs this version")
                 else:
                     work = self._activate_new(name, release, order, progress, copy)
                     await to_the_end(work, final=True)

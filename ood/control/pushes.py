@@ -1,6 +1,7 @@
 """Deployments that a forge's webhook requests.
 
-They always deploy the repository's current content, so a replayed message does no harm.
+They deploy the repository's current content unless that was rolled back, so a replayed message does
+no harm.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from ood.interfaces import IStore
 from ood.model.actions import DONE, PUSH, Actor
 from ood.model.document import App
 from ood.model.pushes import PushHook, PushSecret, is_signed, may_be_git, read_push
-from ood.model.release import OnStep, Order
+from ood.model.release import HELD_BACK, OnStep, Order, PushOrder, Step
 from ood.model.status import AppStatus
 
 BUSY_SECONDS = 5.0
@@ -59,7 +60,7 @@ class PushHooks(Service):
         self._secret_of = secret_of
         self._remark = remark
         self._background = Background()
-        self._pending: dict[str, bool] = {}
+        self._pending: dict[str, set[str]] = {}  # the commits that were pushed meanwhile
 
     def stopService(self) -> Deferred[None]:
         """Fire when running deployments have ended."""
@@ -77,30 +78,35 @@ class PushHooks(Service):
             return HTTPStatus.FORBIDDEN, "The secret of this webhook is wrong."
         found = self._store.document.apps.get(app)
         push = read_push(body)
-        if found is None or not push.branch:
-            return HTTPStatus.OK, "This is not a push to a branch: nothing to do."
-        wanted = found.ref or push.default
-        if wanted not in {"", push.branch}:
-            return HTTPStatus.OK, f"{app} runs {wanted}: nothing to do."
+        if found is None or not push.refs:
+            return HTTPStatus.OK, "This is not a push to a branch or tag: nothing to do."
+        moved = push.moving(found.ref)
+        if not moved:
+            followed = found.ref or push.default or "the default branch"
+            return HTTPStatus.OK, f"{app} runs {followed}: nothing to do."
+        commits = {ref.commit for ref in moved if not ref.is_skipped}
+        if not commits:
+            self._remark(app, "received a push whose last commit asks not to be deployed")
+            return HTTPStatus.OK, "The last commit asks not to be deployed: nothing to do."
         begun = app in self._pending
-        self._pending[app] = True
+        self._pending.setdefault(app, set()).update(commits)
         if not begun:
             self._background.run(f"deploying {app} after a push", self._work(app))
-        return HTTPStatus.ACCEPTED, f"{app} is being deployed."
+        return HTTPStatus.ACCEPTED, f"{app} is being deployed, if there is something new."
 
     async def _work(self, app: str) -> None:
         try:
-            while self._pending[app]:
-                self._pending[app] = False
-                await self._deploy_once(app)
+            while commits := self._pending[app]:
+                self._pending[app] = set()
+                await self._deploy_once(app, PushOrder(if_new=True, commits=frozenset(commits)))
         finally:
             del self._pending[app]
 
-    async def _deploy_once(self, app: str) -> None:
+    async def _deploy_once(self, app: str, order: PushOrder) -> None:
         self._remark(app, "received a push: looking for changes")
         for _ in range(BUSY_TRIES_MAX):
             try:
-                await self._deploy_if_new(app)
+                await self._deploy_if_new(app, order)
             except ConflictError:
                 await deferLater(self._clock, BUSY_SECONDS, lambda: None)
                 continue
@@ -110,9 +116,14 @@ class PushHooks(Service):
                 self._remark(app, f"after a push: {error}")
             return
 
-    async def _deploy_if_new(self, app: str) -> None:
+    async def _deploy_if_new(self, app: str, order: PushOrder) -> None:
         """Deploy; add a line to the history if there is something new."""
-        deploy = partial(self._deploy, app, Order(if_new=True), lambda _: None)
+
+        def report(step: Step) -> None:
+            if step.step == HELD_BACK and not step.note:
+                self._remark(app, f"{HELD_BACK}; to deploy it anyway: ood update {quote(app)}")
+
+        deploy = partial(self._deploy, app, order, report)
         if self._actions is None:
             await deploy()
             return

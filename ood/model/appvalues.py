@@ -201,6 +201,11 @@ VARIABLE_NAMES = list_of(
     checked_text(_ENV_NAME.fullmatch, "{} is not a valid variable name", "").parse,
     "names of variables",
 )
+PACKAGE_NAME = re.compile(r"(?:@[a-z0-9][\w.-]*/)?[A-Za-z0-9][\w.-]*", re.ASCII)
+PACKAGE_NAMES = list_of(
+    checked_text(PACKAGE_NAME.fullmatch, "{} is not the name of a package", "").parse,
+    "names of npm packages",
+)
 
 
 def _texts(value: Any) -> dict[str, str]:

@@ -5,6 +5,8 @@ from __future__ import annotations
 import hashlib
 import hmac
 import re
+from collections.abc import Iterator
+from typing import Any
 from urllib.parse import parse_qs
 
 import msgspec
@@ -13,18 +15,47 @@ ADDRESS = "/.well-known/ood-push/"
 """Prefix of the webhook's path on the app's hosts."""
 BODY_BYTES_MAX = 5 << 20
 """Maximum body size, 5 MiB; GitHub's largest payload, with 2048 commits, is about 2 MiB."""
-_BRANCH = "refs/heads/"
+_BRANCH, _TAG = "refs/heads/", "refs/tags/"
+_SKIP = re.compile(r"\[(?:(?:skip|no)[ _-](?:ci|cd|deploy)|(?:ci|cd|deploy)[ _-]skip)\]", re.I)
+
+
+class PushedRef(msgspec.Struct, frozen=True):
+    """A branch or tag that a push has created or moved.
+
+    :ivar name: its full name, such as ``refs/heads/main``.
+    :ivar commit: its new commit; empty if unknown.
+    :ivar message: that commit's message; empty if unknown.
+    """
+
+    name: str
+    commit: str = ""
+    message: str = ""
+
+    @property
+    def is_skipped(self) -> bool:
+        """Whether its commit asks not to be deployed. Moving a tag there overrules that."""
+        return self.name.startswith(_BRANCH) and _SKIP.search(self.message) is not None
 
 
 class Push(msgspec.Struct, frozen=True):
     """A webhook message.
 
-    :ivar branch: the pushed branch; empty for other events.
+    :ivar refs: empty for deletions and other events.
     :ivar default: the repository's default branch; empty if unknown.
     """
 
-    branch: str = ""
+    refs: tuple[PushedRef, ...] = ()
     default: str = ""
+
+    def moving(self, ref: str | None) -> list[PushedRef]:
+        """Return the pushed refs that an app with the setting ``ref`` may follow."""
+        if ref and ref != "HEAD":  # as git completes it
+            names = {ref, f"refs/{ref}", _TAG + ref, _BRANCH + ref}
+        elif self.default:
+            names = {_BRANCH + self.default}
+        else:
+            return [pushed for pushed in self.refs if pushed.name.startswith(_BRANCH)]
+        return [pushed for pushed in self.refs if pushed.name in names]
 
 
 class PushHook(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -32,7 +63,7 @@ class PushHook(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     :ivar url: the webhook's URL.
     :ivar secret: the key for its signature.
-    :ivar branch: the branch that is deployed; empty: the default branch.
+    :ivar branch: the branch or tag that is deployed; empty: the default branch.
     """
 
     url: str
@@ -61,7 +92,7 @@ def _derived(key: bytes, purpose: str, app: str) -> str:
 def is_signed(secret: str, fields: bytes, body: bytes) -> bool:
     """Whether the sender of a message knows ``secret``.
 
-    GitHub and Gitea sign the body; GitLab sends the secret itself.
+    Most forges sign the body; GitLab sends the secret itself.
 
     :param fields: the request's header fields, each with its line terminator.
     """
@@ -69,6 +100,9 @@ def is_signed(secret: str, fields: bytes, body: bytes) -> bool:
     for name, wanted in (
         ("x-hub-signature-256", f"sha256={signature}"),
         ("x-gitea-signature", signature),
+        ("x-forgejo-signature", signature),
+        ("x-gogs-signature", signature),
+        ("x-hub-signature", f"sha256={signature}"),  # Bitbucket; GitHub puts SHA-1 here
         ("x-gitlab-token", secret),
     ):
         sent = _field(fields, name)
@@ -78,20 +112,63 @@ def is_signed(secret: str, fields: bytes, body: bytes) -> bool:
 
 
 def read_push(body: bytes) -> Push:
-    """Parse a message, in JSON or as a form; other events have no branch."""
+    """Parse a message, in JSON or as a form; other events have no refs."""
     if body.startswith(b"payload="):
         body = parse_qs(body.decode("utf-8", "replace")).get("payload", [""])[0].encode()
     try:
         plain = msgspec.json.decode(body)  # noqa: TID251 - a forge's message
     except msgspec.DecodeError:
         return Push()
-    if not isinstance(plain, dict):
-        return Push()
-    ref = plain.get("ref")
-    branch = ref.removeprefix(_BRANCH) if isinstance(ref, str) and ref.startswith(_BRANCH) else ""
-    repositories = (plain.get("repository"), plain.get("project"))
-    named = (one.get("default_branch") for one in repositories if isinstance(one, dict))
-    return Push(branch, next((one for one in named if isinstance(one, str)), ""))
+    default = (
+        _text(plain, "repository", "default_branch")
+        or _text(plain, "project", "default_branch")
+        or _text(plain, "repository", "mainbranch", "name")
+    )
+    refs = (*_of_github(plain), *_of_bitbucket_cloud(plain), *_of_bitbucket_server(plain))
+    return Push(tuple(ref for ref in refs if ref.name.startswith((_BRANCH, _TAG))), default)
+
+
+def _of_github(message: Any) -> Iterator[PushedRef]:
+    """Read GitHub's format, which GitLab, Gitea, Forgejo and Gogs follow."""
+    after = _text(message, "after")
+    if set(after) == {"0"} or _at(message, "deleted") is True:
+        return
+    commit = _text(message, "head_commit", "id") or _text(message, "checkout_sha") or after
+    listed = (entry for entry in _list(message, "commits") if _text(entry, "id") == commit)
+    head = _at(message, "head_commit") or next(listed, None)
+    yield PushedRef(_text(message, "ref"), commit, _text(head, "message"))
+
+
+def _of_bitbucket_cloud(message: Any) -> Iterator[PushedRef]:
+    for change in _list(message, "push", "changes"):
+        if name := _text(change, "new", "name"):
+            prefix = _TAG if _text(change, "new", "type").endswith("tag") else _BRANCH
+            head = _at(change, "new", "target")
+            yield PushedRef(prefix + name, _text(head, "hash"), _text(head, "message"))
+
+
+def _of_bitbucket_server(message: Any) -> Iterator[PushedRef]:
+    for change in _list(message, "changes"):
+        if _text(change, "type") != "DELETE":
+            commit, head = _text(change, "toHash"), _at(message, "toCommit")
+            text = _text(head, "message") if _text(head, "id") == commit else ""
+            yield PushedRef(_text(change, "ref", "id") or _text(change, "refId"), commit, text)
+
+
+def _at(value: Any, *keys: str) -> Any:
+    for key in keys:
+        value = value.get(key) if isinstance(value, dict) else None
+    return value
+
+
+def _text(value: Any, *keys: str) -> str:
+    found = _at(value, *keys)
+    return found if isinstance(found, str) else ""
+
+
+def _list(value: Any, *keys: str) -> list[Any]:
+    found = _at(value, *keys)
+    return found if isinstance(found, list) else []
 
 
 def _field(fields: bytes, name: str) -> bytes | None:

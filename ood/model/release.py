@@ -21,6 +21,7 @@ OWN_DIRECTORY = "cwd"
 KEEPING = "keeping a copy of its data"
 STARTING = "starting it beside the old one"
 REPLACING = "stopping the old one, then starting it"
+HELD_BACK = "nothing new was pushed since the rollback"
 SWITCHING = "switching"
 REMOVING = "removing old releases"
 UNCANCELLABLE_STEPS = frozenset({KEEPING, STARTING, REPLACING, SWITCHING, REMOVING})
@@ -67,6 +68,15 @@ class FixOrder(Order, frozen=True, kw_only=True):
     """An order with fixes that ood has chosen; clients of the API can't name any."""
 
     fixes: tuple[Fix, ...]
+
+
+class PushOrder(Order, frozen=True, kw_only=True):
+    """A webhook's order, which doesn't undo a rollback.
+
+    :ivar commits: those that its messages name; an empty string for a message that names none.
+    """
+
+    commits: frozenset[str]
 
 
 class Step(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

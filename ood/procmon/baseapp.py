@@ -234,6 +234,7 @@ class BaseApp(ABC):
     def start_failure(self, instance: int, error: OodError) -> Death:
         """Return the record of a worker that could not be started."""
         facts = CrashFacts(release=self.settings.release or "", cwd=self.settings.cwd)
+        error.name_app(self.name)
         reason = f"could not be started: {error}"
         return Death(wall_time(), instance, None, reason, 0.0, evidence=facts)
 

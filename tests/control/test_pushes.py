@@ -20,7 +20,7 @@ from ood.control.pushes import BUSY_SECONDS, PushHooks
 from ood.errors import ConflictError, ReleaseError
 from ood.model.document import App
 from ood.model.pushes import derived_secret
-from ood.model.release import Order, Step
+from ood.model.release import Order, PushOrder, Step
 from ood.store.file import FileStore
 from ood.testing.controller import MemoryController
 
@@ -34,6 +34,10 @@ def signed(body: bytes, secret: str = SECRET.secret) -> bytes:
     """Return the header fields that GitHub would send with ``body``."""
     signature = hmac.new(secret.encode(), body, hashlib.sha256).hexdigest()
     return f"Host: {NAME}\r\nX-Hub-Signature-256: sha256={signature}\r\n".encode()
+
+
+def bitbucket(kind: str, name: str, **more: Any) -> dict[str, Any]:
+    return {"ref": None, "push": {"changes": [{"new": {"type": kind, "name": name, **more}}]}}
 
 
 class PushTests(SynchronousTestCase):
@@ -68,12 +72,16 @@ class PushTests(SynchronousTestCase):
         return int(self.hooks.take(NAME, signed(body), body)[0])
 
     def test_only_authenticated_pushes_are_accepted(self) -> None:
-        """GitHub, Gitea and GitLab authentication is accepted; anything else gets 403."""
+        """Each forge's authentication is accepted; anything else gets 403."""
         secret, body = SECRET.secret, json.dumps({"zen": "x"}).encode()
         plain = hmac.new(secret.encode(), body, hashlib.sha256).hexdigest()
         for fields, status in (
             (signed(body), 200),
             (f"X-Gitea-Signature: {plain}\r\n".encode(), 200),
+            (f"X-Gogs-Signature: {plain}\r\n".encode(), 200),
+            (f"X-Hub-Signature: sha256={plain}\r\n".encode(), 200),
+            (b"X-Hub-Signature: sha1=00\r\n" + signed(body), 200),
+            (f"X-Hub-Signature: sha256={plain[::-1]}\r\n".encode(), 403),
             (f"x-gitlab-token: {secret}\r\n".encode(), 200),
             (signed(body, "other"), 403),
             (signed(body + b" "), 403),
@@ -90,7 +98,7 @@ class PushTests(SynchronousTestCase):
         self.keep(on_push=False)
         self.assertEqual(self.hooks.targets(), {})
 
-    def test_only_pushes_to_the_branch_trigger_a_deployment(self) -> None:
+    def test_only_pushes_to_the_apps_ref_trigger_a_deployment(self) -> None:
         for ref, message, status in (
             (None, {}, 202),
             (None, {"ref": "refs/heads/work"}, 200),
@@ -99,6 +107,31 @@ class PushTests(SynchronousTestCase):
             (None, {"repository": None, "project": {"default_branch": "trunk"}}, 200),
             ("work", {}, 200),
             ("work", {"ref": "refs/heads/work"}, 202),
+            ("work", {"ref": "refs/heads/work", "after": "0" * 40}, 200),
+            ("refs/heads/main", {}, 202),
+            ("refs/heads/main", {"ref": "refs/tags/main"}, 200),
+            ("prod", {"ref": "refs/tags/prod"}, 202),
+            ("refs/tags/prod", {"ref": "refs/tags/prod"}, 202),
+            ("prod", {"ref": "refs/tags/prod", "deleted": True}, 200),
+            (None, bitbucket("branch", "main"), 202),
+            (None, bitbucket("branch", "work"), 200),
+            ("prod", bitbucket("annotated_tag", "prod"), 202),
+            (None, {"ref": None, "push": {"changes": [{"new": None}, 1]}}, 200),
+            (None, {"ref": None, "changes": [{"ref": {"id": "refs/heads/main"}}]}, 202),
+            (None, {"ref": None, "changes": [{"refId": "refs/heads/main", "type": "DELETE"}]}, 200),
+        ):
+            self.keep(ref=ref)
+            self.assertEqual(self.push(**message), status, (ref, message))
+
+    def test_last_commit_can_ask_not_to_be_deployed(self) -> None:
+        commits = [{"id": "b", "message": "Docs\n\n[CI skip]"}, {"id": "a", "message": "Fix"}]
+        skipped = {"message": "Release 1.2 [skip ci]"}
+        for ref, message, status in (
+            (None, {"head_commit": skipped}, 200),
+            (None, {"after": "b", "commits": commits}, 200),
+            (None, {"after": "a", "commits": commits}, 202),
+            (None, bitbucket("branch", "main", target=skipped), 200),
+            ("prod", {"ref": "refs/tags/prod", "head_commit": skipped}, 202),
         ):
             self.keep(ref=ref)
             self.assertEqual(self.push(**message), status, (ref, message))
@@ -115,7 +148,7 @@ class PushTests(SynchronousTestCase):
         self.deployments[0].callback(None)
         self.assertEqual(len(self.deployments), 2)
         self.deployments[1].callback(None)
-        self.assertEqual(self.orders, [Order(if_new=True)] * 2)
+        self.assertEqual(self.orders, [PushOrder(if_new=True, commits=frozenset({""}))] * 2)
         self.push()
         self.assertEqual(len(self.deployments), 3)
 

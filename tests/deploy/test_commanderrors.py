@@ -65,7 +65,7 @@ class CommandErrorsTests(SynchronousTestCase):
         """When an addon doesn't compile, the hint suggests the previous Node version."""
         error = "npm error a.cc:1: error: 'X' is not a member of 'v8::Isolate'"
         for line, older in (("gyp ERR! node -v v18.20.8", 16), ("gyp info using node@23.1.0", 22)):
-            self.assertIn(f"--node {older},", heard([error, line]).explain()[1])
+            self.assertIn(f"with: --node {older}", heard([error, line]).explain()[1])
 
     def test_hint_has_the_node_version_that_a_package_requires(self) -> None:
         """The hint has the Node version that a package requires, for npm, yarn and pnpm."""
@@ -77,7 +77,8 @@ class CommandErrorsTests(SynchronousTestCase):
             ("npm error code EBADENGINE", 'npm error notsup Required: {"npm":">=9","node":">=22"}'),
             (" ERR_PNPM_UNSUPPORTED_ENGINE  Unsupported environment", "Expected version: >=22"),
         ):
-            self.assertIn("ood config -a APP -s node '>=22'", heard(lines).explain()[1])
+            self.assertIn("ood config -a shop -s node '>=22'", heard(lines).explain("shop")[1])
+            self.assertIn("with: --node '>=22'", heard(lines).explain()[1])
 
     def test_hint_has_the_command_that_sets_a_missing_variable(self) -> None:
         for lines in (
@@ -114,7 +115,7 @@ class CommandErrorsTests(SynchronousTestCase):
         )
         self.assertIn("don't match", result.explain()[0])
         self.assertEqual(result.lines[0], "npm error code EUSAGE")
-        self.assertEqual(result.lines[-2], missing[-1])
+        self.assertEqual(result.lines[-1], missing[-1])
         self.assertEqual(len(result.lines), LINES_KEPT + 1)
 
     def test_last_lines_first(self) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shlex
 import subprocess
 from pathlib import Path
 from typing import Any
@@ -15,6 +16,7 @@ from tests.support.apps import nodes
 from tests.support.http import get
 from tests.support.nodewheel import only_wheels, real_wheel
 from tests.support.ood import RunningOod, wait_until
+from tests.support.registry import Registry
 
 SERVER = "require('http').createServer((q, r) => r.end('ok')).listen(process.env.PORT);"
 COMMAND = re.compile(r"(?:^|: )((?:ood|cd|sed|chown|chmod|npm) .*)$")
@@ -259,6 +261,42 @@ class SourceHintTests(HintCase):
         done = self.service.run(*arguments)
         self.assertEqual(done.returncode, 1, done.stdout + done.stderr)
         self.follow(done.stderr.strip().splitlines()[-1].removesuffix(")").replace(" (", ": "))
+
+    def test_undeclared_package_is_installed_and_outlasts_an_update(self) -> None:
+        registry = Registry()
+        self.addCleanup(registry.close)
+        self.addCleanup(self.service.run, "delete", "form", "--purge")
+        registry.publish({"name": "forgotten", "version": "1.0.0"}, {"index.js": ""})
+        loads = "require('forgotten');"
+        files = {"package_json": "{}", "_npmrc": f"registry={registry.url}"}
+        self.service.ood("init", "form", self.write("form", server_js=loads + SERVER, **files))
+        self.assertNotEqual(self.service.run("start", "form").returncode, 0)
+        self.follow(self.service.json("why", "form")["deaths"][0]["advice"])
+        self.assertEqual(get(self.service.http_port, "form.localhost").body, b"ok")
+        self.write("form", server_js=loads + SERVER.replace("ok", "new"))
+        self.service.ood("update", "form")
+        self.assertEqual(get(self.service.http_port, "form.localhost").body, b"new")
+
+    def test_hint_of_a_failed_build_fits_a_new_app_and_an_existing_one(self) -> None:
+        """It doesn't refer to npm's log either, which is removed with the build."""
+        self.addCleanup(self.service.run, "delete", "keys", "--purge")
+        package = json.dumps({"scripts": {"postinstall": "node check.js"}, "main": "server.js"})
+        check = "if (!process.env.{0}) throw new Error('{0} is not set')"
+        files = {"package_json": package, "server_js": SERVER}
+        source = self.write("keys", check_js=check.format("MAP_ID"), **files)
+        said = self.service.run("init", "keys", source).stderr
+        self.assertNotIn("_logs", said)
+        options = said.strip().removesuffix(")").rpartition("repeat the command with: ")[2]
+        self.service.ood("init", "keys", source, *shlex.split(options))
+        self.write("keys", check_js=check.format("SHOP_ID"))
+        self.refused("update", "keys")
+        self.service.ood("update", "keys")
+
+    def test_hint_has_the_name_of_the_app(self) -> None:
+        source = Path(self.write("lost", server_js=SERVER))
+        self.service.ood("init", "lost", "--cwd", str(source))
+        (source / "server.js").unlink()
+        self.assertIn("ood config -a lost -s script", self.service.run("start", "lost").stderr)
 
     def test_hints_for_refused_commands_work(self) -> None:
         """The hints work for refusals of init, start, deploy, rollback and scale."""

@@ -13,6 +13,7 @@ from ood.model.death import DeathReport, RequestInFlight
 from ood.procmon.core.advice import SiteFacts
 from ood.procmon.core.causes import Cause, ExitFacts, explain
 from ood.procmon.core.crashreport import NOTHING, SLOT_BYTES, Thrown, masked, parse, pattern
+from ood.procmon.core.nodeerrors import ERRORS, STATUSES
 from ood.procmon.crashes.evidence import Growth
 from ood.procmon.crashes.record import describe_exit
 
@@ -111,11 +112,15 @@ class CauseTests(SynchronousTestCase):
         told = cause(code=1, err=unset, refused=True).advice
         self.assertTrue(told.endswith("VALUE; then repeat the deployment"), told)
 
-    def test_missing_package_is_installed_in_place_but_not_into_a_release(self) -> None:
+    def test_missing_package_is_installed_in_place_or_with_each_release(self) -> None:
         missing = ["Error: Cannot find module 'left-pad'"]
         self.assertIn("ood run shop -- npm install left-pad", cause(code=1, err=missing).advice)
-        told = cause(code=1, err=missing, site=SiteFacts(released=True)).advice
-        self.assertTrue(told.endswith("in its sources, then: ood deploy shop"), told)
+        told = cause(
+            code=1, err=missing, site=SiteFacts(released=True, extra_packages=("ms",))
+        ).advice
+        self.assertTrue(told.endswith("-s extraPackages ms,left-pad && ood deploy shop"), told)
+        alias = ["Error: Cannot find module '@/lib/db'"]
+        self.assertNotIn("ood ", cause(code=1, err=alias, site=SiteFacts(released=True)).advice)
 
     def test_logged_error_is_not_blamed_for_a_kill_or_clean_exit(self) -> None:
         """A logged error is not blamed when the worker was killed or exited with status 0."""
@@ -150,17 +155,27 @@ class CauseTests(SynchronousTestCase):
         for line, kind, command in (
             ('error: password authentication failed for user "wiki js"', "database-login",
              "createuser --pwprompt 'wiki js'"),
-            ('error: database "wiki" does not exist', "no-database", "createdb -O USER wiki"),
-            ("error: permission denied for schema public", "database-rights", "OWNER TO"),
+            ('error: database "wiki" does not exist', "no-database", "createdb -O shop -- wiki"),
+            ("error: permission denied for schema public", "database-rights",
+             '"orders" OWNER TO "shop"'),
             ("Error: Access denied for user 'shop'@'localhost' (using password: YES)",
-             "database-login", "CREATE USER"),
+             "database-login", "GRANT ALL ON `orders`"),
             ("Error: Unknown database 'shop'", "no-database", "CREATE DATABASE `shop`"),
             (">>> Unable to read configuration file! Did you create the config.yml file?",
              "configuration", "ood restart"),
         ):  # fmt: skip
-            found = cause(code=1, err=[line])
+            site = SiteFacts(database_user="shop", database_name="orders")
+            found = cause(code=1, err=[line], site=site)
             self.assertEqual(found.kind, kind)
             self.assertIn(command, found.advice)
+
+    def test_no_advice_has_a_placeholder_that_ood_could_fill_or_needs_npm(self) -> None:
+        sites = (SiteFacts(), SiteFacts(released=True, database_user="x", database_name="x"))
+        texts = [
+            error.advise(site, "x") for error in ERRORS if error.kind != "refused" for site in sites
+        ]
+        for text in (*texts, *(status.advice for status in STATUSES.values())):
+            self.assertNotRegex(text, r"\b(APP|(?<!CREATE )USER|NAME|PATH)\b|\.\.\.|[:&] np[mx] ")
 
     def test_syntax_error_is_reported_with_its_location(self) -> None:
         """A syntax error is reported with its location, and distinguished from invalid JSON."""

@@ -98,7 +98,8 @@ def _app(app: AppConfinement, facts: MachineFacts, *, is_whole: bool) -> Finding
         return Finding(WARN, CHECK, text, fix)
     if others := _sharing(name, facts.configured):
         text = f"{name} is only partly confined: it shares its user with {', '.join(others)}"
-        return Finding(WARN, CHECK, text, "for each of them: ood config -a APP -s user new")
+        fixes = (f"ood config -a {quote(other)} -s user new" for other in others)
+        return Finding(WARN, CHECK, text, " && ".join(fixes))
     if not app.sealed:
         text = f"{name} is only partly confined: it can change its code, and run what it adds"
         return Finding(WARN, CHECK, text, f"ood deploy {quote(name)}")

@@ -170,7 +170,8 @@ def check_privileges(facts: MachineFacts) -> Iterator[Finding]:
     other = [name for name, app in facts.configured.items() if app.user not in {None, facts.user}]
     if other:
         text = f"only root can run {', '.join(other)} as another user"
-        yield Finding(FAIL, "user", text, "sudo ood install, or: ood config -a APP --unset user")
+        command = " && ".join(f"ood config -a {quote(name)} --unset user" for name in other)
+        yield Finding(FAIL, "user", text, f"sudo ood install, or: {command}")
     else:
         yield Finding(OK, "user", f"ood and all apps run as {facts.user}")
 

@@ -15,6 +15,7 @@ LINES_KEPT = 20
 DISK_FULL = ("the disk is full", "free some space, then deploy again")
 """The reason, and what to do about it."""
 NO_COMPILER = "it contains native code to be compiled, and this machine has no compiler"
+NPM_GAVE_UP = "npm gave up without a reason, as it does if downloads keep failing"
 _REASONS = (
     (r"ENOSPC|No space left on device", *DISK_FULL),
     (r"EDQUOT|[Dd]isk quota exceeded", "the user's disk quota is exceeded", "raise it"),
@@ -23,16 +24,16 @@ _REASONS = (
      r"|environment variables are not defined|[Ii]nvalid environment variables"
      rf"|{UNSET_VARIABLE}",
      "it requires an environment variable that is not set: NAME",
-     "repeat the command with it: ood init ... --env NAME=VALUE, or --env-file FILE; for an app "
-     "that exists: ood config -a APP -s env.NAME VALUE"),
+     "<env.NAME VALUE>"),
     (r"npm (error|ERR!) code E40[13]|ERR_PNPM_FETCH_40[13]|YN0041"
      r"|Request failed \\?\"40[13]|: authentication required",
      "a registry denies access to one of its packages",
-     "put a line such as //registry.example/:_authToken=${NPM_TOKEN} into the site's .npmrc, and "
-     "repeat the command with the token: ood init ... --env NPM_TOKEN=VALUE"),
+     "put a line such as //registry.example/:_authToken=${NPM_TOKEN} into the site's .npmrc; for "
+     "the token, <env.NPM_TOKEN VALUE>"),
     # Checked before network errors: packages are compiled if no binary could be downloaded.
     (r"gyp ERR! .*(?:not found: make|any Python installation)"
-     r"|make: (?:g\+\+|c\+\+|gcc|cc): No such",
+     r"|make: (?:g\+\+|c\+\+|gcc|cc): No such"
+     r"|cannot execute .(?:cc1|cc1plus|as).:|fatal error: (?:stdio|stdlib|features)\.h: No such",
      NO_COMPILER,
      "install one, then repeat the command: apt install build-essential python3"),
     (r"because ensurepip is not",
@@ -40,8 +41,7 @@ _REASONS = (
      "install it, then repeat the command: apt install python3-venv"),
     (r"is not a member of .?v8::|error: [^\n]*\bv8::",
      "one of its native modules doesn't support this version of Node",
-     "choose an older one, and repeat the command: ood init ... --node OLDER, or for an app that "
-     "exists: ood config -a APP -s node OLDER"),
+     "for an older one, <node OLDER>"),
     (r"invalid mode: 'rU'|No module named '?distutils",
      "it contains old native code that this machine's Python is too new to compile",
      "its prebuilt binary comes from a server named in the output, which may be unreachable; "
@@ -49,13 +49,12 @@ _REASONS = (
     (r'The engine "node" is incompatible|npm (error|ERR!) code EBADENGINE'
      r"|ERR_PNPM_UNSUPPORTED_ENGINE",
      "one of its packages requires another version of Node",
-     "repeat the command with a matching one: ood init ... --node VERSION, or for an app that "
-     "exists: ood config -a APP -s node VERSION"),
+     "for a matching one, <node VERSION>"),
     (r"npm (error|ERR!) code ERESOLVE",
      "its packages require conflicting versions of another package",
-     "another version of the app may not have this conflict: ood init ... --ref TAG"),
+     "another version of the app may not have this conflict; --ref chooses a tag or branch"),
     (r"dubious ownership", "the repository belongs to another user",
-     "as the app's user: git config --global --add safe.directory PATH"),
+     "deploy it by its own path, or as an archive"),
     (r"short (object ID|SHA1) \w+ is ambiguous",
      "several commits begin with that ID", "give more of its digits"),
     (r"couldn't find remote ref|not our ref|unadvertised object|Needed a single revision",
@@ -90,7 +89,15 @@ _REASONS = (
     (r"npm (error|ERR!) code EUSAGE|ERR_PNPM_OUTDATED_LOCKFILE|error Your lockfile needs to be",
      "package.json and the lock file don't match",
      "remove the lock file from the sources, or replace it with an up-to-date one"),
+    (r"Exit handler never called|cb\(\) never called", NPM_GAVE_UP,
+     "check that this machine can reach the registry, and the servers in the lock file"),
 )  # fmt: skip
+"""Pattern, reason and hint; ``<key value>`` stands for the way to give the app that setting."""
+_SETTING = re.compile(r"<(\S+) (.+)>$")
+_LOG_FILE = re.compile(
+    r"A complete log of this run|For a full report see|/_logs/\S+(?:\.log|\.txt)$"
+    r"|yarn-error\.log"
+)
 
 _HOST = re.compile(
     r"(?:ENOTFOUND|EAI_AGAIN|resolve host(?::|name)|onnect to"
@@ -134,6 +141,8 @@ class CommandErrors:
         if self._usage:
             self._usage = _USAGE_ENDS.match(line) is None
             return
+        if names_log_file(line):
+            return
         self._stack = self._stack + 1 if _STACK.match(line) else 0
         if self._stack > STACK_LINES_KEPT:
             return
@@ -151,8 +160,11 @@ class CommandErrors:
             return tuple(self._last)
         return (self._explanatory[first], *self._last)
 
-    def explain(self) -> tuple[str, str]:
-        """Return why the command failed, and what to do about it."""
+    def explain(self, app: str = "") -> tuple[str, str]:
+        """Return why the command failed, and what to do about it.
+
+        :param app: the app's name; empty if it exists only once this build has succeeded.
+        """
         found = _reason(self._last)
         found = min(self._explanatory, default=None) if found is None else found
         if found is None:
@@ -170,9 +182,24 @@ class CommandErrors:
             used = _IN_USE.search(text)
             older = (int(used[1] or used[2]) - 1) // 2 * 2 if used else OLDER_USUAL
             hint = hint.replace("OLDER", str(older))
-        if node := _NODE.search(text):
-            hint = hint.replace("VERSION", shlex.quote(node[1].strip()))
-        return reason, hint
+        if "VERSION>" in hint:
+            node = _NODE.search(text)
+            hint = hint.replace("VERSION>", f"{node[1].strip() if node else 'lts'}>")
+        return reason, _SETTING.sub(lambda found: _way_to_set(app, found[1], found[2]), hint)
+
+
+def names_log_file(line: str) -> bool:
+    """Whether a line refers to a package manager's log, which is removed with a failed build."""
+    return _LOG_FILE.search(line) is not None
+
+
+def _way_to_set(app: str, key: str, value: str) -> str:
+    if app:
+        command = shlex.join(("ood", "config", "-a", app, "-s", key, value))
+        return f"repeat the command after: {command}"
+    option, _, variable = key.partition(".")
+    argument = f"{variable}={value}" if variable else value
+    return f"repeat the command with: --{option} {shlex.quote(argument)}"
 
 
 def _reason(lines: Iterable[str]) -> int | None:

@@ -20,6 +20,7 @@ from ood.deploy.core import pinning
 from ood.deploy.core.pinning import Change, Locked, Pin
 from ood.deploy.releases.installing import install, use_node
 from ood.deploy.releases.managers import command_of, on_machine
+from ood.deploy.releases.mirrors import Mirrors
 from ood.deploy.releases.steps import Steps
 from ood.detect.core import workspaces
 from ood.detect.core.managers import LOCK_FILES, manager_of
@@ -31,7 +32,7 @@ from ood.model.audit import Fix
 from ood.system.command import NodeRuntime
 
 REMOVE_SECONDS_MAX = 300.0
-"""Timeout for removing a file, or the packages that Yarn 1 had to unpack."""
+"""Timeout for removing the packages that Yarn 1 had to unpack."""
 PNPM_SETTINGS = "pnpm-workspace.yaml"
 PNPM_IGNORES_PACKAGE = 11
 """The first version of pnpm that reads no overrides from package.json."""
@@ -122,7 +123,7 @@ class Fixing:
         else:
             path = os.path.join(self._base, _NEW_LOCKS[manager.name])
             if text := await self._in_thread(earlier, path):
-                await self._replace(path, text)
+                await self._steps.replace(path, text)
             await self._resolve(manager, "resolving dependencies")
             own_files.append(path)
         present, wanted = self._locked, pinning.pins_for(fixes, self._locked)
@@ -188,12 +189,8 @@ class Fixing:
         path = os.path.join(self._base, name)
         if len(text) >= TEXT_BYTES_MAX:
             raise ReleaseError(f"{path} is too large to be changed")
-        await self._replace(path, text)
+        await self._steps.replace(path, text)
         self._changes += (f"{change} of {path}" for change in changes)
-
-    async def _replace(self, path: str, text: str) -> None:
-        await self._steps.run(("rm", "-f", "--", path), REMOVE_SECONDS_MAX)
-        self._steps.write(path, text)
 
     async def _resolve(
         self, manager: PackageManager, step: str, arguments: tuple[str, ...] = ()
@@ -202,6 +199,8 @@ class Fixing:
         use_node(self._steps, self._runtime)
         command = await command_of(manager, self._base, self._steps, self._runtime)
         kind = f"{manager.name} {manager.version.partition('.')[0]}"
+        if kind in _LOCK_ONLY and not self._own_lock:  # it downloads packages
+            await Mirrors(self._steps, self._runtime, self._base, manager.because).bypass(command)
         arguments = arguments or _LOCK_ONLY.get(kind, _LOCK_ONLY[manager.name])
         try:
             await install(self._steps, (*command, *arguments), step, directory=self._base)

@@ -15,6 +15,7 @@ from ood.deploy.core.reuse import Inputs
 from ood.deploy.releases import ownscripts
 from ood.deploy.releases.archive import platform
 from ood.deploy.releases.managers import command_of, compile_with_python_3
+from ood.deploy.releases.mirrors import Mirrors
 from ood.deploy.releases.packages import KeptPackages
 from ood.deploy.releases.steps import Steps
 from ood.detect.core.managers import LOCK_FILES, without_lock
@@ -147,8 +148,12 @@ class Installation:
         command = (*manager, *(plan.everything if whole else plan.production))
         brought = self.files.has_directory(os.path.join(plan.base, "node_modules"))
         prune = plan.prune
+        mirrors = Mirrors(self._steps, self._runtime, plan.base, plan.manager.because)
+        if warning := await mirrors.bypass(manager):
+            self._warn(warning)
         try:
-            await self._provide_packages(plan, command, step)
+            async with mirrors.blamed():
+                await self._provide_packages(plan, command, step)
         except ReleaseError as error:
             if not is_outdated(error):
                 raise

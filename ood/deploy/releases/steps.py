@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 import os
 import re
-import shlex
 import shutil
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -14,7 +13,7 @@ from pathlib import Path
 
 from ood.common.cgroups import builds_group
 from ood.common.system import SYSTEM_ENVIRONMENT, SYSTEM_PATH
-from ood.deploy.core.commanderrors import DISK_FULL, NO_COMPILER, CommandErrors
+from ood.deploy.core.commanderrors import DISK_FULL, NO_COMPILER, CommandErrors, names_log_file
 from ood.deploy.core.installvariables import SETTINGS_FILES, install_variables, referenced
 from ood.deploy.core.reuse import is_refused_write
 from ood.deploy.releases.reuse import Reuse
@@ -54,6 +53,7 @@ class BuildContext:
     :ivar home: the app's own HOME, which a confined build doesn't use.
     :ivar confinement: None if the app isn't confined.
     :ivar install_names: further variables that package managers get.
+    :ivar is_first: whether the app exists only once this build has succeeded.
     """
 
     target: str
@@ -64,6 +64,7 @@ class BuildContext:
     home: str = ""
     confinement: BuildConfinement | None = None
     install_names: frozenset[str] = frozenset()
+    is_first: bool = False
 
     @property
     def install_env(self) -> Mapping[str, str]:
@@ -160,6 +161,11 @@ class Steps:
                 f"can't write {name}: {error.strerror}", "is the disk full?"
             ) from None
 
+    async def replace(self, name: str, text: str) -> None:
+        """Like :meth:`write`, but also if the file exists."""
+        await self.run(("rm", "-f", "--", name))
+        self.write(name, text)
+
     async def run(
         self,
         argv: tuple[str, ...],
@@ -190,7 +196,8 @@ class Steps:
             nonlocal was_refused
             was_refused = was_refused or is_refused_write(line)
             errors.take(line)
-            self.progress(self._step, line)
+            if not names_log_file(line):
+                self.progress(self._step, line)
 
         outcome = await self.runner.run(
             ResolvedCommand(
@@ -207,7 +214,7 @@ class Steps:
             memory_bytes=int(total_bytes() * MEMORY_SHARE_MAX),
         )
         if outcome.fault:
-            reason, hint = errors.explain()
+            reason, hint = errors.explain("" if context.is_first else context.env["OOD_APP"])
             if not reason and shutil.disk_usage(context.target).free < FULL_BYTES:
                 reason, hint = DISK_FULL
             if seconds is None and outcome.fault.startswith(TOO_SLOW):
@@ -215,12 +222,11 @@ class Steps:
                 reason, hint = "", f"to give it more time: ood config -s buildTimeout {minutes:d}m"
             if not reason and not outcome.fault.startswith(TOO_SLOW):
                 reason, hint = self._refusal(errors.lines, installing) or (reason, hint)
-            hint = hint.replace(" APP ", f" {shlex.quote(context.env['OOD_APP'])} ")
             why = reason or f"it {outcome.fault}"
             message, path = f"{self._step} failed: {why}", base.get("PATH", SYSTEM_PATH)
-            for name, package in COMPILERS.items() if reason == NO_COMPILER else ():
-                if shutil.which(name, path=path) is None:
-                    raise MissingProgramError(message, package, errors.lines)
+            if reason == NO_COMPILER:  # all may be there, but only half installed
+                absent = (name for name in COMPILERS if shutil.which(name, path=path) is None)
+                raise MissingProgramError(message, COMPILERS[next(absent, "g++")], errors.lines)
             raise ReleaseError(message, hint, errors.lines)
         if was_refused and self.reuse.has_links and not self.has_migrated:
             # A script may go on after an error. The build is repeated with packages of its own.

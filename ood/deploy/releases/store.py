@@ -30,7 +30,7 @@ from ood.deploy.releases.build import SourceFetch
 from ood.deploy.releases.databases import Provided, provide, provide_variables
 from ood.deploy.releases.files import ReleaseFiles, Rescue, make_owned_directory, remove_tree
 from ood.deploy.releases.fixes import Fixing
-from ood.deploy.releases.npm import LOCK, is_open, lock, unpack_project
+from ood.deploy.releases.npm import LOCK, add_packages, is_open, lock, unpack_project
 from ood.deploy.releases.project import ProjectBuild, copy_package_file, site_directories
 from ood.deploy.releases.releasecommands import ReleaseCommands
 from ood.deploy.releases.reuse import Reuse
@@ -51,7 +51,7 @@ from ood.model.builtin import built_in_digest
 from ood.model.document import App, Settings
 from ood.model.nodeversions import NodeChoice
 from ood.model.placeholders import DATA, with_databases
-from ood.model.release import BeforeMigration, Order, Release, placed
+from ood.model.release import HELD_BACK, OWN_DIRECTORY, BeforeMigration, Order, Release, placed
 from ood.model.sitefile import OWN_FILE, SiteFile, read_site_file
 from ood.model.valuetypes import DURATION_MS_MAX
 from ood.system import environment
@@ -247,7 +247,7 @@ class ReleaseStore(TaskService):
             with suppress(OodError):  # the rest is incomplete, and removed with the next one
                 await to_the_end(self._remove(name, release))
             if isinstance(error, NothingNewError):
-                return str(app.release)
+                return app.release or OWN_DIRECTORY
             if isinstance(error, ReleaseError):
                 await _after_failure(steps, error)
             raise
@@ -270,6 +270,9 @@ class ReleaseStore(TaskService):
         with steps.fetching():
             await sources.fetch(source)
             commit = await sources.commit()
+        if successor.undoes_rollback(commit, self.listed(name, app.release)):
+            steps.begin(HELD_BACK)
+            raise NothingNewError
         site = SiteFile()
         own_lock = isinstance(source, releases.NpmSource) and not await unpack_project(
             source, steps, await self._first_runtime(app, steps)
@@ -284,6 +287,7 @@ class ReleaseStore(TaskService):
         copy_package_file(Directory(target, confined=True), steps)
         base, directory = site_directories(Directory(target, confined=True), app, order)
         steps.use_settings_in(base)
+        await add_packages(steps, directory, app.extra_packages)
         if self._nodes is not None and app.node is None and is_open(target / base):
             own_lock = True
             with suppress(ReleaseError):  # installing reports the error
@@ -428,7 +432,13 @@ class ReleaseStore(TaskService):
         env = self._environment(name, app, account, cache)
         timeout_ms = self._settings().build_timeout or DURATION_MS_MAX
         context = BuildContext(
-            str(target), account, env, str(cache), timeout_ms / 1000, env["HOME"]
+            str(target),
+            account,
+            env,
+            str(cache),
+            timeout_ms / 1000,
+            env["HOME"],
+            is_first=app.release is None and not app.cwd,
         )
         if not app.confine:
             return context

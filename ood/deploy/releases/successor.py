@@ -24,7 +24,7 @@ from ood.errors import InvalidError, ReleaseError, without_logins
 from ood.model import semver
 from ood.model.builtin import built_in_digest
 from ood.model.document import App
-from ood.model.release import FixOrder, Order, Release
+from ood.model.release import Commit, FixOrder, Order, PushOrder, Release
 from ood.system.accounts import SystemUser
 from ood.system.command import package
 
@@ -72,6 +72,21 @@ class Successor:
             case GitSource(url=url) | ArchiveSource(path=url, certain=False) if commit:
                 return GitSource(url, commit)
         return source
+
+    def undoes_rollback(self, fetched: Commit | None, releases: Sequence[Release]) -> bool:
+        """Whether a webhook would deploy an app that was rolled back, without any news.
+
+        :param releases: the app's releases, newest first.
+        """
+        if not isinstance(self.order, PushOrder) or fetched is None or not releases:
+            return False
+        latest = _last_fetched(releases)
+        current = next((release for release in releases if release.current), None)
+        if current is not None and current.name >= latest.name and current.commit == latest.commit:
+            return False
+        deployed = {release.commit.name for release in releases if release.commit}
+        is_replay = self.order.commits <= deployed - {fetched.name}
+        return is_replay or fetched == latest.commit
 
     def check_sources(self, source: Source, digest: str, engines: Sequence[str]) -> None:
         """Compare the fetched sources with those of the current release.
@@ -147,6 +162,15 @@ class Successor:
             )
         notes = (*record.notes, *self._fixed.notes)
         return structs.replace(record, build=self.order.build, fixes=self._fixed.fixes, notes=notes)
+
+
+def _last_fetched(releases: Sequence[Release]) -> Release:
+    """Return the newest release that is not just the security update of an older one."""
+    return next(
+        release
+        for at, release in enumerate(releases)
+        if not release.fixes or all(older.commit != release.commit for older in releases[at + 1 :])
+    )
 
 
 def _version(release: Path, name: str) -> str:

@@ -728,3 +728,14 @@ class ProgramSettings(
             group=Group.PROGRAM,
         ),
     ] = ()
+    extra_packages: Annotated[
+        tuple[str, ...],
+        Key(
+            appvalues.PACKAGE_NAMES,
+            "Packages that the app loads, but that aren't dependencies in its package.json. Each "
+            "release gets them.",
+            types=BUILT,
+            needs=Needs.BUILD,
+            group=Group.PROGRAM,
+        ),
+    ] = ()

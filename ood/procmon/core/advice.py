@@ -12,6 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from ood.detect.core.databases import TITLES
+from ood.model.appvalues import PACKAGE_NAME
 
 
 @dataclass(frozen=True)
@@ -41,6 +42,9 @@ class SiteFacts:
     :ivar released: whether it runs from a release.
     :ivar fixed_login: what its code fixes of a database's login, and the remedy; only determined
         after a database's error.
+    :ivar extra_packages: the app's setting ``extraPackages``.
+    :ivar database_user: the user in its variables for an SQL database; may be empty.
+    :ivar database_name: the database in those variables; may be empty.
     """
 
     user: str = ""
@@ -65,6 +69,9 @@ class SiteFacts:
     released: bool = False
     serves: bool = False
     fixed_login: tuple[str, str] | None = None
+    extra_packages: tuple[str, ...] = ()
+    database_user: str = ""
+    database_name: str = ""
 
 
 UNKNOWN_SITE = SiteFacts()
@@ -129,7 +136,7 @@ def elsewhere(site: SiteFacts, port: str) -> str:
         return f"it takes its port from another variable, {site.port_variable}: {command}"
     return (
         "it must listen on the port in PORT; in args, {port} stands for it. If it can't, run it "
-        f"without a port, and add a site that forwards to it: {AS_WORKER} && ood init NAME "
+        f"without a port, and add a site NAME that forwards to it: {AS_WORKER} && ood init NAME "
         f"--upstream {shlex.quote(f'http://127.0.0.1:{port}')}"
     )
 
@@ -187,8 +194,14 @@ def missing_module(site: SiteFacts, name: str) -> str:
     package = "/".join(name.split("/")[: 2 if name.startswith("@") else 1])
     if not package or package in site.packages:
         return "install the dependencies: ood deploy {app}"
-    fix = change_package(site, "add it to the dependencies", "install", package)
-    return f"package.json doesn't list it, which is a bug in the app; {fix}"
+    if not PACKAGE_NAME.fullmatch(package):
+        return "it is not a package, but a short name that only the app's build tools know"
+    bug = "it is not among the dependencies in package.json, which is a bug in the app"
+    if site.released:
+        quoted = shlex.quote(",".join(dict.fromkeys((*site.extra_packages, package))))
+        command = f"ood config -a {{app}} -s extraPackages {quoted}{REBUILD}"
+        return f"{bug}; if that is a package on npm, give it to each release: {command}"
+    return f"{bug}; {change_package(site, 'add it', 'install', package)}"
 
 
 def change_package(site: SiteFacts, change: str, *arguments: str) -> str:
@@ -324,31 +337,57 @@ def refused(_: SiteFacts, address: str) -> str:
     )
 
 
+def _new_database(engine: str) -> str:
+    """Suggest a database of ood's own, for a site whose variables name none."""
+    command = f"ood database add {{app}} {shlex.quote(engine)}{RESTART}"
+    return f"check its database settings; for a new, empty database on this machine: {command}"
+
+
 def postgres_login(_: SiteFacts, user: str) -> str:
     """Suggest creating the PostgreSQL user, or giving it the app's password."""
-    quoted = shlex.quote(f"\\password {user or 'USER'}")
+    quoted = shlex.quote(f'\\password "{user}"')
     return (
         f"give that user the password that the app uses: sudo -u postgres psql -c {quoted}; if "
-        f"there is none: sudo -u postgres createuser --pwprompt {shlex.quote(user or 'USER')}"
+        f"there is none: sudo -u postgres createuser --pwprompt {shlex.quote(user)}"
     )
 
 
-def postgres_database(_: SiteFacts, database: str) -> str:
+def postgres_database(site: SiteFacts, database: str) -> str:
     """Suggest creating the PostgreSQL database."""
-    quoted = shlex.quote(database or "DATABASE")
-    return f"create it, with the app's database user: sudo -u postgres createdb -O USER {quoted}"
+    if not site.database_user:
+        return _new_database("postgres")
+    quoted = shlex.join((site.database_user, "--", database))
+    return f"create it: sudo -u postgres createdb -O {quoted}{RESTART}"
 
 
-def mysql_login(_: SiteFacts, user: str) -> str:
+def postgres_rights(site: SiteFacts, _: str) -> str:
+    """Suggest making the app's user the owner of its PostgreSQL database."""
+    if not (site.database_user and site.database_name):
+        return "make that user the owner of the database and its tables"
+    change = f'ALTER DATABASE "{site.database_name}" OWNER TO "{site.database_user}"'
+    command = f"sudo -u postgres psql -c {shlex.quote(change)}{RESTART}"
+    return f"let that user own the database: {command}"
+
+
+def mysql_login(site: SiteFacts, user: str) -> str:
     """Suggest creating the MySQL or MariaDB user."""
-    who = f"'{user or 'USER'}'@'localhost'"
-    create = f"CREATE USER {who} IDENTIFIED BY 'PASSWORD'; GRANT ALL ON DATABASE.* TO {who}"
-    return f"create it, with the password that the app uses: sudo mysql -e {shlex.quote(create)}"
+    if not site.database_name or user != site.database_user:
+        return _new_database("mariadb")
+    who = f"'{user}'@'localhost'"
+    grant = f"GRANT ALL ON `{site.database_name}`.* TO {who}"
+    quoted = shlex.quote(f"CREATE USER IF NOT EXISTS {who} IDENTIFIED BY 'PASSWORD'; {grant}")
+    return f"check the password; to create the user, with that for PASSWORD: sudo mysql -e {quoted}"
 
 
 def mysql_database(_: SiteFacts, database: str) -> str:
     """Suggest creating the MySQL or MariaDB database."""
-    return f"create it: sudo mysql -e {shlex.quote(f'CREATE DATABASE `{database}`')}"
+    create = f"CREATE DATABASE `{database.replace('`', '``')}`"
+    return f"create it: sudo mysql -e {shlex.quote(create)}{RESTART}"
+
+
+def no_host(_: SiteFacts, host: str) -> str:
+    check = "check the name, and whether DNS works on this machine"
+    return f"{check}: getent hosts {shlex.quote(host)}" if host else check
 
 
 def taken_port(_: SiteFacts, address: str) -> str:

@@ -14,11 +14,13 @@ from ood.procmon.core.advice import (
     mysql_database,
     mysql_login,
     no_file,
+    no_host,
     old_openssl,
     package_type,
     permission_denied,
     postgres_database,
     postgres_login,
+    postgres_rights,
     refused,
     requires_newer,
     syntax,
@@ -117,8 +119,7 @@ ERRORS: tuple[KnownError, ...] = (
         "database-rights",
         r"permission denied for (schema \w+|table \w+)|must be owner of (\w+ \w+)",
         "its database user lacks permission",
-        "let that user own the database: sudo -u postgres psql -c 'ALTER DATABASE NAME OWNER TO "
-        f"USER'{RESTART}",
+        postgres_rights,
         anywhere=True,
     ),
     _error(
@@ -223,7 +224,7 @@ ERRORS: tuple[KnownError, ...] = (
         "no-host",
         r"(?:ENOTFOUND|EAI_AGAIN) (\S+)|ENOTFOUND|EAI_AGAIN",
         "a host name could not be resolved",
-        "check the name, and whether DNS works on this machine: getent hosts NAME",
+        no_host,
     ),
     _error(
         "disk-full",
@@ -322,7 +323,8 @@ STATUSES: Mapping[int, KnownExit] = {
     127: KnownExit(
         "no-command",
         "a command that it runs was not found",
-        "install it, or add its directory to PATH: ood config -a {app} -s env.PATH ...",
+        "its name is in the last lines. If it is an npm package, add it to the setting "
+        "extraPackages and deploy again; otherwise install it with apt",
     ),
     134: _killed(6, "SIGABRT"),
     137: _killed(9, "SIGKILL"),

@@ -41,6 +41,13 @@ _NO_LOGIN = re.compile(
 """Errors of drivers that were given no login."""
 _OF_DATABASE = re.compile(rf"DB|DATABASE|SQL|PG|POSTGRES|REDIS|MONGO|_UR[IL]|{_NO_LOGIN.pattern}")
 """Text that makes it worth searching the sources for the need of a database."""
+_SQL_URL = re.compile(
+    r"(?:postgres(?:ql)?|mysql|mariadb)://(?P<user>[^:@/]*)[^/]*@[^/]*/(?P<name>[^?]*)"
+)
+_DATABASE_USER = re.compile(r"(?:PG|DB|DATABASE|POSTGRES|MYSQL)_?USER(?:NAME)?")
+_DATABASE_NAME = re.compile(r"(?:PG|DB|DATABASE|POSTGRES|MYSQL)_?(?:NAME|DATABASE|DB)")
+_SQL_NAME = re.compile(r"\w[\w.-]*")
+"""Names that need no escaping in a statement that root is to run."""
 _MAJOR = re.compile(r"(?<![\d.])(\d{2})(?!\d)")
 _REFUSED_LOGIN = re.compile(
     r"permission denied for|must be owner of|authentication failed|Access denied for user"
@@ -91,6 +98,9 @@ def site_facts(
         newer_node=_newer_node(node),
         released=app.release is not None,
         fixed_login=login_in_code(app, output),
+        extra_packages=app.extra_packages,
+        database_user=_database_part(app, "user", _DATABASE_USER),
+        database_name=_database_part(app, "name", _DATABASE_NAME),
     )
 
 
@@ -102,6 +112,13 @@ def login_in_code(app: App, output: Iterable[str]) -> tuple[str, str] | None:
     engines = sorted({placeholder[1:].partition(".")[0] for placeholder in placeholders})
     site = SiteDatabases(Project(Directory(Path(app.cwd), confined=True)))
     return next(filter(None, (fixed_login(site, engine) for engine in engines)), None)
+
+
+def _database_part(app: App, part: str, variable: re.Pattern[str]) -> str:
+    """Return a part of the app's database URL, or else the value of a variable for that part."""
+    urls = filter(None, map(_SQL_URL.match, app.env.values()))
+    values = (value for name, value in app.env.items() if variable.fullmatch(name))
+    return next(filter(_SQL_NAME.fullmatch, (*(url[part] for url in urls), *values)), "")
 
 
 def _unset(app: App, files: Directory) -> tuple[str, ...]:

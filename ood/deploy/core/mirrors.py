@@ -1,0 +1,96 @@
+"""Finds the registry mirrors that a lock file names, and takes them out of it.
+
+A developer's package manager records the mirror of a company or a country with each package. Only
+packages with a checksum are moved to another registry, which therefore can't substitute its own.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator
+from typing import Any
+from urllib.parse import unquote
+
+import msgspec
+
+from ood.deploy.core.lockfiles import NPM, PNPM
+
+YARN = "yarn.lock"
+PUBLIC = re.compile(r"https?://registry\.(?:npmjs\.(?:org|com)|yarnpkg\.com)")
+URL_LENGTH_MAX = 2000
+"""Longest URL to examine, in characters; those of registries have about a hundred."""
+
+_URL = re.compile(r"https?://[^\s\"',}#]+")
+_TARBALL = re.compile(
+    r"(?P<mirror>https?://[^?]+?)/(?P<package>(?:@[^/]+/)?(?P<name>[^/@]+))/(?:-|download)/"
+    r"(?:@[^/]+/)?(?P<file>(?P=name)-\d[^/?]*\.tgz)(?:\?.*)?"
+)
+_CHECKSUM = re.compile(r"\bsha(?:1|256|384|512)-[\w+/]{20}|#[0-9a-f]{40}\b")
+_PNPM_TARBALL = re.compile(r", (?:tarball|registry): [^,}]*")
+
+
+def mirrors_in(file: str, text: str) -> dict[str, str]:
+    """Return the mirrors in a lock file, each with the URL of one of its packages."""
+    if file in NPM:
+        urls = [entry["resolved"] for entry in _npm_entries(_decoded(text))]
+    else:
+        urls = [_checked_url(entry) for entry in _text_entries(file, text)]
+    return {mirror: url for url in reversed(urls) if (mirror := _mirror_of(url))}
+
+
+def without_mirrors(file: str, text: str, mirrors: Collection[str], registry: str) -> str:
+    """Return a lock file whose packages come from the configured registry instead of ``mirrors``.
+
+    :param registry: its URL; only Yarn can't do without one.
+    """
+    if file in NPM:
+        lock = _decoded(text)
+        for package in _npm_entries(lock):
+            if _mirror_of(package["resolved"]) in mirrors:
+                del package["resolved"]
+        return msgspec.json.format(msgspec.json.encode(lock)).decode() + "\n"
+
+    def moved(entry: str) -> str:
+        url = _checked_url(entry)
+        found = _TARBALL.fullmatch(unquote(url)) if _mirror_of(url) in mirrors else None
+        if found is None:
+            return entry
+        if file == PNPM:
+            return _PNPM_TARBALL.sub("", entry)
+        elsewhere = f"{registry.rstrip('/')}/{found['package']}/-/{found['file']}"
+        return entry.replace(url, elsewhere if file == YARN else "")
+
+    return "".join(map(moved, _text_entries(file, text)))
+
+
+def _mirror_of(url: str) -> str:
+    found = _TARBALL.fullmatch(unquote(url)) if len(url) <= URL_LENGTH_MAX else None
+    return "" if found is None or PUBLIC.fullmatch(found["mirror"]) else found["mirror"]
+
+
+def _text_entries(file: str, text: str) -> list[str]:
+    """Split a lock file into pieces with one package each: Yarn's paragraphs, or lines."""
+    return re.split(r"(?<=\n)(?=\S)", text) if file == YARN else text.splitlines(keepends=True)
+
+
+def _checked_url(entry: str) -> str:
+    urls = _URL.findall(entry) if _CHECKSUM.search(entry) else ()
+    return urls[-1] if urls else ""
+
+
+def _decoded(text: str) -> Any:
+    try:
+        return msgspec.json.decode(text.lstrip("\ufeff"))  # noqa: TID251 - npm's file
+    except (msgspec.DecodeError, RecursionError):
+        return None
+
+
+def _npm_entries(lock: Any) -> Iterator[dict[str, Any]]:
+    """Yield the packages with a URL and a checksum, in any version of npm's format."""
+    waiting = [lock]
+    while waiting:
+        table = waiting.pop()
+        if isinstance(table, dict):
+            waiting += table.values()
+            if all(isinstance(table.get(key), str) for key in ("resolved", "integrity")):
+                yield table

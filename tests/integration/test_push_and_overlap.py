@@ -1,0 +1,149 @@
+"""Webhooks after a rollback, and apps that refuse to run twice in words of their own."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from urllib.parse import urlsplit
+from urllib.request import ProxyHandler, Request, build_opener
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.support.apps import nodes
+from tests.support.http import get
+from tests.support.ood import RunningOod, wait_until
+
+NAME = "shop.example"
+SERVER = "require('http').createServer((q, r) => r.end('PAGE')).listen(process.env.PORT);"
+ALONE = r"""
+const fs = require('fs'), file = `${process.env.HOME}/owner`;
+const owner = fs.existsSync(file) && fs.readFileSync(file, 'utf8');
+try {
+  if (owner && process.kill(Number(owner), 0)) {
+    console.error(`Der Laden ist schon offen (${owner})`);
+    process.exit(4);
+  }
+} catch {}
+fs.writeFileSync(file, String(process.pid));
+"""
+
+
+class RepositoryCase(SynchronousTestCase):
+    if not nodes():
+        skip = "there is no node"
+
+    def setUp(self) -> None:
+        self.service = RunningOod(next(iter(nodes().values())))
+        self.addCleanup(self.service.close)
+        self.service.start()
+        self.addCleanup(self.service.run, "delete", NAME, "--purge")
+        self.source = self.service.directory / "source"
+        self.source.mkdir()
+        self.git("init", "-q", "-b", "main")
+
+    def git(self, *arguments: str) -> str:
+        identity = ("-c", "user.name=Test", "-c", "user.email=test@example.com")
+        command = ("git", "-C", str(self.source), *identity, *arguments)
+        return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
+
+    def commit(self, page: str, before: str = "") -> str:
+        (self.source / "server.js").write_text(before + SERVER.replace("PAGE", page))
+        self.git("add", ".")
+        self.git("commit", "-qm", page)
+        return self.git("rev-parse", "HEAD")
+
+    def init(self, ref: str = "main") -> None:
+        self.service.ood("init", NAME, str(self.source), "--ref", ref)
+
+    def page(self) -> str:
+        return get(self.service.http_port, NAME).body.decode()
+
+
+class PushTests(RepositoryCase):
+    def push(self, commit: str) -> None:
+        """Send a webhook for the tag, and wait for the end of its deployment."""
+        before = self.ended()
+        url = f"http://127.0.0.1:{self.service.http_port}{urlsplit(self.hook['url']).path}"
+        body = json.dumps({"ref": "refs/tags/prod", "after": commit}).encode()
+        request = Request(url, body, {"Host": NAME, "X-Gitlab-Token": self.hook["secret"]})
+        with build_opener(ProxyHandler({})).open(request) as answer:
+            self.assertEqual(answer.status, 202)
+        wait_until(lambda: self.ended() > before, "the deployment ends")
+
+    def ended(self) -> int:
+        records = (self.service.home / "builds" / NAME).glob("*.json")
+        return sum('"succeeded"' in record.read_text() for record in records)
+
+    def tag(self, page: str) -> str:
+        commit = self.commit(page)
+        self.git("tag", "-f", "prod")
+        return commit
+
+    def test_only_a_new_push_ends_a_rollback(self) -> None:
+        self.tag("good")
+        self.init("prod")
+        self.service.ood("start", NAME)
+        self.hook = self.service.json("deploy", NAME, "--on-push")
+        bad = self.tag("bad")
+        self.push(bad)
+        self.assertEqual(self.page(), "bad")
+        self.service.ood("rollback", NAME)
+        self.push(bad)
+        self.assertEqual(self.page(), "good")
+        self.assertIn(f"anyway: ood update {NAME}", self.service.ood("log", NAME))
+        fixed = self.tag("fixed")
+        self.push(bad)
+        self.assertEqual(self.page(), "good")
+        self.push(fixed)
+        self.assertEqual(self.page(), "fixed")
+
+
+class OverlapTests(RepositoryCase):
+    def overlap(self) -> object:
+        return self.service.json("config", "-a", NAME, "-g", "overlap")
+
+    def assert_update_leaves_the_worker(self) -> None:
+        self.assertEqual(self.service.run("update", NAME).returncode, 1)
+        self.assertIn("beside itself", self.service.ood("log", NAME))
+        self.assertNotIn("stopping the old one", self.service.ood("log", NAME))
+        self.assertEqual((self.page(), self.overlap()), ("first", None))
+
+    def test_app_that_cannot_run_twice_is_updated_unless_the_release_is_broken(self) -> None:
+        self.commit("first", ALONE)
+        self.init()
+        self.service.ood("start", NAME)
+        self.commit("broken", "throw new TypeError('no price');")
+        self.assert_update_leaves_the_worker()
+        self.commit("second", ALONE)
+        self.service.ood("update", NAME)
+        self.assertEqual(self.page(), "second")
+        wait_until(lambda: self.overlap() is False, "it is remembered")
+
+    def test_release_that_only_looks_exclusive_does_not_stop_the_old_worker(self) -> None:
+        self.commit("first")
+        self.init()
+        self.service.ood("start", NAME)
+        self.commit("broken", "process.exit(4);")
+        self.assert_update_leaves_the_worker()
+
+    def test_restart_in_place_is_tried_unless_a_service_is_down(self) -> None:
+        down = self.source / "down"
+        needs = (
+            f"if (require('fs').existsSync('{down}')) throw Error('connect ECONNREFUSED ::1:9');"
+        )
+        program = needs + ALONE.replace("process.env.HOME", "__dirname")
+        self.commit("first", program)
+        self.service.add(NAME, self.source)
+        down.touch()
+        self.assertEqual(self.service.run("restart", NAME).returncode, 1)
+        down.unlink()
+        self.assertNotIn("beside itself", self.service.ood("log", NAME))
+        self.service.ood("restart", NAME)
+        self.assertEqual(self.page(), "first")
+
+    def test_code_that_was_broken_in_place_does_not_stop_the_old_worker(self) -> None:
+        self.commit("first")
+        self.service.add(NAME, self.source)
+        self.commit("broken", "process.exit(4);")
+        self.assertEqual(self.service.run("restart", NAME).returncode, 1)
+        self.assertEqual(self.page(), "first")
