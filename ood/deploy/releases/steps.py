@@ -33,8 +33,10 @@ MEMORY_SHARE_MAX = 0.8
 """Share of the machine's memory that a command may use; running sites need the rest."""
 FULL_BYTES = 1 << 20
 """Free space below which a failure is blamed on the disk; git, for one, doesn't say so."""
-COMPILERS = {"make": "build-essential", "g++": "build-essential", "python3": "python3"}
-"""The Debian package for each program needed to compile native modules."""
+COMPILERS = {**dict.fromkeys(("make", "g++", "cc", "c++"), "build-essential"), "python3": "python3"}
+"""The Debian package for each program needed to compile native modules. An installation that was
+cut off has no cc or c++: dpkg links these last.
+"""
 PACKAGES = {"git": "git", "git-lfs": "git-lfs", **COMPILERS}
 """The only system packages that a release can cause to be installed, whatever it runs or prints."""
 
@@ -224,9 +226,9 @@ class Steps:
                 reason, hint = self._refusal(errors.lines, installing) or (reason, hint)
             why = reason or f"it {outcome.fault}"
             message, path = f"{self._step} failed: {why}", base.get("PATH", SYSTEM_PATH)
-            if reason == NO_COMPILER:  # all may be there, but only half installed
-                absent = (name for name in COMPILERS if shutil.which(name, path=path) is None)
-                raise MissingProgramError(message, COMPILERS[next(absent, "g++")], errors.lines)
+            for name, package in COMPILERS.items() if reason == NO_COMPILER else ():
+                if shutil.which(name, path=path) is None:
+                    raise MissingProgramError(message, package, errors.lines)
             raise ReleaseError(message, hint, errors.lines)
         if was_refused and self.reuse.has_links and not self.has_migrated:
             # A script may go on after an error. The build is repeated with packages of its own.

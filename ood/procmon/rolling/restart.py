@@ -249,7 +249,8 @@ class Restart:
         runs_twice = sum(other.is_online for other in self._slots.values()) > 1
         if runs_twice or not overlap.is_unexplained(app.name, death):
             return False
-        if was_edited(old, self._clock):
+        # Turning confinement on seals the files that the old worker started with.
+        if old.settings.confine != new.settings.confine or was_edited(old, self._clock):
             return False
         app.log("trying whether the running version can start beside itself")
         trial = Trial(self._launcher, slot.instance, old.settings)
