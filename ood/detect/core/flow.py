@@ -24,11 +24,11 @@ from ood.detect.core.javascript import (
     tokenize,
 )
 
-CHARACTERS_MAX = 600_000
+CHARACTERS_MAX = 300_000
 """Amount of code to parse, which takes a few tenths of a second."""
 FILE_CHARACTERS_MAX = 150_000
 """Longer files are bundles or data."""
-STEPS_MAX = 300_000
+STEPS_MAX = 150_000
 """Tokens to evaluate, which takes about as long as parsing."""
 SEARCH_STEPS = 3_000
 """Cost of a search through all files, in tokens."""
