@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import socket
 import subprocess
 from urllib.parse import urlsplit
 from urllib.request import ProxyHandler, Request, build_opener
@@ -12,6 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.apps import nodes
 from tests.support.http import get
 from tests.support.ood import RunningOod, wait_until
+from tests.support.ports import free_ports
 
 NAME = "shop.example"
 SERVER = "require('http').createServer((q, r) => r.end('PAGE')).listen(process.env.PORT);"
@@ -147,3 +149,64 @@ class OverlapTests(RepositoryCase):
         self.commit("broken", "process.exit(4);")
         self.assertEqual(self.service.run("restart", NAME).returncode, 1)
         self.assertEqual(self.page(), "first")
+
+    def test_fault_outside_the_app_does_not_stop_the_only_worker_that_runs(self) -> None:
+        """Each app leaves files of its own at its start, and hides the error behind its words."""
+        data = self.service.home / "apps" / NAME / "data"
+        needed, down = data / "needed", data / "down"
+        (port,) = free_ports(1)
+        program = f"""const fs = require('fs'), fail = () => {{
+          console.error('Kein Start'); process.exit(4) }};
+        try {{ fs.mkdirSync(`${{process.env.HOME}}/uploads`) }} catch {{}}
+        try {{ JSON.parse(fs.readFileSync('{needed}')) }} catch {{ fail() }}
+        if (fs.existsSync('{down}')) fail();
+        const server = require('net').connect({port}, '127.0.0.1').on('error', fail);
+        server.on('connect', () => {{ server.destroy(); SERVE }});//"""
+        self.commit("first", program.replace("SERVE", SERVER.replace("PAGE", "first")))
+        self.init()
+        needed.write_text("{}")
+
+        def assert_worker_is_kept() -> None:
+            done = self.service.run("restart", NAME)
+            self.assertEqual(done.returncode, 1)
+            self.assertEqual(self.page(), "first")
+            self.assertIn("its worker was kept", " ".join(done.stderr.split()))
+
+        with socket.create_server(("127.0.0.1", port)):
+            self.service.ood("start", NAME)
+            needed.unlink()
+            assert_worker_is_kept()
+            needed.write_text("{")
+            assert_worker_is_kept()
+            needed.write_text("{}")
+            down.touch()
+            assert_worker_is_kept()
+            down.unlink()
+        assert_worker_is_kept()
+
+    def test_each_kind_of_lock_is_recognized(self) -> None:
+        lock = "`${process.env.HOME}/besetzt`"
+        frees = f"process.on('exit', () => fs.rmSync({lock}, {{ recursive: true }}));"
+        start = (
+            "import fs from 'fs'; import net from 'net'; import http from 'http';"
+            "const fail = () => { console.error('Schon offen'); process.exit(4) };"
+            "process.on('SIGTERM', () => process.exit());"
+        )
+        serve = SERVER.replace("require('http')", "http")
+        ways = {
+            "file": f"if (fs.existsSync({lock})) fail(); fs.writeFileSync({lock}, ''); {frees}",
+            "directory": f"await fs.promises.mkdir({lock}).catch(fail); {frees}",
+            "socket": f"await new Promise((done) => net.createServer().on('error', fail)"
+            f".listen({lock}, done)); {frees}",
+            "flock": "",
+        }
+        for name, takes in ways.items():
+            program = "node main.mjs" if takes else "flock -n $HOME/besetzt node main.mjs"
+            package = {"scripts": {"prestart": "true", "start": program}}
+            (self.source / "package.json").write_text(json.dumps(package))
+            (self.source / "main.mjs").write_text(start + takes + serve)
+            self.addCleanup(self.service.run, "delete", name, "--purge")
+            self.service.ood("init", name, str(self.source), "--script", "start")
+            self.service.ood("start", name)
+            self.service.ood("restart", name)
+            self.assertIn("it runs into the old worker", self.service.ood("log", name), name)

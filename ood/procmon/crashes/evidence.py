@@ -36,23 +36,28 @@ RISE_MIN = 1.02
 
 
 def take_report(directory: Path, pid: int) -> CrashReport:
-    """Return and remove the crash report of process ``pid``.
+    """Return and remove the crash report of process ``pid``."""
+    content = take_file(directory / f"last-{pid}")
+    return parse(content) if content else NOTHING
+
+
+def take_file(path: Path) -> bytes:
+    """Return and remove a file that a worker has left; empty if there is none.
 
     The directory belongs to the app's user: only a regular file of the same user is read.
     """
-    path = directory / f"last-{pid}"
     flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC
     try:
-        owner = directory.stat().st_uid
+        owner = path.parent.stat().st_uid
         with open(os.open(path, flags), "rb") as file:
             status = os.fstat(file.fileno())
             is_regular = stat.S_ISREG(status.st_mode) and status.st_nlink == 1
             content = file.read(FILE_BYTES_MAX) if is_regular and status.st_uid == owner else b""
     except OSError:
-        return NOTHING
+        return b""
     with suppress(OSError):
         path.unlink()
-    return parse(content)
+    return content
 
 
 def memory(joined: Iterable[JoinedEndpoint]) -> float:

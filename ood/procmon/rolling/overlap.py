@@ -3,10 +3,19 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Collection
+from pathlib import Path
 
+import msgspec
+
+from ood.common.clock import wall_time
 from ood.procmon.core.causes import NO_PORT, explain_page
+from ood.procmon.crashes.evidence import take_file
 from ood.procmon.crashes.history import cause_of
 from ood.procmon.crashes.record import Death
+from ood.procmon.rolling.replacement import Replacement
+from ood.procmon.workers.launcher import TRIAL_VARIABLE, Launcher
+from ood.procmon.workers.worker import Worker
 
 CONFLICTS = frozenset({"address-in-use", "locked"})
 """Causes that name an exclusive resource."""
@@ -18,6 +27,51 @@ the old worker must stay: it couldn't be started again.
 """
 _VARYING = re.compile(r"\S*[/\d]\S*")
 """Words that differ between workers and releases: paths, process ids, times."""
+MARKING_SECONDS = 0.5
+"""Time after its first answer in which a worker may still write its lock file."""
+LOCKS = Path("/proc/locks")
+_WHOLE_FILE_LOCK = re.compile(r"^\d+: \w+ +\w+ +WRITE (\d+) \S+ 0 EOF$", re.MULTILINE)
+OBSTACLE_LENGTH_MAX = 200
+"""Characters of a path to show."""
+
+
+class Trial(Replacement):
+    """Owns a second worker of the running version, whose death is not the app's.
+
+    That it dies proves little: it also does if something that the app needs is gone. So
+    ``guard/trial.cjs`` records the last obstacle that it meets.
+    """
+
+    def __init__(self, launcher: Launcher, old: Worker) -> None:
+        self._file = launcher.reports(old.settings) / f"trial-{launcher.serial}"
+        self._pids = {old.pid, *(process.pid for process in old.tree.alive())}
+        epoch = wall_time().timestamp() - launcher.app.context.clock.seconds()
+        rival = {
+            "file": str(self._file),
+            "pids": sorted(self._pids),
+            "from": 1000 * (epoch + old.started),
+            "until": 1000 * (epoch + old.answered + MARKING_SECONDS),
+        }
+        env = {**old.settings.env, TRIAL_VARIABLE: msgspec.json.encode(rival).decode()}
+        super().__init__(launcher, old.instance, msgspec.structs.replace(old.settings, env=env))
+
+    def failed(self, worker: Worker, death: Death) -> None:  # noqa: ARG002
+        self.worker, self.death = None, death
+
+    def take_obstacle(self) -> str:
+        """Return what of the old worker's was in the way; empty if nothing shows that."""
+        kind, _, obstacle = take_file(self._file).decode(errors="replace").partition(" ")
+        if kind == "rival":
+            return "".join(filter(str.isprintable, obstacle[:OBSTACLE_LENGTH_MAX]))
+        return "a locked file" if kind != "network" and _locks_a_file(self._pids) else ""
+
+
+def _locks_a_file(pids: Collection[int]) -> bool:
+    """Whether a process has a whole file to itself, as native code such as LevelDB's does."""
+    try:
+        return any(int(pid) in pids for pid in _WHOLE_FILE_LOCK.findall(LOCKS.read_text()))
+    except OSError:
+        return False
 
 
 def is_conflict(app: str, death: Death) -> bool:

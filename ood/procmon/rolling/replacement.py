@@ -64,10 +64,3 @@ class Replacement(WorkerOwner):
             self.start()
         except WorkerError as error:
             self._failure = error
-
-
-class Trial(Replacement):
-    """Owns a worker that only shows whether it can start; its death is not the app's."""
-
-    def failed(self, worker: Worker, death: Death) -> None:  # noqa: ARG002
-        self.worker, self.death = None, death

@@ -19,7 +19,7 @@ from ood.model.document import App
 from ood.procmon.baseapp import needs_new_workers, with_runtime_settings
 from ood.procmon.core.restart import LOOP_SECONDS
 from ood.procmon.rolling import overlap
-from ood.procmon.rolling.replacement import Replacement, Trial
+from ood.procmon.rolling.replacement import Replacement
 from ood.procmon.rolling.trust import FIRST_PROBATION_SECONDS, was_edited
 from ood.procmon.workers.launcher import Launcher
 from ood.procmon.workers.slot import Slot
@@ -219,8 +219,10 @@ class Restart:
         try:
             await self._start_first(slot, new, probation)
             return
-        except OodError:
-            if target.overlap is not None or not await self._is_in_the_way(slot, new, probation):
+        except OodError as error:
+            if target.overlap is not None:
+                raise
+            if not await self._is_in_the_way(slot, new, probation, error):
                 raise
         app.log(
             "the new worker can't run beside the old one; stopping the old one first, while "
@@ -231,15 +233,20 @@ class Restart:
             await self._stop_first(slot, target, probation)
         except OodError:
             app.exclusive = False
+            app.log("stopping the old worker didn't help: the new one has another fault")
             raise
         app.log("this worked, so future restarts will do the same (overlap false)")
         app.context.found_exclusive(app.name)
 
-    async def _is_in_the_way(self, slot: Slot, new: Replacement, probation: float) -> bool:
+    async def _is_in_the_way(
+        self, slot: Slot, new: Replacement, probation: float, error: OodError
+    ) -> bool:
         """Whether the worker in ``slot`` is the reason why ``new`` has died.
 
         Unless the error says so, the very program that is running is started once more beside it.
-        If that dies in the same way, the fault is not in the new release or settings.
+        If that dies in the same way, the fault is not in the new release or settings. It is the old
+        worker's only if the trial ran into something of that; otherwise the old worker is the last
+        one that can run, and ``error`` is changed to say so.
         """
         app, old, death = self._app, slot.worker, new.death
         if death is None or old is None or not slot.is_online:
@@ -253,11 +260,22 @@ class Restart:
         if old.settings.confine != new.settings.confine or was_edited(old, self._clock):
             return False
         app.log("trying whether the running version can start beside itself")
-        trial = Trial(self._launcher, slot.instance, old.settings)
+        trial = overlap.Trial(self._launcher, old)
         with suppress(OodError):
             (await self._start(trial, probation if new.was_online else 0)).stop(drain=True)
+        obstacle = trial.take_obstacle()
         failed_alike = trial.death is not None and overlap.are_alike(app.name, death, trial.death)
-        return failed_alike and slot.worker is old and self._abort_reason() is None
+        if not failed_alike or slot.worker is not old or self._abort_reason() is not None:
+            return False
+        if obstacle:
+            app.log(f"it runs into the old worker: {obstacle}")
+            return True
+        error.hint = (
+            "the running version can't start now either, so its worker was kept; something that "
+            f"it needs may be down or gone, see: ood why {quote(app.name)}. Only if the app can't "
+            f"run twice, repeat the command after: ood config -a {quote(app.name)} -s overlap false"
+        )
+        return False
 
     async def _start_first(
         self, slot: Slot, new: Replacement, probation: float, *, quiet: bool = False

@@ -42,6 +42,8 @@ ENV = "/usr/bin/env"
 """Looks an administrator's command up in the app's PATH, with the app's rights."""
 BLOCKED_PRELOAD, BLOCKED_FILE = "blocked.cjs", "blocked"
 """The module that lists a confined site's blocked programs, and the list beside its sockets."""
+TRIAL_PRELOAD, TRIAL_VARIABLE = "trial.cjs", "OOD_TRIAL"
+"""The module that finds what keeps a worker from starting, and the variable that asks for it."""
 
 
 def mode(app: App, guard_unsupported: bool) -> str:
@@ -86,6 +88,8 @@ def _preloads(record: SavedWorker, cwd: str) -> Iterator[str]:
         yield LOOPBACK_PRELOAD
     if record.app.is_site and depends_on(cwd, "next"):
         yield NEXTJS_PRELOAD
+    if TRIAL_VARIABLE in record.app.env:
+        yield TRIAL_PRELOAD
 
 
 def _has_home(account: SystemUser) -> bool:
@@ -170,6 +174,10 @@ class Launcher:
         env = self._environment(record, resolved, None)
         pid, group = self._start(record, root, resolved, env, streams=streams)
         return ProcessTree(context.clock, pid, token=record.token, group=group)
+
+    def reports(self, settings: App) -> Path:
+        """Return the directory in which a worker's processes can leave files for ood."""
+        return self._join_listener(settings).join_path.parent
 
     def _record(self, instance: int, settings: App, *, held: bool = False) -> SavedWorker:
         return SavedWorker(

@@ -42,6 +42,8 @@ PROCESSES_MAX = 256
 """Maximum number of processes of one worker that can join: an app's own cluster has one for each
 processor.
 """
+USUAL_START_SECONDS = 10.0
+"""How long the start of a worker is taken to have lasted, if an earlier ood has watched it."""
 
 
 class WorkerOwner(ABC):
@@ -68,6 +70,7 @@ class Worker:
     :ivar tree: all its processes.
     :ivar token: identifies its processes.
     :ivar started: time of its start, on the monotonic clock.
+    :ivar answered: time of its first answer, on the same clock.
     :ivar settings: its actual settings; ``app.settings`` are the desired ones.
     :ivar mode: how connections reach it, see :func:`~ood.procmon.workers.launcher.mode`.
     :ivar owner: its owner; None once it is being stopped.
@@ -96,6 +99,7 @@ class Worker:
         self.settings, self.mode, self.held = record.app, record.mode, record.held
         self.instance, self.number, self.serial = record.instance, record.number, record.serial
         self.pid, self.token, self.started = record.pid, record.token, record.started
+        self.answered = self.started + USUAL_START_SECONDS
         self.state = "launching"
         self.was_online = False
         self.tree = ProcessTree(clock, self.pid, record.began, token=self.token, group=group)
@@ -149,6 +153,7 @@ class Worker:
         if fault:
             self._on("failed", fault)
         else:
+            self.answered = self.app.context.clock.seconds()
             self._on("started")
 
     def _run(self, activity: str, work: Coroutine[Any, Any, None]) -> None:
