@@ -196,7 +196,7 @@ async def ask_status(
     reactor: IReactorFDSet,
     clock: IReactorTime,
     connection: BackendConnection | None,
-    app: str,
+    host: str,
     path: str,
     *,
     seconds: float,
@@ -204,8 +204,7 @@ async def ask_status(
     """Request ``path`` from an app; return the status, 0 if it isn't HTTP, None without one."""
     if connection is None:
         return None
-    host, connecting = f"{app}.localhost", not connection.pipe
-    probe = probe_status(reactor, connection.sock, path, host, connecting=connecting)
+    probe = probe_status(reactor, connection.sock, path, host, connecting=not connection.pipe)
     try:
         return await probe.answer.addTimeout(seconds, clock)
     except (NoAnswerError, TimeoutError):

@@ -36,6 +36,7 @@ from ood.common.paths import (
     DATABASES_FILE,
     DEPLOYMENTS_FILE,
     HISTORY_FILE,
+    HOME_PAGES_FILE,
     MEMBER_FILE,
     MOVES_DIRECTORY,
     NODES_DIRECTORY,
@@ -82,6 +83,7 @@ from ood.net.systemd import SystemdNotifier
 from ood.notify.senders import Sender
 from ood.notify.service import Notifier, Surroundings
 from ood.problems.service import Problems
+from ood.problems.sources.homepages import HomePages
 from ood.problems.sources.loops import RedirectLoops
 from ood.procmon.baseapp import BaseApp
 from ood.procmon.commands import Commands
@@ -177,6 +179,7 @@ class Parts:
             self._is_at_rest,
             closed=self._closed,
         )
+        self.home_pages = HomePages(base.home.path / HOME_PAGES_FILE)
         self.actions = ActionLog(base.home.path / ACTIONS_FILE, deferToThread)
         self.events.subscribe(self.actions.follow)
         self._make_notifier()
@@ -406,6 +409,7 @@ class Parts:
                     self.events,
                     self.logs,
                     partial(ask_page, self.reactor, self.clock),
+                    self.home_pages.note,
                 ),
                 builds=self.builds,
                 databases=self.databases,

@@ -36,6 +36,7 @@ class Watching:
         asker = Asker(reactor, clock, parts.traffic, self._program)
         fatalities = Fatalities(self._program, partial(masked, store, parts.databases))
         parts.events.subscribe(fatalities.follow)
+        store.subscribe(parts.home_pages.converge)
         servers = DatabaseServers(
             reactor,
             clock,
@@ -59,7 +60,13 @@ class Watching:
         self._processors = Processors(clock, programs, problems, self._is_working)
         self.sources: dict[str, Source] = {
             "the sites' responses": Errors(
-                clock, store, parts.traffic, asker, problems, fatalities=fatalities
+                clock,
+                store,
+                parts.traffic,
+                asker,
+                problems,
+                fatalities=fatalities,
+                home_pages=parts.home_pages,
             ),
             "the sites' health": Health(clock, store, asker, problems),
             "the workers' event loops": partial(spinning, programs),

@@ -64,15 +64,22 @@ def _missing_frontend(name: str, placed: App) -> list[str]:
 class FirstStart:
     """:param events: reports deaths.
     :param logs: the apps' logs.
+    :param note_status: called with an app's name and the status of its home page.
     """
 
     def __init__(
-        self, clock: IReactorTime, events: EventBus, logs: ILogs, ask_page: AskPage
+        self,
+        clock: IReactorTime,
+        events: EventBus,
+        logs: ILogs,
+        ask_page: AskPage,
+        note_status: Callable[[str, int], None] = lambda *_: None,
     ) -> None:
         self._clock = clock
         self._events = events
         self._logs = logs
         self._ask_page = ask_page
+        self._note_status = note_status
 
     async def watch(self, name: str, app: IApp, placed: App) -> Page:
         """Return the app's home page once the app has stayed up for a while and is ready.
@@ -100,7 +107,9 @@ class FirstStart:
         timer = self._clock.callLater(seconds, completed, "time")
         unsubscribe = self._events.subscribe(on_event)
         pages = [Page(0)]
-        page = Deferred.fromCoroutine(self._home_page(name, app)).addCallback(pages.append)
+        page = Deferred.fromCoroutine(self._home_page(placed.main_host(name), app)).addCallback(
+            pages.append
+        )
         _ = page.addCallback(lambda _: completed("page"))
         try:
             survived = await decided
@@ -111,6 +120,7 @@ class FirstStart:
                 timer.cancel()
         if not survived:
             self._raise_death(name, app)
+        self._note_status(name, pages[-1].status)
         if pages[-1].status >= SERVER_ERROR:
             await self._raise_page(name, placed, pages[-1].status)
         return pages[-1]
@@ -123,14 +133,14 @@ class FirstStart:
             return found
         if page.status == NOT_FOUND:
             found += _missing_frontend(name, placed)
-        return found + await self._missing_scripts(name, app, page)
+        return found + await self._missing_scripts(placed.main_host(name), app, page)
 
-    async def _missing_scripts(self, name: str, app: IApp, page: Page) -> list[str]:
+    async def _missing_scripts(self, host: str, app: IApp, page: Page) -> list[str]:
         """Return a warning if a page loads scripts that the app lacks, and so may stay blank."""
         missing = [
             path
             for path in page.scripts()
-            if (await self._ask_page(app, name, path)).status == NOT_FOUND
+            if (await self._ask_page(app, host, path)).status == NOT_FOUND
         ]
         if not missing:
             return []
@@ -139,12 +149,12 @@ class FirstStart:
             "page is blank, a front end wasn't built: see the app's README, and ood help projects"
         ]
 
-    async def _home_page(self, name: str, app: IApp) -> Page:
+    async def _home_page(self, host: str, app: IApp) -> Page:
         latest = self._clock.seconds() + READY_SECONDS_MAX
-        page = await self._ask_page(app, name, "/")
+        page = await self._ask_page(app, host, "/")
         while page.status == NOT_READY and self._clock.seconds() < latest:
             await deferLater(self._clock, RETRY_SECONDS)
-            page = await self._ask_page(app, name, "/")
+            page = await self._ask_page(app, host, "/")
         return page
 
     def _raise_death(self, name: str, app: IApp) -> None:

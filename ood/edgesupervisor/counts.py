@@ -40,7 +40,7 @@ class EdgeCounts:
             for instance, counts in app.workers.items():
                 self._add(entry.worker(instance), counts)
             for path, status, times in app.failing:
-                entry.failing.count(path.encode(), status, times)
+                entry.note(path.encode(), status, times)
 
     def _add(self, tally: RequestCounts, counts: m.Counts) -> None:
         tally.add(

@@ -180,6 +180,11 @@ class App(AppSettings, frozen=True, dict=True):
             known = self._hosts[name] = self._host_names(name) if self.is_site else ()
         return known
 
+    def main_host(self, name: str) -> str:
+        """Return the host for ood's own requests: a site may refuse all but its public ones."""
+        own = (host for host in self.hosts(name) if host not in self.redirected_hosts)
+        return next((host for host in own if not host.startswith("*")), f"{name}.localhost")
+
     def _host_names(self, name: str) -> tuple[str, ...]:
         own_address = (name,) if "." in name else ()
         redirected = self.redirected_hosts

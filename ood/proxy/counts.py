@@ -103,7 +103,7 @@ class Reporter:
             if entry.tallies or entry.in_flight != self._in_flight.get(name, 0):
                 by_via = {via: _counts(counts) for via, counts in entry.tallies.items()}
                 workers = {number: _counts(counts) for number, counts in entry.workers.items()}
-                failing = entry.failing.take() if entry.failing.counts else ()
+                failing = entry.notable.take() if entry.notable.counts else ()
                 found.append(m.AppCounts(name, entry.in_flight, by_via, workers, failing))
                 entry.tallies, entry.workers = {}, {}
             self._in_flight[name] = entry.in_flight

@@ -20,11 +20,17 @@ _SCANNED = re.compile(
     re.IGNORECASE,
 )
 """Paths that only scanners request: hidden files, other platforms' programs, injections."""
+_UNASKED = re.compile(r"/(?:favicon|apple-touch-icon|robots\.txt|sitemap|ads\.txt)")
+"""Files that browsers and crawlers request although no page names them."""
 _PUNCTUATION = "!\"$%&'()*+,/:<=>@[\\]^`{|}"
 
 
 def is_scanned(path: str) -> bool:
     return _SCANNED.search(path) is not None
+
+
+def is_unasked(path: str) -> bool:
+    return _UNASKED.match(path) is not None
 
 
 def path_of(target: bytes) -> str:
@@ -35,7 +41,7 @@ def path_of(target: bytes) -> str:
 
 
 class FailingPaths:
-    """Responses with a status of 500 or more. A path's count is never too high.
+    """Counts of responses by path and status. A path's count is never too high.
 
     :ivar counts: since the last :meth:`take`.
     :ivar scanned: the number of all that went to scanners.

@@ -31,6 +31,8 @@ CACHE = "cache"
 """Value of ``via`` for responses from the cache."""
 CLIENT_LEFT = 499
 """Status of a request whose client left before an answer began, as in nginx."""
+SLOW_SECONDS: Final = 2.0
+"""A client that leaves after this long has given up waiting. Must match ``guard/requests.cjs``."""
 WINDOW_SECONDS: Final = 10.0
 """Window of recent requests: long enough for a 99th percentile, short enough to show problems
 soon.
@@ -184,7 +186,8 @@ class AppTraffic:
     :ivar in_flight: unanswered proxied requests.
     :ivar tallies: responses by ``via``.
     :ivar workers: proxied responses by worker, where no guard counts.
-    :ivar failing: paths of failed requests that haven't been passed on or stored yet.
+    :ivar failing: paths of failed requests that haven't been stored yet.
+    :ivar notable: paths of failed or slow requests that haven't been passed on or judged yet.
     """
 
     def __init__(self, app: str) -> None:
@@ -194,6 +197,7 @@ class AppTraffic:
         self.tallies: dict[str, RequestCounts] = {}
         self.workers: dict[int, RequestCounts] = {}
         self.failing = FailingPaths()
+        self.notable = FailingPaths()
         self.log: AccessSink | None = None
 
     def configure(self, form: str, log: AccessSink | None) -> None:
@@ -205,6 +209,12 @@ class AppTraffic:
         if tally is None:
             tally = self.tallies[via] = RequestCounts()
         return tally
+
+    def note(self, target: bytes, status: int, times: int) -> None:
+        """Count failed or slow requests that an edge or a worker has reported."""
+        self.notable.count(target, status, times)
+        if status >= 500:
+            self.failing.count(target, status, times)
 
     def worker(self, instance: int) -> RequestCounts:
         """Return the counts of a worker without a guard."""
@@ -329,8 +339,8 @@ class OpenRequest:
             entry.in_flight -= 1
             if via != MACHINE:
                 entry.tally(via).count(now, status, seconds, self.size)
-                if status >= 500:
-                    entry.failing.count(self._head.target, status)
+                if status >= 500 or seconds >= SLOW_SECONDS:
+                    entry.notable.count(self._head.target, status)
             if via == TCP and self.worker is not None:
                 entry.worker(self.worker).count(now, status, seconds, self.size)
         if entry.form != OFF and self._logged:

@@ -9,6 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.model.document import App
 from ood.problems.sources.core.failures import Failures, Responses
+from ood.problems.sources.core.pages import Findings, Pages
 from ood.problems.sources.errors import LOOK_SECONDS, responses
 from ood.traffic.traffic import HANDED, PAGE, AppTraffic
 
@@ -19,6 +20,7 @@ HOUR = 360
 class FailureTests(SynchronousTestCase):
     def setUp(self) -> None:
         self.now = 0.0
+        self.has_worked = True
         self.failures = Failures(self.now)
 
     def verdicts(self, periods: Iterable[Responses], *, home_works: bool = True) -> list[bool]:
@@ -28,7 +30,7 @@ class FailureTests(SynchronousTestCase):
             self.now += LOOK_SECONDS
             self.failures.add(self.now, period)
             if self.failures.wants_home:
-                self.failures.add_home(self.now, works=home_works)
+                self.failures.add_home(self.now, works=home_works, has_worked=self.has_worked)
             found.append(self.failures.failing)
         return found
 
@@ -45,6 +47,21 @@ class FailureTests(SynchronousTestCase):
 
     def test_scanner_that_causes_errors_is_no_problem(self) -> None:
         self.assertNotIn(True, self.verdicts([Responses(served=1, refused=90, failed=9)] * HOUR))
+
+    def test_page_that_keeps_failing_is_a_problem_among_any_number_of_refusals(self) -> None:
+        refusals, again = Responses(refused=50), Responses(refused=50, failed=1, repeated=1)
+        self.assertTrue(self.verdicts([*[refusals] * 5, again] * 3)[-1])
+
+    def test_home_page_that_has_never_worked_raises_no_alarm(self) -> None:
+        self.has_worked = False
+        self.failures.doubt()
+        self.assertNotIn(True, self.verdicts([NONE, ERROR, *[NONE] * 40], home_works=False))
+        self.assertTrue(self.failures.is_over)
+
+    def test_home_page_that_has_never_worked_does_not_prolong_a_problem(self) -> None:
+        self.has_worked = False
+        self.assertTrue(self.verdicts([ERROR] * 5, home_works=False)[-1])
+        self.assertFalse(self.verdicts([SUCCESS] * 10, home_works=False)[-1])
 
     def test_two_visitors_a_minute_who_all_get_errors_are_a_problem(self) -> None:
         self.assertTrue(self.verdicts([ERROR, NONE, NONE, ERROR, NONE, NONE, ERROR])[-1])
@@ -89,6 +106,20 @@ class FailureTests(SynchronousTestCase):
         self.assertFalse(self.verdicts([NONE] * 2)[-1])
 
 
+class PageTests(SynchronousTestCase):
+    def test_only_pages_that_have_failed_in_an_earlier_period_are_repeated(self) -> None:
+        pages = Pages()
+        self.assertEqual(pages.add(0, errors=[("/order/17", 5), ("/a1", 1)]).repeated, 0)
+        self.assertEqual(pages.add(10, errors=[("/order/18", 2), ("/a2", 1)]).repeated, 2)
+        self.assertEqual(pages.add(1000, errors=[("/order/18", 2)]).repeated, 0)
+        self.assertTrue(pages.is_empty(2000))
+
+    def test_long_poll_that_is_sometimes_answered_does_not_hang(self) -> None:
+        pages, given_up = Pages(), [("/poll", 3), ("/cart", 1)]
+        self.assertEqual(pages.add(0, given_up=given_up, slow=[("/poll", 1)]), Findings())
+        self.assertEqual(pages.add(10, given_up=given_up), Findings(hung=1, page="/cart"))
+
+
 class ResponseTests(SynchronousTestCase):
     def test_own_errors_count_but_neither_own_redirects_nor_errors_for_scanners(self) -> None:
         traffic = AppTraffic("shop")
@@ -101,5 +132,5 @@ class ResponseTests(SynchronousTestCase):
         ):
             traffic.tally(via).count(0, status, 0, 0)
             if status >= 500:
-                traffic.failing.count(path, status)
+                traffic.note(path, status, 1)
         self.assertEqual(responses(traffic, App()), Responses(served=1, refused=2, failed=1))

@@ -194,7 +194,9 @@ class SitesAssets:
             trees = await deferToThread(served_files, site.served, top)
             return Survey(tuple(found.files for found in trees))
         trees = await deferToThread(program_files, app.cwd)
-        return await Surveyor(self._reactor, self._clock, endpoint, _host(site)).survey(trees)
+        return await Surveyor(
+            self._reactor, self._clock, endpoint, site.app.main_host(site.name)
+        ).survey(trees)
 
     def _store(self, site: _Site, release: str, survey: Survey) -> None:
         earlier = {
@@ -285,8 +287,3 @@ def _launch(app: App) -> str:
 
 def _digest(value: object) -> str:
     return hashlib.sha256(msgspec.json.encode(value, order="deterministic")).hexdigest()
-
-
-def _host(site: _Site) -> str:
-    hosts = (host for host in site.app.hosts(site.name) if host not in site.app.redirected_hosts)
-    return next(host for host in hosts if not host.startswith("*"))

@@ -67,17 +67,19 @@ class Asker:
 
     async def ask_worker(self, name: str, worker: Worker, path: str) -> int | None:
         """Return the status of a worker's response; None if there is none."""
-        return await self._ask(name, worker.endpoints.connect(), path)
+        return await self._ask(
+            worker.app.settings.main_host(name), worker.endpoints.connect(), path
+        )
 
     async def ask_port(self, name: str, app: App, path: str) -> int | None:
         """The same for a site without workers. This request counts as a visitor's."""
         sock = connect_local(app.port)
         connection = None if sock is None else BackendConnection(sock, Backend(name, 0), pipe=False)
-        return await self._ask(name, connection, path)
+        return await self._ask(app.main_host(name), connection, path)
 
-    async def _ask(self, name: str, connection: BackendConnection | None, path: str) -> int | None:
+    async def _ask(self, host: str, connection: BackendConnection | None, path: str) -> int | None:
         return await ask_status(
-            self._reactor, self._clock, connection, name, path, seconds=TIMEOUT_SECONDS
+            self._reactor, self._clock, connection, host, path, seconds=TIMEOUT_SECONDS
         )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from functools import partial
@@ -17,10 +18,14 @@ from ood.problems.probe import Probe
 from ood.problems.service import Problems
 from ood.problems.sources.asking import Asker
 from ood.problems.sources.core.failures import SHARE_MIN, Failures, Responses
+from ood.problems.sources.core.pages import Findings, Pages
 from ood.problems.sources.core.words import listed
 from ood.problems.sources.fatalities import Fatal, Fatalities
+from ood.problems.sources.homepages import HomePages
 from ood.problems.sources.looking import Errands, held
-from ood.traffic.traffic import HANDED, PIPE, TCP, AppTraffic, Traffic
+from ood.procmon.core.crashreport import masked
+from ood.traffic.failures import is_scanned, is_unasked
+from ood.traffic.traffic import CLIENT_LEFT, HANDED, PIPE, TCP, AppTraffic, Traffic
 
 KIND = "errors"
 LOOK_SECONDS = 10.0
@@ -28,8 +33,8 @@ CAUSES = frozenset(
     {"app", "crash", "data", "database", "deployment", "disk", "memory", "spin", "upstream"}
 )
 """Kinds of problems that make a site fail; the errors end with one, if the home page works."""
-WAITED_SECONDS = 2.0
-"""Unserved requests that take this long were given up by visitors: a site refuses one at once."""
+ACQUAINT_SECONDS = 120.0
+"""Time after its first visitor at which a site's home page is requested, if it has never worked."""
 HOME_FAILS = " Its home page fails."
 """Part of a cause. After a restart of ood, only then does a working home page show a repair."""
 OF_WORKERS = (HANDED, PIPE, TCP)
@@ -61,6 +66,7 @@ class _Suspect:
     :ivar relieved: whether one of these has just ended.
     :ivar is_listed: whether the errors are a problem of their own, even if a later crash hides it.
     :ivar death: a sentence about the latest request that ended its worker; empty if none did.
+    :ivar hanging: the latest page for which visitors gave up waiting; empty if there is none.
     """
 
     failures: Failures
@@ -68,6 +74,7 @@ class _Suspect:
     relieved: bool = False
     is_listed: bool = False
     death: str = ""
+    hanging: str = ""
 
 
 class Errors(Probe):
@@ -80,14 +87,16 @@ class Errors(Probe):
         problems: Problems,
         *,
         fatalities: Fatalities,
+        home_pages: HomePages,
     ) -> None:
         super().__init__(clock, LOOK_SECONDS, self._survey)
         self._store, self._traffic, self._asker, self._problems = store, traffic, asker, problems
-        self._fatalities = fatalities
+        self._fatalities, self._home_pages = fatalities, home_pages
         self._now = problems.clock.seconds
         self._errands: Errands[str, bool | None] = Errands(clock, self._background)
         self._counted: dict[str, Responses] = {}
-        self._waited: dict[str, float] = {}
+        self._pages: dict[str, Pages] = {}
+        self._acquaint_at: dict[str, float] = {}
         self._held = held(problems.lasting(), KIND, Relation.SYMPTOM)
         self._suspects = {
             name: _Suspect(Failures(self._now(), failing=True, home_fails=HOME_FAILS in old.cause))
@@ -97,22 +106,27 @@ class Errors(Probe):
     async def _survey(self) -> list[Trouble]:
         now = self._now()
         self._count(now)
-        asked = {
-            name: partial(self._home_works, name, suspect)
+        names = [name for name, at in self._acquaint_at.items() if at <= now]
+        names += (
+            name
             for name, suspect in self._suspects.items()
             if suspect.relieved or suspect.failures.wants_home
-        }
+        )
+        asked = {name: partial(self._home_works, name) for name in names}
         for name, works in (await self._errands.run(asked)).items():
-            suspect = self._suspects.get(name)
-            if suspect is not None and suspect.relieved and works is not False:
+            suspect, has_worked = self._suspects.get(name), self._home_pages.has_worked(name)
+            if works is not None and name in self._acquaint_at and self._acquaint_at[name] <= now:
+                self._acquaint_at[name] = math.inf
+            if suspect is not None and suspect.relieved and not (works is False and has_worked):
                 suspect.failures.forget()
             elif suspect is not None and works is not None:
-                suspect.failures.add_home(now, works=works)
+                suspect.failures.add_home(now, works=works, has_worked=has_worked)
         return list(self._troubles())
 
     def _count(self, now: float) -> None:
         document, before, suspects = self._store.document, self._counted, self._suspects
-        waited, self._waited, self._counted, self._suspects = self._waited, {}, {}, {}
+        acquaint_at, self._acquaint_at = self._acquaint_at, {}
+        self._counted, self._suspects = {}, {}
         fatal = self._fatalities.take()
         for traffic in self._traffic.every():
             name = traffic.app
@@ -121,22 +135,52 @@ class Errors(Probe):
                 continue
             self._counted[name] = total = responses(traffic, app)
             new, suspect = total.since(before.get(name, Responses())), suspects.get(name)
+            has_worked = self._home_pages.has_worked(name)
+            found, is_given_up = self._follow_pages(now, traffic)
+            if self._is_closed(name):
+                continue
+            if total.served and not has_worked:
+                self._acquaint_at[name] = acquaint_at.get(name, now + ACQUAINT_SECONDS)
             deaths, death = fatal.get(name, Fatal())
-            new = new._replace(failed=max(new.failed, deaths))  # ood may have sent a 502 for them
-            self._waited[name] = sum(tally.seconds for tally in traffic.tallies.values())
-            seconds = self._waited[name] - waited.get(name, 0.0)
-            hangs = not new.served and 0 < new.refused <= seconds / WAITED_SECONDS
-            if (suspect is None and not (hangs or new.fail(SHARE_MIN))) or self._is_closed(name):
+            hung = found.hung if has_worked else 0
+            failed = max(new.failed, deaths) + hung  # ood may have sent a 502 for the deaths
+            repeated = min(max(found.repeated, deaths) + hung, failed)
+            new = Responses(new.served, max(new.refused - hung, 0), failed, repeated)
+            is_doubted = is_given_up and has_worked and not new.served
+            if suspect is None and not (is_doubted or new.fail(SHARE_MIN)):
                 continue
             suspect = suspect or _Suspect(Failures(now))
             suspect.failures.add(now, new)
             suspect.death = death or suspect.death
-            if hangs:
+            suspect.hanging = masked(found.page) if hung else suspect.hanging
+            if is_doubted:
                 suspect.failures.doubt()
             self._relate(name, app, suspect)
             if not suspect.failures.is_over:
                 self._suspects[name] = suspect
         self._held = {name: old for name, old in self._held.items() if name in self._suspects}
+        self._pages = {
+            name: pages
+            for name, pages in self._pages.items()
+            if name in document.apps and not pages.is_empty(now)
+        }
+
+    def _follow_pages(self, now: float, traffic: AppTraffic) -> tuple[Findings, bool]:
+        """Judge the paths since the last look; also return whether any visitor has given up."""
+        errors, given_up, slow = [], [], []
+        for path, status, count in traffic.notable.take():
+            if is_scanned(path):
+                continue
+            if status >= 500:
+                errors.append((path, count))
+            elif status != CLIENT_LEFT:
+                slow.append((path, count))
+            elif not is_unasked(path):
+                given_up.append((path, count))
+        if not (errors or given_up or slow):
+            return Findings(), False
+        pages = self._pages.setdefault(traffic.app, Pages())
+        return pages.add(now, errors=errors, given_up=given_up, slow=slow), bool(given_up)
 
     def _relate(self, name: str, app: App, suspect: _Suspect) -> None:
         """Follow the other problems. Errors that are listed beside them have another cause."""
@@ -154,25 +198,28 @@ class Errors(Probe):
         apps = (document.apps[app] for app in (name, *document.parts(name)))
         return not document.apps[name].running or any(app.maintenance for app in apps)
 
-    async def _home_works(self, name: str, suspect: _Suspect) -> bool | None:
+    async def _home_works(self, name: str) -> bool | None:
         """Request a site's home page; None if it can't be asked now."""
         app = self._store.document.apps.get(name)
         if app is None or not app.is_site:
             return None
         if app.is_program:
-            workers = self._asker.workers(name, failing=suspect.failures.failing)
+            suspect = self._suspects.get(name)
+            failing = suspect is not None and suspect.failures.failing
+            workers = self._asker.workers(name, failing=failing)
             if not workers:
                 return None
             status = await self._asker.ask_worker(name, workers[0], "/")
         else:
             status = await self._asker.ask_port(name, app, "/")
             self._discount(name, status)
+        self._home_pages.note(name, status)
         return status is not None and status < 500
 
     def _discount(self, name: str, status: int | None) -> None:
         """Keep ood's own request from counting as a visitor's."""
         if status and name in self._counted:
-            own = (status < 400, 400 <= status < 500, status >= 500)
+            own = (status < 400, 400 <= status < 500, status >= 500, False)
             self._counted[name] = Responses(*map(sum, zip(self._counted[name], own, strict=True)))
 
     def _troubles(self) -> Iterator[Trouble]:
@@ -182,7 +229,7 @@ class Errors(Probe):
                 continue
             if ("crash", name) in suspect.others and not suspect.is_listed:
                 continue  # a crash is the same problem, and should end in its own words
-            served, _, failed = suspect.failures.counted
+            served, _, failed, _ = suspect.failures.counted
             home_fails, behind = suspect.failures.home_fails, _behind(name, app)
             old = self._held.get(name)
             if not failed and old is not None and (HOME_FAILS in old.cause) == home_fails:
@@ -193,6 +240,8 @@ class Errors(Probe):
             cause = cause if failed else f"{name} runs, but doesn't serve its visitors."
             if suspect.death:
                 cause = f"{name} fails on {which}. {suspect.death}"
+            elif failed and suspect.hanging:
+                cause = f"{name} fails on {which}. Visitors give up waiting for {suspect.hanging}."
             cause += HOME_FAILS if home_fails else ""
             cause += f" The reason may also be in the log of {listed(behind)}." if behind else ""
             yield Trouble(

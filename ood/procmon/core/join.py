@@ -37,7 +37,7 @@ SlowRequest = tuple[
 ]
 """Method, path and age in milliseconds."""
 FailedRequests = tuple[
-    Annotated[str, Meta(max_length=512)], Annotated[int, Meta(ge=500, le=999)], Count
+    Annotated[str, Meta(max_length=512)], Annotated[int, Meta(ge=100, le=999)], Count
 ]
 """Path, status and number."""
 
@@ -116,7 +116,7 @@ class Stats(msgspec.Struct, frozen=True, rename="camel"):
     """Statistics since the process started.
 
     :ivar busy: share of the last second in which its event loop was busy; missing in older guards.
-    :ivar failed: failed requests on clients' connections, since the last message.
+    :ivar failed: failed or slow requests on clients' connections, since the last message.
     """
 
     requests: Count = 0

@@ -46,7 +46,7 @@ class ProcessRequestStats:
         handed.in_flight += stats.handed.in_flight - last.handed.in_flight
         for path, status, times in stats.failed:
             target = path.encode("latin-1", "replace")
-            self._traffic.failing.count(target, status, min(times, COUNTS_MAX))
+            self._traffic.note(target, status, min(times, COUNTS_MAX))
 
     def end(self) -> None:
         """Remove the requests that were in flight when the process ended."""

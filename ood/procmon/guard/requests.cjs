@@ -36,6 +36,10 @@ const SILENT_MILLISECONDS = 15000;
 
 /** nginx's status for a client that disconnected early; ood's proxy uses it too. */
 const CLIENT_CLOSED = 499;
+/** For a request that the app dropped without a response, which is what ood's proxy would send. */
+const DROPPED = 502;
+/** A client that leaves after this long has given up waiting; must match ood/traffic/traffic.py. */
+const SLOW_MILLISECONDS = 2000;
 
 const MISDIRECTED = 'HTTP/1.1 421 Misdirected Request\r\nConnection: close\r\nContent-Length: 0\r\n\r\n';
 
@@ -293,10 +297,11 @@ class Requests {
     });
   }
 
-  /** Count a response whose client disconnected early. */
+  /** Count a response whose connection closed early. */
   aborted(response, socket) {
     if (response[kBegan] === undefined) return;
-    this.measure(response, socket, response.headersSent ? response.statusCode : CLIENT_CLOSED);
+    const unsent = response.req && response.req.complete && !hasClientLeft(socket) ? DROPPED : CLIENT_CLOSED;
+    this.measure(response, socket, response.headersSent ? response.statusCode : unsent);
   }
 
   done(response, socket) {
@@ -322,7 +327,8 @@ class Requests {
     if (began === undefined) return; // misrouted
     const ms = performance.now() - began;
     socket[kMeter].count(status, ms, bytes);
-    if (status >= 500 && socket[kMeter] === this.handed) this.failures.count(response[kTarget], status);
+    const isNotable = status >= 500 || (ms >= SLOW_MILLISECONDS && status >= 100);
+    if (isNotable && socket[kMeter] === this.handed) this.failures.count(response[kTarget], status);
     this.sessions.record(response);
     const entry = response[kLogEntry];
     if (this.access === null || entry === undefined) return;
@@ -353,6 +359,13 @@ class Requests {
       if (key === 'x-ood-peer' && this.trusts(socket)) setPeer(socket, value);
     }
   }
+}
+
+/** Whether the client has closed or reset a closed connection, or sent what isn't HTTP. */
+function hasClientLeft(socket) {
+  const { ended, errored } = socket._readableState || {};
+  if (ended !== false) return true;
+  return Boolean(errored) && (errored.syscall === 'read' || errored.syscall === 'write' || /^HPE_/.test(errored.code));
 }
 
 function bodyBytes(response, bytes) {

@@ -42,7 +42,7 @@ class Meter {
   }
 }
 
-/** Counts the paths of failed requests between two reports. */
+/** Counts the paths of failed or slow requests between two reports; the slow ones get half of the room. */
 class Failures {
   constructor() {
     this.counts = new Map();
@@ -55,7 +55,7 @@ class Failures {
     const key = `${code} ${path}`;
     const entry = this.counts.get(key);
     if (entry !== undefined) entry[2]++;
-    else if (this.counts.size < MAX_FAILED) this.counts.set(key, [path, code, 1]);
+    else if (this.counts.size < (code >= 500 ? MAX_FAILED : MAX_FAILED / 2)) this.counts.set(key, [path, code, 1]);
   }
 
   /** Return `[path, status, count]` of each, or undefined if there are none; start again. */

@@ -114,11 +114,12 @@ class Startup:
 
     async def _check_health(self, path: str, seconds: float) -> str:
         """Request ``path`` until the response is healthy; on timeout, return the problem."""
-        clock, reactor, name = self._clock, self._app.context.reactor, self._app.name
+        clock, reactor = self._clock, self._app.context.reactor
+        host = self._settings.main_host(self._app.name)
         deadline, problem = clock.seconds() + seconds, describe_status(None)
         while (left := deadline - clock.seconds()) > 0:
             upstream = self._endpoints.connect()
-            status = await ask_status(reactor, clock, upstream, name, path, seconds=left)
+            status = await ask_status(reactor, clock, upstream, host, path, seconds=left)
             if status is not None and status in HEALTHY:
                 return ""
             if upstream and status is None and deadline - clock.seconds() < HEALTH_RETRY_SECONDS:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-import socket
+from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPException
 
 from tests.integration.alerts.watched import OVER, SITE, WatchedTests
@@ -12,6 +12,16 @@ from tests.support.ood import wait_until
 from tests.support.ports import free_port
 
 CLOUDFLARE = {"X_Forwarded_Proto": "https", "X_Forwarded_For": "192.0.2.7", "CF_Ray": "1-AAA"}
+POST_ONLY = """
+require('http').createServer((request, response) => {
+  if (request.method === 'POST') response.end();
+}).listen(process.env.PORT);
+"""
+TENANT = """
+require('http').createServer((request, response) => {
+  response.writeHead(request.headers.host === 'www.tenant.test' ? 200 : 500).end();
+}).listen(process.env.PORT);
+"""
 
 
 class SiteTests(WatchedTests):
@@ -61,15 +71,51 @@ class SiteTests(WatchedTests):
     def test_site_that_never_responds_is_told_once_a_visitor_has_given_up(self) -> None:
         self.service.add_script("shop", SITE)
         (hanging := self.service.directory / "shop/hanging").touch()
-
-        def give_up() -> None:
-            with socket.create_connection(("127.0.0.1", self.service.http_port), 3) as visitor:
-                visitor.sendall(b"GET / HTTP/1.1\r\nHost: shop.localhost\r\n\r\n")
-                self.assertRaises(TimeoutError, visitor.recv, 1)
-
-        self.told("shop runs, but doesn't serve its visitors", meanwhile=give_up)
+        self.give_up("shop")
+        self.told("shop runs, but doesn't serve its visitors")
         hanging.unlink()
         self.told(OVER, "doesn't serve")
+
+    def test_page_that_hangs_is_told_but_not_a_site_that_never_answers_get(self) -> None:
+        self.service.add_script("hook", POST_ONLY)
+        self.service.add_script("shop", SITE)
+        (hanging := self.service.directory / "shop/hanging-cart").touch()
+
+        def give_up() -> None:
+            with ThreadPoolExecutor() as visitors:
+                list(visitors.map(self.give_up, ("hook", "shop"), ("/", "/cart")))
+
+        self.told("Visitors give up waiting for /cart", meanwhile=give_up)
+        self.assertEqual([found["subject"] for found in self.problems()], ["shop"])
+        hanging.unlink()
+        self.told(OVER, "shop fails", meanwhile=lambda: self.visit("shop", "/cart"))
+
+    def test_site_that_checks_its_host_is_asked_by_its_domain(self) -> None:
+        self.service.add_script("tenant", TENANT, "--domain", "www.tenant.test")
+        self.service.ood("config", "-a", "tenant", "-s", "healthPath", "/")
+        self.service.ood("restart", "tenant")
+        self.assertEqual(self.visit("tenant"), 500)
+        self.service.add_script("blog", SITE)  # its problem shows that enough time has passed
+        self.break_path("blog")
+        self.told("blog answers", meanwhile=lambda: self.visit("blog"))
+        self.assertEqual([found["subject"] for found in self.problems()], ["blog"])
+
+    def test_sites_that_drop_every_connection_are_told(self) -> None:
+        for site in ("handed", "proxied"):
+            self.service.add_script(site, SITE)
+            (self.service.directory / site / "dropping").touch()
+        self.service.ood("config", "-a", "proxied", "-s", "headers.X-Stage", "test")
+        for site in ("handed", "proxied"):
+            with contextlib.suppress(OSError, HTTPException):
+                self.visit(site)
+        for site in ("handed", "proxied"):
+            self.told(f"{site} answers every request with an error")
+
+    def test_errors_are_told_although_most_requests_are_refused(self) -> None:
+        self.service.add_script("shop", SITE)
+        self.break_path("shop", "login")
+        paths = ("/me", "/me", "/me", "/login")
+        self.told("shop answers", meanwhile=lambda: [self.visit("shop", path) for path in paths])
 
     def test_site_whose_worker_dies_on_every_request_is_told_until_it_is_fixed(self) -> None:
         key = "AIza0123456789abcdef"

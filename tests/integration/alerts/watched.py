@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import socket
 import subprocess
 from collections.abc import Callable
 from contextlib import suppress
@@ -24,7 +25,9 @@ let count = 0;
 require('http').createServer((request, response) => {
   const path = request.url;
   if (path === '/block') return response.end('', () => { for (;;); });
-  if (fs.existsSync('hanging')) return;
+  if (fs.existsSync('hanging') || fs.existsSync(`hanging-${path.slice(1)}`)) return;
+  if (fs.existsSync('dropping')) return request.socket.destroy();
+  if (path === '/me') return response.writeHead(401).end();
   if (fs.existsSync('fatal')) throw new Error(`refused ${process.env.MAPS}`);
   if (path === '/spin') (function again() { setImmediate(again); })();
   const broken = fs.existsSync(`broken-${path.slice(1)}`);
@@ -65,6 +68,11 @@ class WatchedTests(SynchronousTestCase):
 
     def visit(self, site: str, path: str = "/") -> int:
         return get(self.service.http_port, f"{site}.localhost", path).status
+
+    def give_up(self, site: str, path: str = "/") -> None:
+        with socket.create_connection(("127.0.0.1", self.service.http_port), 3) as visitor:
+            visitor.sendall(f"GET {path} HTTP/1.1\r\nHost: {site}.localhost\r\n\r\n".encode())
+            self.assertRaises(TimeoutError, visitor.recv, 1)
 
     def problems(self) -> list[dict[str, Any]]:
         return [

@@ -1,4 +1,12 @@
-"""Decides from counts of responses when a site fails, and when it works again."""
+"""Decides when a site fails, and when it works again.
+
+A request is served, fails, or shows nothing. A site fails when a share of its requests has failed
+for a while. A failure that may be normal for the site needs evidence to count:
+
+- an error among a majority of refusals, as a scanner causes: the same page has failed before;
+- a request that was given up: the same, and the site is known to answer ood;
+- ood's own request for the home page: it has worked before.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +27,7 @@ PERIODS_MIN = 3
 PERIODS_AMONG_SUCCESSES_MIN = 5
 """The same if it has successes, too: more than a burst of errors and a single one."""
 PERIODS_SHARE_MIN = 0.25
-"""Their share of all periods with requests."""
+"""Their share of all periods with successes or errors."""
 CALM_SECONDS = 20.0
 """Time without errors before a site counts as working."""
 CHANCE_MAX = 0.001
@@ -33,23 +41,20 @@ SERVED_DESPITE_HOME = 500
 class Responses(NamedTuple):
     """:ivar served: with a status below 400, by the site itself.
     :ivar refused: with a status of 400 to 499, or to a scanner; these show nothing about it.
-    :ivar failed: with a status of 500 or more.
+    :ivar failed: with a status of 500 or more, or without a response.
+    :ivar repeated: those of ``failed`` whose page has failed before.
     """
 
     served: int = 0
     refused: int = 0
     failed: int = 0
+    repeated: int = 0
 
     def since(self, before: Responses) -> Responses:
         return Responses(*(max(now - then, 0) for now, then in zip(self, before, strict=True)))
 
     def fail(self, share: float) -> bool:
         return self.failed > 0 and self.failed >= share * (self.served + self.failed)
-
-    @property
-    def are_of_scanner(self) -> bool:
-        """Whether most requests are for what isn't there; some of these make any site fail."""
-        return self.refused > max(self.served, self.failed)
 
 
 class Failures:
@@ -69,6 +74,7 @@ class Failures:
         self._is_home_known = False
         self._is_doubted = False
         self._home_fails_since = now if home_fails else None
+        self._home_has_worked = home_fails
 
     @property
     def home_fails(self) -> bool:
@@ -109,13 +115,17 @@ class Failures:
         elif is_bad:
             self._judge()
 
-    def add_home(self, now: float, *, works: bool) -> None:
-        """Add the result of ood's own request, which stands in for visitors who stay away."""
+    def add_home(self, now: float, *, works: bool, has_worked: bool) -> None:
+        """Add the result of ood's own request, which stands in for visitors who stay away.
+
+        :param has_worked: whether it ever has. If not, it can only show a repair.
+        """
+        self._home_has_worked = has_worked
         since, self._is_home_known, self._is_doubted = self._home_fails_since, True, False
         if works and since is not None and self.failing:
             if now - self._failed_at >= CALM_SECONDS:
                 self.forget()
-        elif works or (self._served_since and not self.failing):
+        elif works or (not self.failing and (self._served_since or not has_worked)):
             self._home_fails_since = None
         elif since is None:
             self._home_fails_since = now
@@ -129,7 +139,7 @@ class Failures:
     def _is_proven(self, now: float) -> bool:
         failed, served = self.counted.failed, self.counted.served
         chance = (served / (served + failed) if failed else 0.0) ** self._served_since
-        least = SERVED_DESPITE_HOME if self.home_fails else SERVED_MIN
+        least = SERVED_DESPITE_HOME if self.home_fails and self._home_has_worked else SERVED_MIN
         is_calm = now - self._failed_at >= CALM_SECONDS
         return is_calm and self._served_since >= least and chance < CHANCE_MAX
 
@@ -143,13 +153,17 @@ class Failures:
 
 
 def _last(periods: Sequence[Responses]) -> bool:
-    total, bad = _total(periods), sum(period.fail(SHARE_MIN) for period in periods)
+    total = _total(periods)
+    if total.refused > max(total.served, total.failed):
+        periods = [period._replace(failed=period.repeated) for period in periods]
+        total = _total(periods)
+    bad = sum(period.fail(SHARE_MIN) for period in periods)
+    telling = sum(bool(period.served or period.failed) for period in periods)
     least = PERIODS_AMONG_SUCCESSES_MIN if total.served else PERIODS_MIN
     return (
         periods[0].fail(SHARE_MIN)
-        and bad >= max(least, PERIODS_SHARE_MIN * len(periods))
+        and bad >= max(least, PERIODS_SHARE_MIN * telling)
         and total.fail(SHARE_MIN)
-        and not total.are_of_scanner
     )
 
 

@@ -1,0 +1,32 @@
+"""Remembers the sites that have answered ood's own request for their home page."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import msgspec
+
+from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
+from ood.model.document import Document
+
+
+class _Record(msgspec.Struct, frozen=True):
+    sites: frozenset[str] = frozenset()
+
+
+class HomePages:
+    """Other sites may never answer it, as one that only takes POST requests or WebSockets."""
+
+    def __init__(self, path: Path) -> None:
+        self._file = RecordFile(path, _Record, LIST_BYTES_MAX)
+
+    def has_worked(self, name: str) -> bool:
+        return name in self._file.record.sites
+
+    def note(self, name: str, status: int | None) -> None:
+        """Take the status of a site's home page; 0 or None if there was none."""
+        if status and status < 500:
+            self._file.change(sites=self._file.record.sites | {name})
+
+    def converge(self, document: Document) -> None:
+        self._file.change(sites=self._file.record.sites.intersection(document.apps))
