@@ -24,7 +24,7 @@ from ood.api.requests import json_body, read_query
 from ood.api.router import Handler
 from ood.common.leafresource import LeafResource
 from ood.errors import OodError
-from ood.model.actions import DONE, FAILED, INTERRUPTED
+from ood.model.actions import DATA_REPLACED, DONE, FAILED, INTERRUPTED
 from ood.model.copies import Gap
 from ood.model.schema.conditions import IF_UNCHANGED
 
@@ -108,6 +108,7 @@ TEXTS: Mapping[str, str] = {
 """Texts by operation, with parameters of the path and keys of the body; never name a secret one."""
 RESTORE_COPY = "Restore the copy {copy} of the data of {app}"
 
+_REPLACED = re.compile(DATA_REPLACED.format(r"\S+"))
 _CLAUSE_END = re.compile(r"[;,.:]")
 
 
@@ -202,6 +203,8 @@ def _outcome(operation: Operation, answer: object, *, loads: bool) -> tuple[str,
             if code in REFUSALS:
                 return None
             outcome = INTERRUPTED if code == "cancelled" else FAILED
+            if loads and (replaced := _REPLACED.match(message)):
+                return outcome, f"{replaced[0]}the site doesn't start"
             return outcome, "" if loads else message
         case "deploy_app" | "init_app" | "change_app", {"changed": False}:
             return None

@@ -2,33 +2,61 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from contextlib import suppress
+from pathlib import Path
 
 from ood.control.machines import Apps
 from ood.data.databases import Databases
 from ood.errors import NotFoundError
 from ood.interfaces import IStore
+from ood.model.notify import Event
 from ood.notify.core.message import LOG_LINES, Evidence
 from ood.notify.core.secrets import mask, secrets_of
+from ood.notify.formervalues import FormerValues
+from ood.procmon.inforce import Program
 from ood.procmon.logs import Logs
 
 
-def secrets(store: IStore, databases: Databases, name: str) -> set[str]:
-    app = store.document.apps[name]
-    logins = databases.placeholders(name).items()
-    passwords = [(key, value) for key, value in logins if key.endswith(".password}")]
-    return secrets_of([*app.env.items(), *passwords], {name, *app.domains})
+class Masking:
+    """Knows the secrets that an app has, and those that it or any of its workers had.
+
+    :param path: keeps the latter.
+    """
+
+    def __init__(
+        self, path: Path, store: IStore, databases: Databases, programs: Mapping[str, Program]
+    ) -> None:
+        self._store, self._databases, self._programs = store, databases, programs
+        self._former = FormerValues(path, store.document)
+        store.subscribe(self._former.converge)
+
+    def follow(self, event: Event) -> None:
+        if event.kind == "worker":  # a candidate's variables may never be saved
+            self._note_workers(event.app)
+
+    def _note_workers(self, name: str) -> None:
+        program = self._programs.get(name)
+        for worker in program.workers if program else ():
+            self._former.note(name, worker.settings.env)
+
+    def secrets(self, name: str) -> set[str]:
+        self._note_workers(name)
+        app = self._store.document.apps[name]
+        logins = self._databases.placeholders(name).items()
+        passwords = [(key, value) for key, value in logins if key.endswith(".password}")]
+        variables = [*app.env.items(), *self._former.of(name), *passwords]
+        return secrets_of(variables, {name, *app.domains})
+
+    def masked(self, name: str, text: str) -> str:
+        """Return a text without an app's secrets."""
+        return mask(text, self.secrets(name))
 
 
-def masked(store: IStore, databases: Databases, name: str, text: str) -> str:
-    """Return a text without an app's secrets."""
-    return mask(text, secrets(store, databases, name))
-
-
-def evidence(store: IStore, apps: Apps, logs: Logs, databases: Databases, name: str) -> Evidence:
+def evidence(store: IStore, apps: Apps, logs: Logs, masking: Masking, name: str) -> Evidence:
     if name not in store.document.apps:
         return Evidence()
-    hidden, death = secrets(store, databases, name), None
+    hidden, death = masking.secrets(name), None
     with suppress(NotFoundError, KeyError):  # it has gone, as when the service stops
         death = next(iter(apps.find(name).deaths().deaths), None)
     with suppress(OSError):

@@ -35,6 +35,7 @@ from ood.common.paths import (
     DATABASES_DIRECTORY,
     DATABASES_FILE,
     DEPLOYMENTS_FILE,
+    FORMER_VALUES_FILE,
     HISTORY_FILE,
     HOME_PAGES_FILE,
     MEMBER_FILE,
@@ -47,7 +48,7 @@ from ood.common.paths import (
 from ood.common.registry import plugins
 from ood.composition.foundation import Foundation
 from ood.composition.intrusions import describe
-from ood.composition.notify import evidence
+from ood.composition.notify import Masking, evidence
 from ood.control.builds import Builds
 from ood.control.controller import Controller
 from ood.control.firststart import FirstStart
@@ -186,6 +187,10 @@ class Parts:
         self._make_apps()
         self._make_connections(launch, open_files)
         self._make_sites()
+        self.masking = Masking(
+            base.home.path / FORMER_VALUES_FILE, self.store, self.databases, self.monitor.apps
+        )
+        self.events.subscribe(self.masking.follow)
         self._make_control()
 
     def _find_cluster(self) -> ClusterPart | DamagedCluster | None:
@@ -198,7 +203,7 @@ class Parts:
 
     def _make_notifier(self) -> None:
         around = Surroundings(
-            evidence=lambda app: evidence(self.store, self.apps, self.logs, self.databases, app),
+            evidence=lambda app: evidence(self.store, self.apps, self.logs, self.masking, app),
             problems=self.problems.lasting,
             is_explained=self.problems.explains,
             is_busy=lambda app: self.controller.is_locked(app),  # noqa: PLW0108 - made later

@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-from functools import partial
-
-from ood.composition.notify import masked
 from ood.composition.parts import Parts
 from ood.composition.watching import Watching
 from ood.control.statuses import UNSAVED
@@ -35,15 +32,17 @@ def _add_known(parts: Parts) -> None:
     def elsewhere(name: str) -> list[str]:
         return [UNSAVED, *common(), *parts.sites.trouble(name)]
 
+    def has_database(name: str) -> bool:
+        return name in store.document.apps and bool(parts.databases.of(name))
+
     suspects = (app for problem in problems.lasting() for app in problem.apps)
-    mask = partial(masked, store, parts.databases)
-    apps = AppTroubles(store, parts.controller, elsewhere, suspects, mask)
+    apps = AppTroubles(store, parts.controller, elsewhere, suspects, parts.masking.masked)
     parts.events.subscribe(apps.follow)
     problems.add("the apps", apps)
     problems.add("the service", lambda: known.for_all_apps(common()))
     problems.add("the configuration", lambda: known.unsaved(store, problems.lasting()))
     problems.add("the sites' data", lambda: known.data(store.document.apps, parts.sites.trouble))
-    problems.add("the backups", lambda: known.backups(parts.backups.status()))
+    problems.add("the backups", lambda: known.backups(parts.backups.status(), has_database))
     problems.add("the balancer", lambda: known.balancer(parts.balancer.down()))
     certificates = known.Certificates(problems.clock, parts.certificates.loaded, is_mine)
     problems.add("the certificates", certificates)

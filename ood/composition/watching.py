@@ -9,7 +9,6 @@ from functools import partial
 from twisted.internet.threads import deferToThread
 
 from ood.common.paths import DATABASES_DIRECTORY
-from ood.composition.notify import masked
 from ood.composition.parts import Parts
 from ood.model.machine import MachineUsage
 from ood.model.problems import Source
@@ -34,7 +33,7 @@ class Watching:
         reactor, clock, store, problems = parts.reactor, parts.clock, parts.store, parts.problems
         home, programs = parts.base.home, parts.monitor.long_running
         asker = Asker(reactor, clock, parts.traffic, self._program)
-        fatalities = Fatalities(self._program, partial(masked, store, parts.databases))
+        fatalities = Fatalities(self._program, parts.masking.masked)
         parts.events.subscribe(fatalities.follow)
         store.subscribe(parts.home_pages.converge)
         servers = DatabaseServers(

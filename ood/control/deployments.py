@@ -40,6 +40,7 @@ from ood.errors import (
     WorkerError,
 )
 from ood.events import Event
+from ood.model.actions import DATA_REPLACED
 from ood.model.conflicts import check_change
 from ood.model.copies import Replaced
 from ood.model.document import App, Document
@@ -191,7 +192,7 @@ class Deployments:
             for app in apps:
                 await self._machines.settled(app)
         except OodError as error:
-            reason = f"the data of {name} is replaced, but {error.message}"
+            reason = DATA_REPLACED.format(name) + error.message
             raise WorkerError(reason, f"to undo that: {replaced.undo}") from None
         return replaced
 

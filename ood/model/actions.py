@@ -5,6 +5,8 @@ from __future__ import annotations
 import msgspec
 
 RUNNING, DONE, FAILED, INTERRUPTED = OUTCOMES = ("running", "done", "failed", "interrupted")
+DATA_REPLACED = "the data of {} is replaced, but "
+"""Begins the error of a rollback whose site then doesn't start."""
 PAGE, COMMAND, API, PUSH, OOD = CHANNELS = ("page", "command", "api", "push", "ood")
 
 

@@ -33,6 +33,7 @@ class Trouble(msgspec.Struct, frozen=True, kw_only=True):
     :ivar command: the command that helps; may be empty.
     :ivar apps: the apps that it affects.
     :ivar behind: the apps that it passes requests on to; their other problems explain a symptom.
+        Any other trouble is explained while each of these apps has a known cause.
     :ivar after_seconds: how long it must last without a break to be a problem.
     :ivar since: its start, RFC 3339 in UTC, if the source knows it.
     """

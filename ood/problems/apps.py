@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from datetime import datetime, timedelta
 from itertools import islice
 from shlex import quote
 
 from msgspec.structs import replace
 
+from ood.common.clock import wall_time
 from ood.control.controller import Controller
 from ood.interfaces import IStore
 from ood.model.death import DeathReport
@@ -21,6 +23,12 @@ APPS_PER_LOOK = 48
 """Statuses to read in one look, in about 5 ms. With more apps, they take turns."""
 RESTARTING_SECONDS = 20.0
 """A worker that died and isn't back by then needs attention."""
+DEATHS_MIN = 4
+DEATHS_APART = timedelta(seconds=60)
+DEATHS_LASTING = timedelta(seconds=30)
+"""Workers keep dying after that many deaths, at most that far apart, over at least that long."""
+UP_MILLISECONDS = 1000
+"""An earlier death is a failed start, which shows in the worker's state."""
 GIVEN_UP = frozenset({"errored", "stopped"})
 """States of a worker that isn't expected back soon."""
 
@@ -170,6 +178,19 @@ def _is_down(worker: WorkerStatus) -> bool:
     return worker.state in GIVEN_UP or worker.state == "waiting-restart"
 
 
+def keeps_dying(deaths: Sequence[DeathReport], now: datetime) -> bool:
+    """Whether workers that come up well die again and again; ``deaths`` are newest first."""
+    times: list[datetime] = []
+    for death in deaths:
+        time = datetime.fromisoformat(death.time.replace("Z", "+00:00"))
+        if abs((times[-1] if times else now) - time) > DEATHS_APART:
+            break
+        is_meant = death.exit_code == 0 or death.cause == "killed"
+        if not is_meant and death.uptime_ms >= UP_MILLISECONDS:
+            times.append(time)
+    return len(times) >= DEATHS_MIN and times[0] - times[-1] >= DEATHS_LASTING
+
+
 def _crashes(status: AppStatus, deaths: Callable[[], Iterable[DeathReport]]) -> Iterator[Trouble]:
     name, last_run = status.name, status.job.last_run if status.job else None
     down = [] if status.job else list(filter(_is_down, status.workers))
@@ -180,6 +201,14 @@ def _crashes(status: AppStatus, deaths: Callable[[], Iterable[DeathReport]]) -> 
         text = f"{name} lacks {len(down)} of {status.wanted} workers" if some else f"{name} is down"
         reason = down[0].reason
         seconds = 0.0 if any(worker.state in GIVEN_UP for worker in down) else RESTARTING_SECONDS
+    elif any(worker.restarts for worker in status.workers) and keeps_dying(
+        list(deaths()), wall_time()
+    ):
+        text, reason, seconds = (
+            f"The workers of {name} keep dying",
+            next(iter(deaths())).reason,
+            0.0,
+        )
     else:
         return
     death = next(iter(deaths()), None)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import datetime, timedelta
 from shlex import quote
@@ -18,6 +19,10 @@ EXPIRY_WARNING = timedelta(days=14)
 """Time to replace a certificate that ood doesn't renew."""
 UNSAVED_SECONDS = 60.0
 """Time in which a full disk is found, which is the usual cause."""
+DATABASE_SECONDS = 60.0
+"""Time in which a database server that is down becomes a problem."""
+_FAILED_SITE = re.compile(r"(?:^|; )([^:;]+): ")
+"""The error of a backup names each site that wasn't saved."""
 UNASKED_BACKUP_SECONDS = 5 * 3600.0
 """Backups that ood makes unasked are a problem once all of a night's attempts have failed."""
 CERTIFICATES_PER_SECOND = 8
@@ -57,8 +62,10 @@ def for_all_apps(texts: Sequence[str]) -> Iterator[Trouble]:
         yield Trouble(kind="service", subject="ood", cause=cause, command="ood doctor")
 
 
-def backups(status: BackupStatus) -> Iterator[Trouble]:
-    """Report backups that fail or are late."""
+def backups(
+    status: BackupStatus, has_database: Callable[[str], bool] = lambda _: False
+) -> Iterator[Trouble]:
+    """Report backups that fail or are late. A database server that is down may be the cause."""
     if status.state not in TROUBLES:
         return
     last = "There is no good one yet."
@@ -68,12 +75,16 @@ def backups(status: BackupStatus) -> Iterator[Trouble]:
     what = "are late" if status.state == LATE else f"have failed: {status.error}{hint}"
     cause = f"{sentence(f'Backups {what}')} {last}"
     is_test = status.state != LATE and status.good and status.good == status.tried
+    sites = () if status.state == LATE else tuple(_FAILED_SITE.findall(status.error))
+    behind = sites if all(map(has_database, sites)) else ()
+    seconds = DATABASE_SECONDS if behind else 0.0
     yield Trouble(
         kind="backup",
         subject="backups",
         cause=cause,
         command="sudo ood backup; sudo ood backup check" if is_test else "sudo ood backup",
-        after_seconds=0.0 if status.wanted else UNASKED_BACKUP_SECONDS,
+        behind=behind,
+        after_seconds=seconds if status.wanted else UNASKED_BACKUP_SECONDS,
     )
 
 

@@ -30,6 +30,8 @@ RETURN_WITHIN = timedelta(hours=6)
 START_SECONDS = 60.0
 """No end is announced this soon after ood's start, when workers haven't had time to fail."""
 REMIND_AFTER = timedelta(days=1)
+CRASH = "crash"
+"""The gravest kind of symptom."""
 ENDED_KEPT = 50
 """Number of past problems to keep: more than a screenful."""
 ID_DIGITS = 8
@@ -53,6 +55,7 @@ class Entry(msgspec.Struct, kw_only=True):
     :ivar told: when it was last announced.
     :ivar told_cause: its cause then, by which people recognize it when it is over.
     :ivar told_as_warning: whether no app failed because of it then.
+    :ivar told_kind: its kind then.
     :ivar returns: how often it has come back.
     """
 
@@ -62,6 +65,7 @@ class Entry(msgspec.Struct, kw_only=True):
     told: datetime | None = None
     told_cause: str = ""
     told_as_warning: bool = False
+    told_kind: str = ""
     returns: int = 0
 
 
@@ -190,8 +194,10 @@ class Ledger:
     def _is_folded(self, trouble: Trouble, id_: str) -> bool:
         """Return whether a cause stands for a symptom. One that was announced awaits its end."""
         is_told = self._is_lasting(id_) and self.record.entries[id_].told
-        if trouble.relation is not Relation.SYMPTOM or is_told:
+        if is_told:
             return False
+        if trouble.relation is not Relation.SYMPTOM:
+            return bool(trouble.behind) and all(app in self._explained for app in trouble.behind)
         behind = (self.explains(app, besides=trouble.kind) for app in trouble.behind)
         return trouble.subject in self._explained or any(behind)
 
@@ -250,7 +256,7 @@ class Ledger:
                 continue
             entry.told, self.changed = now.time, True
             if outcome != ENDED:
-                entry.told_cause = entry.problem.cause
+                entry.told_cause, entry.told_kind = entry.problem.cause, entry.problem.kind
                 entry.told_as_warning = entry.relation is Relation.NONE
             else:
                 entry.problem = replace(
@@ -274,9 +280,16 @@ class Ledger:
             age = now.seconds - self._entered.get(id_, self._start.seconds)
             symptom = entry.relation is Relation.SYMPTOM
             return BEGAN if age >= (SYMPTOM_SETTLE_SECONDS if symptom else SETTLE_SECONDS) else ""
-        if entry.told_as_warning and entry.relation is Relation.CAUSE:
+        if self._is_worse(entry, now):
             return BEGAN
         return LASTS if abs(now.time - entry.told) >= REMIND_AFTER else ""
+
+    def _is_worse(self, entry: Entry, now: Moment) -> bool:
+        """Whether a warning has come true, or a site that still ran is down now."""
+        if entry.problem.kind == CRASH and entry.told_kind not in ("", CRASH):
+            seen = self._seen.get((CRASH, entry.problem.subject), now)
+            return now.seconds - seen.seconds >= SYMPTOM_SETTLE_SECONDS
+        return entry.told_as_warning and entry.relation is Relation.CAUSE
 
     def _shown(self, problem: Problem) -> Problem:
         until = self.record.silences.get(problem.id)

@@ -24,7 +24,7 @@ from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
 from ood.errors import NotFoundError, without_logins
 from ood.events import EventBus
 from ood.interfaces.problems import IProblems
-from ood.model.problems import BEGAN, ENDED, LASTS, Problem, ProblemList, Source, Trouble
+from ood.model.problems import BEGAN, ENDED, LASTS, Problem, ProblemList, Relation, Source, Trouble
 from ood.problems.ledger import Ledger, Moment, Record
 from ood.problems.speed import watch_clock
 
@@ -147,7 +147,11 @@ class Problems(MultiService):
     def _ask(self, name: str, failures: list[Trouble]) -> list[Trouble] | None:
         try:
             found = self._sources[name]()
-            troubles = None if found is None else [_printable(trouble) for trouble in found]
+            troubles = (
+                None
+                if found is None
+                else [_printable(trouble) for trouble in found if not self._is_wanted(trouble)]
+            )
         except Exception as error:
             if name not in self._failing:
                 self._failing.add(name)
@@ -163,6 +167,10 @@ class Problems(MultiService):
             return None
         self._failing.discard(name)
         return troubles
+
+    def _is_wanted(self, trouble: Trouble) -> bool:
+        """Whether it only says that an app doesn't work, which the admin has put out of service."""
+        return trouble.relation is Relation.SYMPTOM and bool(self._closed(trouble.subject))
 
     def _index(self) -> None:
         self._lasting = tuple(self._ledger.lasting())

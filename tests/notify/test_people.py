@@ -25,6 +25,7 @@ from ood.notify.core.selection import HOLD_SECONDS
 from ood.notify.outages import TOLD_PER_HOUR_MAX, Outages
 from ood.notify.senders import Sender
 from ood.notify.service import BEAT_SECONDS, Notifier, Surroundings
+from ood.text.cutting import cut
 
 PERSON = NotifyTarget(webhook="http://person/", events=("attention",))
 RELEASED = NotifyTarget(webhook="http://released/")
@@ -205,6 +206,18 @@ class SecretTests(SynchronousTestCase):
             self.assertEqual(mask(f"got {line}!", secrets), "got ***!")
         harmless = "shop.example runs in production from /srv/shop/data"
         self.assertEqual(mask(harmless, secrets), harmless)
+
+    def test_secret_is_masked_wherever_a_text_was_cut(self) -> None:
+        key = "sk_live_51HxQ9...aBcDeFgH7iJkLmN0"
+        for secret in (key, key.replace(".", "")):
+            for length in range(8, 40):
+                masked = mask(f"{cut(f'got {secret} twice', length)} at a.js", {secret})
+                self.assertRegex(masked, r"^got \*\*\*[ a-z]*(\.\.\.)? at a\.js$")
+        self.assertEqual(mask("postgres://app:s3c...", ()), "postgres://app:***...")
+
+    def test_mysql_remark_on_the_password_stays(self) -> None:
+        line = "Access denied for user 'a'@'b' (using password: YES)"
+        self.assertEqual(mask(line, ()), line)
 
     def test_unknown_secret_is_masked_by_its_label(self) -> None:
         for line in (

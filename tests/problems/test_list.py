@@ -14,7 +14,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import NotFoundError
 from ood.events import Event, EventBus
+from ood.model.backups import BackupStatus
 from ood.model.problems import Relation, Trouble
+from ood.problems import known
 from ood.problems.probe import Probe
 from ood.problems.service import LOOK_SECONDS, Problems
 
@@ -158,10 +160,30 @@ class FoldingTests(ListCase):
             self.have(2 * MINUTE, trouble)
         self.assertEqual([event.text for event in self.events], ["/ will be full.", "/ is full."])
 
+    def test_errors_that_turn_into_a_crash_are_told_again_once(self) -> None:
+        self.have(MINUTE, symptom("errors"))
+        self.have(10, symptom("crash"))
+        self.assertEqual(self.told(), ["errors began"])
+        for _ in range(3):
+            self.have(MINUTE, symptom("errors"))
+            self.have(MINUTE, symptom("crash"))
+        self.assertEqual(self.told(), ["errors began", "crash began"])
+
+    def test_database_stands_for_a_backup_that_fails_only_for_its_sites(self) -> None:
+        def backup(error: str) -> Trouble:
+            status = BackupStatus(state="failed", place="/b", wanted=True, error=error)
+            return next(known.backups(status, lambda name: name in ("shop", "wiki")))
+
+        self.have(HOUR, DATABASE, backup("shop: can't connect: refused; 2 others are saved"))
+        self.assertEqual(self.told(), ["database began"])
+        self.have(HOUR, DATABASE, backup("shop: can't connect; wiki: a table is damaged"))
+        self.assertEqual(self.told(), ["database began", "backup began"])
+
     def test_symptoms_of_an_app_are_one_problem(self) -> None:
         self.have(2 * MINUTE, symptom("errors"))
         self.have(2 * MINUTE, symptom("crash"), symptom("errors"))
-        self.assertEqual((self.listed(), self.told()), (["crash"], ["errors began"]))
+        self.assertEqual((self.listed(), self.told()), (["crash"], ["errors began", "crash began"]))
+        self.assertEqual(len({event.data["problem"]["id"] for event in self.events}), 1)
 
     def test_deployment_neither_begins_nor_ends_a_symptom(self) -> None:
         self.resting.add("shop")

@@ -66,6 +66,7 @@ function routeSegments() {
 
 async function route() {
   const [name = "", ...rest] = routeSegments();
+  if (name === "add" && document.documentElement.dataset.access === "read") return void location.replace("#/");
   const make = VIEWS[name] ?? overview;
   lastRouteId += 1;
   const id = lastRouteId;

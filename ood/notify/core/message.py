@@ -16,6 +16,7 @@ from ood.model.problems import ENDED
 from ood.notify.core.coalesce import Notification
 from ood.notify.core.secrets import mask
 from ood.notify.core.selection import problem_of, shows_in_logs
+from ood.text.cutting import cut
 
 CHAT_CHARACTERS_MAX = 1900
 """Longest text; Discord refuses more than 2000 characters."""
@@ -62,7 +63,7 @@ def explained(
     secrets = {secret for evidence in found.values() for secret in evidence.secrets}
 
     def safe(text: str) -> str:
-        beginning = _printable(text[:MASKED_CHARACTERS_MAX])
+        beginning = _printable(cut(text, MASKED_CHARACTERS_MAX))
         return _shortened(mask(beginning, secrets), LINE_CHARACTERS_MAX)
 
     cause, command, logs = "", event.data.get("command", ""), {}

@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable, Iterator
 from urllib.parse import quote, unquote
 
 from ood.errors import without_logins
+from ood.text.cutting import CUT
 
 HIDDEN = "***"
 SECRET_CHARACTERS_MIN = 4
@@ -21,10 +22,12 @@ _KEY = re.compile(r"[A-Za-z0-9_-]{16,}")
 """If it has a digit, a key within a longer value, such as a URL or JSON; it may be logged alone."""
 _LABELLED = re.compile(
     r"""((?:passw(?:or)?d|secret|token|api[_-]?key|authorization|cookie)[\w-]{,20}["']?\s?[:=]\s?"""
-    r"""|\bBearer\s)(?:"[^"]*"|'[^']*'|(?:(?:Basic|Bearer)\s)?[^\s&,;]+)""",
+    r"""|\bBearer\s)(?!(?:YES|NO)\))(?:"[^"]*"|'[^']*'|(?:(?:Basic|Bearer)\s)?[^\s&,;]+)""",
     re.IGNORECASE,
 )
 """Secrets that ood doesn't know, such as those in a site's own files, if they have a label."""
+_CUT_LOGIN = re.compile(rf"(://[^:/@\s]{{0,200}}:)[^/@\s]{{1,200}}?(?={re.escape(CUT)})")
+"""The beginning of a password in a URL that was cut before its ``@``."""
 
 
 def secrets_of(variables: Iterable[tuple[str, str]], public: Collection[str] = ()) -> set[str]:
@@ -49,6 +52,24 @@ def _spellings(value: str) -> Iterator[str]:
 
 
 def mask(text: str, secrets: Iterable[str]) -> str:
+    """Hide secrets, including the beginning of one at which the text was cut.
+
+    A text may have been cut long before, even in the site's own process.
+    """
     for secret in sorted(secrets, key=len, reverse=True):
-        text = text.replace(secret, HIDDEN)
-    return _LABELLED.sub(rf"\1{HIDDEN}", without_logins(text))
+        text = _without_beginnings(text.replace(secret, HIDDEN), secret)
+    text = _CUT_LOGIN.sub(rf"\1{HIDDEN}", without_logins(text))
+    return _LABELLED.sub(rf"\1{HIDDEN}", text)
+
+
+def _without_beginnings(text: str, secret: str) -> str:
+    beginning = secret[:SECRET_CHARACTERS_MIN]
+    at = text.find(beginning) if CUT in text else -1
+    while at >= 0:
+        end = text.rfind(CUT, at + len(beginning), at + len(secret) + len(CUT))
+        while end >= 0 and not secret.startswith(text[at:end]):
+            end = text.rfind(CUT, at + len(beginning), end + len(CUT) - 1)
+        if end >= 0:
+            text = text[:at] + HIDDEN + text[end:]
+        at = text.find(beginning, at + 1)
+    return text

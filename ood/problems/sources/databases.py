@@ -50,8 +50,8 @@ PACKAGED = {
 }
 """The units and data directories of Debian's packages."""
 SYSTEMD = Path("/run/systemd/system")
-REFUSED = re.compile(r"\bERROR (1044|1045|1049) ")
-"""MariaDB refuses one site's login, or lacks its database; the server itself works."""
+REFUSED = re.compile(r"\bERROR (1044|1045|1049|4151) ")
+"""MariaDB refuses or has locked one site's login, or lacks its database; the server works."""
 
 _Key = tuple[str, str, int]
 

@@ -26,6 +26,7 @@ from ood.procmon.core.advice import (
 )
 from ood.procmon.core.crashreport import Thrown
 from ood.procmon.core.nodeerrors import ERRORS, STATUSES, KnownError
+from ood.text.cutting import cut
 from ood.text.encoding import without_colours
 
 HEAP = re.compile(r"JavaScript heap out of memory|Reached heap limit|Allocation failed - process")
@@ -418,6 +419,5 @@ def _syntax_error_position(lines: Sequence[str]) -> str:
 
 def _one_line(name: str, message: str, position: str) -> str:
     text = ": ".join(part for part in (name, " ".join(message.split())) if part)
-    if len(text) > ERROR_LENGTH_MAX:
-        text = text[:ERROR_LENGTH_MAX] + "..."
+    text = cut(text, ERROR_LENGTH_MAX)
     return f"{text} at {position}" if text and position else text

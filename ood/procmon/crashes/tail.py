@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from collections import deque
 
+from ood.text.cutting import cut
+
 TAIL_LINES = 20
 """Lines to keep of each worker."""
 TAIL_ERROR_LINES = 60
@@ -42,7 +44,8 @@ class Tail:
     def add(self, stream: str, texts: list[str]) -> None:
         texts = texts[-DUMP_LINES_MAX:]
         lines = [
-            (number, text[:TAIL_LINE_LENGTH]) for number, text in enumerate(texts, self._count + 1)
+            (number, cut(text, TAIL_LINE_LENGTH))
+            for number, text in enumerate(texts, self._count + 1)
         ]
         self._count += len(lines)
         self._lines[stream].extend(lines)

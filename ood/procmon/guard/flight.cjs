@@ -162,8 +162,13 @@ function pathOf(target) {
     .slice(0, PATH_LENGTH);
 }
 
+/** The dots let ood mask a secret of which only the beginning is left; see ood/text/cutting.py. */
+function cut(text, length) {
+  return text.length > length ? `${text.slice(0, length - 3)}...` : text;
+}
+
 function describeError(error) {
-  const text = (value, length) => (value === undefined || value === null ? '' : String(value).slice(0, length));
+  const text = (value, length) => (value === undefined || value === null ? '' : cut(String(value), length));
   if (error === null || typeof error !== 'object') return { message: text(error, MESSAGE_LENGTH) };
   return {
     name: text(error.name, 100),

@@ -68,6 +68,17 @@ class DatabaseTests(WatchedTests):
         self.follow(self.told("MongoDB on port", "kill -CONT"))
         self.told(OVER, "MongoDB on port")
 
+    def test_stopped_mongodb_is_told(self) -> None:
+        if NO_MONGODB:
+            raise SkipTest(NO_MONGODB)
+        server = self.add("mongodb")
+        [data] = (self.service.home / "databases/mongodb").glob("**/data")
+        data.chmod(0)
+        os.kill(server, signal.SIGKILL)
+        self.follow(self.told("MongoDB on port", "is stopped", "shop needs it"))
+        data.chmod(0o700)
+        self.told(OVER, "MongoDB on port")
+
     def test_servers_of_every_engine_that_hang_are_told_with_the_command_that_helps(self) -> None:
         titles = {"postgres": "PostgreSQL doesn't", "mariadb": "MariaDB doesn't", "redis": "Redis"}
         for server in [self.add(engine) for engine in titles]:

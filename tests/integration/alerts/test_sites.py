@@ -187,6 +187,28 @@ class SiteTests(WatchedTests):
         self.told("Over (job was deleted)", "refused")
         self.assertEqual(self.mail.matching(key), [])
 
+    def test_former_value_of_a_variable_is_not_mailed_even_after_a_restart(self) -> None:
+        key = "AIza0123456789abcdef"
+        script = f"console.log('uses', process.env.MAPS);{SITE}"
+        self.service.add_script("shop", script, "--env", f"MAPS={key}")
+        self.service.ood("config", "-a", "shop", "-s", "env.MAPS", "another-0123456789")
+        self.service.stop()
+        self.service.start()
+        self.break_path("shop")
+        self.told("shop answers", "uses ***", meanwhile=lambda: self.visit("shop"))
+        self.assertEqual(self.mail.matching(key), [])
+
+    def test_long_error_is_not_cut_to_the_beginning_of_a_secret(self) -> None:
+        script = self.service.directory / "job.js"
+        script.write_text("throw new Error(`refused ${`${process.env.MAPS} `.repeat(90)}`)")
+        options = ("--script", script.name, "--env", "MAPS=AIza0123456789abcdefghijklmnopqrstu")
+        self.service.ood(
+            "init", "job", "--cwd", str(script.parent), "--schedule", "@yearly", *options
+        )
+        self.service.run("start", "job")
+        self.assertNotIn("AIza", self.told("The last run of job has failed", "***...").text)
+        self.assertNotIn("AIza", str(self.problems()))
+
     def test_failing_health_path_is_told_without_visitors(self) -> None:
         self.service.add_script("shop", SITE)
         self.service.ood("config", "-a", "shop", "-s", "healthPath", "/up")
@@ -194,6 +216,14 @@ class SiteTests(WatchedTests):
         self.told("shop runs, but is not healthy: GET /up returned 500")
         broken.unlink()
         self.told(OVER, "not healthy")
+
+    def test_maintenance_ends_the_problem_of_a_health_path(self) -> None:
+        self.service.add_script("shop", SITE)
+        self.service.ood("config", "-a", "shop", "-s", "healthPath", "/up")
+        self.break_path("shop", "up")
+        self.told("not healthy")
+        self.service.ood("maintenance", "shop", "on")
+        self.told("Over (shop is in maintenance)")
 
     def test_health_checks_let_a_site_sleep_even_if_checks_wake_it(self) -> None:
         self.service.add_script("shop", SITE)

@@ -1,5 +1,6 @@
 // The Backups view: status, contents and restore.
 
+import { unlessUnsafe } from "./actions.js";
 import { request, streamJson } from "./api.js";
 import { h, show, text } from "./dom.js";
 import { bytes, dateTime } from "./format.js";
@@ -70,10 +71,11 @@ export async function backupsView(root) {
     })],
   ], (item) => item.name + item.machine);
 
-  const run = async (path, body, done) => {
+  const follow = (path, body) => runOperation(path, body, (step) => text(running, `${step} …`));
+  const run = async (path, body, done, attempt = follow) => {
     for (const item of [backUp, test]) item.disabled = true;
     try {
-      done(await runOperation(path, body, (step) => text(running, `${step} …`)));
+      done(await attempt(path, body));
     } catch (problem) {
       showError(problem);
     }
@@ -97,13 +99,21 @@ export async function backupsView(root) {
     else toast(`${result.sites.join(", ")} restored`, "ok", result.replaced.length ? "ood keeps a copy of the previous data" : "");
   }
 
+  const restoreUnlessUnsafe = (path, body) => unlessUnsafe("Restore", async (anyway) => {
+    const result = await follow(path, anyway ? { ...body, overwrite: body.sites } : body);
+    if (anyway || !result.unsafe.length) return result;
+    // Without its hint, which is for the command.
+    const message = result.unsafe.map((name) => result.failed[name].replace(/ \([^()]*--overwrite\)$/, "")).join("; ");
+    throw Object.assign(new Error(message), { code: "unsafe" });
+  });
+
   function restore({ name, time, machine, sites }) {
     const site = field("site", "Site", h("select", sites.map((item) => h("option", item.name))), `It goes back to ${dateTime(time)}. Its current data is saved first; its parts keep theirs.`);
     dialog({
       title: `Restore from ${name}`, ok: "Restore", tone: "danger", fields: [site],
       submit: async () => {
         const body = { sites: [site.control.value], at: name, machine };
-        run("/backups/restore", body, showRestored);
+        run("/backups/restore", body, showRestored, restoreUnlessUnsafe);
       },
     });
   }

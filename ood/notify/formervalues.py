@@ -1,0 +1,49 @@
+"""Remembers the values that sites' variables no longer have, because their logs still do."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+
+import msgspec
+
+from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
+from ood.model.document import Document
+from ood.notify.core.secrets import secrets_of
+
+VALUES_MAX = 100
+"""Values to keep for one app: all of its variables may be replaced at once."""
+
+Variable = tuple[str, str]
+
+
+class _Record(msgspec.Struct, frozen=True):
+    apps: dict[str, tuple[Variable, ...]] = {}
+
+
+class FormerValues:
+    """:param path: a file that only ood can read."""
+
+    def __init__(self, path: Path, document: Document) -> None:
+        self._file = RecordFile(path, _Record, LIST_BYTES_MAX)
+        self._document = document
+
+    def of(self, name: str) -> tuple[Variable, ...]:
+        return self._file.record.apps.get(name, ())
+
+    def converge(self, document: Document) -> None:
+        before, self._document = self._document, document
+        for name, app in before.apps.items():
+            self.note(name, app.env)
+        kept = self._file.record.apps
+        self._file.change(apps={name: kept[name] for name in kept if name in document.apps})
+
+    def note(self, name: str, env: Mapping[str, str]) -> None:
+        """Keep the secrets among an app's variables that differ from its saved ones."""
+        app = self._document.apps.get(name)
+        if app is None or app.env == env:
+            return
+        other = [pair for pair in env.items() if pair not in app.env.items() and secrets_of([pair])]
+        if other:
+            kept = (*(pair for pair in self.of(name) if pair not in other), *other)
+            self._file.change(apps={**self._file.record.apps, name: kept[-VALUES_MAX:]})

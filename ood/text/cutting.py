@@ -1,0 +1,10 @@
+"""Shortens what a site has written."""
+
+from __future__ import annotations
+
+CUT = "..."
+"""Marks every cut, so that masking finds a secret of which only the beginning is left."""
+
+
+def cut(text: str, length: int) -> str:
+    return text if len(text) <= length else text[:length] + CUT
