@@ -14,7 +14,7 @@ from ood.actionlog import ActionLog
 from ood.api.actions import recorded
 from ood.api.operations import OPERATIONS
 from ood.errors import OodError
-from ood.model.actions import API, Actor
+from ood.model.actions import API, DATA_REPLACED, Actor
 from ood.model.backups import Restored
 from ood.model.copies import Gap, Replaced
 
@@ -59,6 +59,11 @@ class OutcomeTests(SynchronousTestCase):
         self.assertEqual(backup, [("done", INCOMPLETE)])
         dump = self.lines("dump_database", {"gaps": ("a view",)})
         self.assertEqual(dump, [("done", "not complete: a view")])
+
+    def test_rollback_whose_site_does_not_start_says_that_the_data_is_replaced(self) -> None:
+        error = OodError(DATA_REPLACED.format("shop") + "its worker exited: ann@example.org")
+        detail = "the data of shop is replaced, but the site doesn't start"
+        self.assertEqual(self.lines("rollback_app", error, b'{"copy": "1"}'), [("failed", detail)])
 
     def test_refused_dump_is_not_quoted(self) -> None:
         error = OodError('invalid input syntax for type integer: "ann@example.org"')

@@ -84,6 +84,8 @@ class LogIn(WebPageCase):
         page.get_by_text("bob", exact=True).wait_for()
         buttons = page.locator("main").get_by_role("button")
         self.assertEqual([one for one in buttons.all() if one.is_visible()], [])
+        page.goto(self.base + "#/add")
+        page.get_by_role("heading", name="Apps", exact=True).wait_for()
         self.button("Remove bob").click()
         self.button("Remove", self.dialog()).click()
         page.get_by_text("Your session has ended").wait_for()

@@ -6,8 +6,11 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any
 
 import click
+import msgspec
 
 from ood.cli.commands import SECTIONS, all_commands
+from ood.errors import UnsafeError
+from ood.model.backups import Restored
 from tests.support.webpage import WebPageCase
 
 if TYPE_CHECKING:
@@ -164,6 +167,29 @@ def _answer(value: Any) -> Callable[[Route], None]:
 
 
 class Commands(WebPageCase):
+    def test_restore_that_may_lose_data_asks_instead_of_naming_an_option(self) -> None:
+        def restore(route: Route) -> None:
+            if (route.request.post_data_json or {}).get("overwrite") == ["shop"]:
+                result = Restored(time="", sites=("shop",))
+            else:
+                failed = {"shop": str(UnsafeError("no copy can be kept"))}
+                result = Restored(time="", sites=(), failed=failed, unsafe=("shop",))
+            route.fulfill(body=msgspec.json.encode({"result": result}) + b"\n")
+
+        page = self.browser.page()
+        self.addCleanup(page.context.close)
+        for pattern in ("**/backups", "**/backups/saved"):
+            page.route(pattern, _answer(ANSWERS[pattern]))
+        page.route("**/backups/restore", restore)
+        page.goto(self.service.json("web")["url"])
+        page.get_by_role("link", name="shop", exact=True).first.wait_for()
+        self.show(BACKUPS, page)
+        page.get_by_label("Restore from 20260102-030405").click()
+        page.get_by_role("dialog").get_by_role("button", name="Restore", exact=True).click()
+        page.get_by_text("no copy can be kept", exact=True).wait_for()
+        page.get_by_role("button", name="Restore anyway").click()
+        page.get_by_text("shop restored").wait_for()
+
     def test_every_command_has_a_control_or_is_a_listed_exception(self) -> None:
         self.assertEqual(sorted(_commands()), sorted([*PLACES, *ELSEWHERE]))
         self.service.ood("init", "asleep", "--cwd", str(self.shop), "--script", "server.js")

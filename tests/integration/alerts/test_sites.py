@@ -71,10 +71,9 @@ class SiteTests(WatchedTests):
     def test_site_that_never_responds_is_told_once_a_visitor_has_given_up(self) -> None:
         self.service.add_script("shop", SITE)
         (hanging := self.service.directory / "shop/hanging").touch()
-        self.give_up("shop")
-        self.told("shop runs, but doesn't serve its visitors")
+        self.told("shop", "Its home page fails", meanwhile=lambda: self.give_up("shop"))
         hanging.unlink()
-        self.told(OVER, "doesn't serve")
+        self.told(OVER, "shop")
 
     def test_page_that_hangs_is_told_but_not_a_site_that_never_answers_get(self) -> None:
         self.service.add_script("hook", POST_ONLY)
