@@ -129,6 +129,12 @@ class MissingProgramError(ReleaseError):
         self.packages = (package,)
 
 
+class OtherSourcesError(ReleaseError):
+    """The sources of the current release have changed or are gone, so it can't be built again."""
+
+    code = "other_sources"
+
+
 class NoReleaseError(ReleaseError):
     """There is no earlier release."""
 

@@ -27,6 +27,7 @@ from ood.common.userfiles import as_user_of
 from ood.errors import NotFoundError, StoreError, UnavailableError
 from ood.model.apptypes import STATIC
 from ood.model.builtin import is_built_in
+from ood.model.remarks import NOT_READY
 from ood.model.units import missing_unit_warning, with_unit
 
 KEY_IS_VALUE = re.compile(r"[A-Za-z]+(?:\.[\w-]+)?=")
@@ -370,6 +371,12 @@ def _lookup(values: Mapping[str, Any], key: str, default: object = _REQUIRED) ->
     near = difflib.get_close_matches(key, values, n=1)
     hint = f"did you mean {near[0]}?" if near else f"keys: {', '.join(values)}"
     raise NotFoundError(f"there is no key {key}", hint)
+
+
+def note_readiness(session: CommandContext, status: Mapping[str, Any]) -> None:
+    """Let the exit status say if an app lacks its database or its tables."""
+    if any(text.startswith(NOT_READY) for text in status["trouble"]):
+        session.invocation.is_incomplete = True
 
 
 def show_problems(session: CommandContext, status: Mapping[str, Any]) -> None:

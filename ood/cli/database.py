@@ -17,6 +17,7 @@ import click
 from ood.api.types import app_path
 from ood.cli.access import ApiError
 from ood.cli.asking import choose, is_interactive, require_confirmation
+from ood.cli.config import note_readiness
 from ood.cli.databaseclient import is_stream, run_shell, write_dump
 from ood.cli.databaseurl import read_url
 from ood.cli.deploy import run_deployment, show_release
@@ -33,7 +34,7 @@ from ood.common.atomic import room_bytes
 from ood.detect.core.databases import TITLES, SiteDatabases, advice, question
 from ood.detect.core.project import Project
 from ood.detect.directory import Directory
-from ood.errors import ConflictError, NotFoundError, OodError
+from ood.errors import ConflictError, NotFoundError, OodError, OtherSourcesError
 from ood.model.logins import NONE
 
 SPOOL = "/var/tmp"  # noqa: S108 - for files with random names
@@ -142,18 +143,25 @@ def add(
 async def _create_tables(session: CommandContext, app: str) -> None:
     try:
         steps = await run_deployment(session, app_path(app, "deploy"), {"repeat": True})
-    except OodError:
+    except OodError as error:
+        if error.code == OtherSourcesError.code:
+            session.invocation.is_incomplete = True
+            session.output.remark(
+                f"It has no tables yet, because {error.message}. To deploy the present ones, and "
+                f"create the tables: ood deploy {quote(app)}"
+            )
+            return
         session.output.remark(
             f"The database stays, but has no tables yet. To try again: ood update {quote(app)}"
         )
         raise
     assert steps.result is not None, "it succeeded"
-    if session.output.json:
-        return
-    if steps.result["running"]:
-        show_release(session, steps.result)
-    else:
+    if not steps.result["running"]:
         await show_readiness(session, app)
+    elif session.output.json:
+        note_readiness(session, steps.result)
+    else:
+        show_release(session, steps.result)
 
 
 async def provide_databases(

@@ -11,7 +11,7 @@ from twisted.internet.defer import CancelledError
 
 from ood.api.types import app_path
 from ood.cli.asking import ask_question
-from ood.cli.config import show_problems
+from ood.cli.config import note_readiness, show_problems
 from ood.cli.input import absolute
 from ood.cli.names import APP
 from ood.cli.packages import install_missing
@@ -117,6 +117,7 @@ def _remote_source(source: str | None) -> str | None:
 
 
 def show_release(session: CommandContext, status: Mapping[str, Any]) -> None:
+    note_readiness(session, status)
     if session.output.json:
         session.output.value(status)
         return

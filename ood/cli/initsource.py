@@ -60,6 +60,8 @@ async def _init(session: CommandContext, app: str, order: Mapping[str, Any]) -> 
     assert steps.result is not None, "it succeeded"
     if output.json:
         output.value({**steps.result, "changed": steps.changed, "notes": steps.notes})
+        if not steps.result["running"] and steps.result["job"] is None:
+            await show_readiness(session, app)
     elif steps.result["job"] is not None:
         output.say(f"{app} is ready: {job_sentence(steps.result)}")
     elif steps.result["running"]:
@@ -83,10 +85,12 @@ async def show_readiness(session: CommandContext, app: str) -> None:
     if missing:
         titles = " and ".join(TITLES[engine] for engine in missing)
         adding = " && ".join(f"ood database add {quote(app)} {quote(engine)}" for engine in missing)
-        session.output.advise(f"{app} is not ready: it needs {titles}. Next: {adding} && {start}")
+        state = f"not ready: it needs {titles}. Next: {adding} && {start}"
     elif (current.get("tables") or {}).get("failure"):
-        session.output.advise(
-            f"{app} is not ready: its tables are not set up. If it creates them itself: {start}"
-        )
+        state = f"not ready: its tables are not set up. If it creates them itself: {start}"
     else:
-        session.output.advise(f"{app} is ready. Next: {start}")
+        state = ""
+    if state:
+        session.invocation.is_incomplete = True
+    if not session.output.json:
+        session.output.advise(f"{app} is {state or f'ready. Next: {start}'}")

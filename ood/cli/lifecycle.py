@@ -11,7 +11,7 @@ import click
 from ood.api.types import app_path
 from ood.cli.access import ApiError
 from ood.cli.asking import UnconfirmedError, confirm, is_interactive
-from ood.cli.config import set_config, show_problems
+from ood.cli.config import note_readiness, set_config, show_problems
 from ood.cli.lastsite import remark_on_last_site
 from ood.cli.names import APP
 from ood.cli.root import command
@@ -98,6 +98,7 @@ async def _select_apps(session: CommandContext, apps: Sequence[str], action: Act
 async def _start(session: CommandContext, app: str) -> Status:
     with session.waiting(f"starting {app}"):
         status: Status = await session.client.ask("POST", app_path(app, "start"))
+    note_readiness(session, status)
     if (status["certificate"] or {}).get("state") == "terms":
         from ood.cli.cert import ask_for_terms
 
@@ -114,6 +115,7 @@ async def _stop(session: CommandContext, app: str) -> Status:
 async def _restart(session: CommandContext, app: str) -> Status:
     with session.restarting(app, f"restarting {app}"):
         status: Status = await session.client.ask("POST", app_path(app, "restart"))
+    note_readiness(session, status)
     return status
 
 

@@ -74,6 +74,7 @@ def make_api(parts: Parts, usage: Callable[[], MachineUsage]) -> Api:
             copies=parts.sites,
             clients=Clients(base.reactor),
             unpacker=DumpUnpacker(Clients(base.reactor), base.home.path),
+            in_thread=deferToThread,
         ),
         break_ins=BreakIns(
             controller.machines,

@@ -402,6 +402,7 @@ class Parts:
                 nodes=self.nodes,
                 data=self.data,
                 clock=self.clock,
+                in_thread=deferToThread,
                 overrides=base.overrides,
                 port_is_free=port_is_free,
                 trouble=self.edges.trouble,

@@ -32,6 +32,7 @@ from ood.control.notifications import add_target, remove_target
 from ood.control.parts import Parts, changed
 from ood.control.progress import DeploymentProgress
 from ood.control.pushes import push_hook
+from ood.control.readiness import unreadiness, unusable_databases
 from ood.control.securityupdates import SecurityUpdates
 from ood.control.statuses import AppStatuses
 from ood.errors import ConflictError, OodError
@@ -103,7 +104,12 @@ class Controller:
     async def start(self, name: str) -> AppStatus:
         warnings: list[str] = []
         status = await self._with_parts(name, "start", partial(self._start, warnings=warnings))
-        return structs.replace(status, trouble=(*status.trouble, *warnings))
+        warnings += await unusable_databases(self._parts, name)
+        return await self._with_readiness(status, *warnings)
+
+    async def _with_readiness(self, status: AppStatus, *warnings: str) -> AppStatus:
+        lacking = await unreadiness(self._parts, status.name) if status.running else ()
+        return structs.replace(status, trouble=(*status.trouble, *lacking, *warnings))
 
     async def _start(self, name: str, warnings: list[str] | None = None) -> None:
         await self._copies.resumed(name)
@@ -133,7 +139,7 @@ class Controller:
 
     @deferred
     async def restart(self, name: str) -> AppStatus:
-        return await self._with_parts(name, "restart", self._restart)
+        return await self._with_readiness(await self._with_parts(name, "restart", self._restart))
 
     async def _restart(self, name: str) -> None:
         app = self._app(name)
@@ -275,7 +281,8 @@ class Controller:
             deploy = self.security.update if order.security else self._deployments.deploy
             await deploy(name, order, report)
             ask = RemoteRequest("GET", f"/apps/{name}")
-            return self._with_missed(await self.machines.execute(name, here, ask, AppStatus))
+            status = await self.machines.execute(name, here, ask, AppStatus)
+            return await self._with_readiness(self._with_missed(status))
 
         return self._recorded(name, order, report, work)
 

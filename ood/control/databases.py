@@ -13,6 +13,7 @@ import msgspec
 from twisted.internet.defer import Deferred
 from zope.interface import implementer
 
+from ood.common.background import InThread
 from ood.common.clock import wall_time
 from ood.control.machines import Machines, RemoteRequest
 from ood.data.clients import Clients, IInspectingEngine, client_user, unprivileged
@@ -59,7 +60,9 @@ class DatabaseAdmin:
         copies: ISiteCopies,
         clients: Clients,
         unpacker: DumpUnpacker,
+        in_thread: InThread,
     ) -> None:
+        self._in_thread = in_thread
         self._clients = clients
         self._locked = locked
         self._copies = copies
@@ -130,7 +133,7 @@ class DatabaseAdmin:
             login = await self._databases.provide(app, engine)
         else:
             raise InvalidError([Fault("engine", "is missing", ", ".join(self._databases.kinds()))])
-        variables, warnings = self._variables(app, login.engine)
+        variables, warnings = await self._variables(app, login.engine)
         new = {f"env.{name}": value for name, value in variables.items() if name not in site.env}
         if new:
             await self._configure(app, new)
@@ -168,11 +171,12 @@ class DatabaseAdmin:
             )
             raise InvalidError([Fault("url", str(error), allowed)]) from None
 
-    def _variables(self, name: str, engine: str) -> tuple[Mapping[str, str], list[str]]:
+    async def _variables(self, name: str, engine: str) -> tuple[Mapping[str, str], list[str]]:
         """Return the variables for a database, and warnings if the site won't use them."""
         placed = self._releases.placed(name, self._store.document.app(name))
         try:
-            site = SiteDatabases(Project(Directory(Path(placed.cwd))))
+            project = Project(Directory(Path(placed.cwd)))
+            site: SiteDatabases = await self._in_thread(SiteDatabases.examined, project)
             return site.variables(engine), login_warnings(site, name, engine)
         except BrokenPackageError as error:
             raise ConflictError(str(error)) from None

@@ -8,9 +8,10 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import msgspec
-from twisted.internet.defer import Deferred, succeed
+from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from twisted.internet.interfaces import IReactorTime
 
+from ood.common.background import InThread
 from ood.control.builds import Builds
 from ood.control.firststart import FirstStart
 from ood.control.interruptions import Interruptions
@@ -69,6 +70,7 @@ class Parts:
     nodes: INodeVersions
     data: IAppData
     clock: IReactorTime
+    in_thread: InThread = field(default_factory=lambda: maybeDeferred)
     overrides: Mapping[str, int] = field(default_factory=dict)
     port_is_free: Callable[[int], bool] = lambda _: True
     trouble: Callable[[str], tuple[str, ...]] = lambda _: ()

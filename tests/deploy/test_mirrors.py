@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import hashlib
 import json
+from urllib.parse import quote
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -25,12 +26,16 @@ class FormatTests(SynchronousTestCase):
         yarn = f'"@shop/cart@1":\n  version "1.0.0"\n  resolved "URL#0a"\n  integrity {SUM}\n'
         pnpm = f"  '@shop/cart@1.0.0':\n    resolution: {{integrity: {SUM}URL}}\n"
         bun = f'    "@shop/cart": ["@shop/cart@1.0.0", "URL", {{}}, "{SUM}"],\n'
+        berry = (
+            '"@shop/cart@npm:1":\n  resolution: "@shop/cart@npm:1.0.0URL"\n  checksum: 10c0/0a\n'
+        )
         moved = "https://r.example/@shop/cart/-/cart-1.0.0.tgz"
         taobao = f"{MIRROR}/@shop/cart/download/@shop/cart-1.0.0.tgz?cache=0&other_urls=a%2Fb"
         for file, text, before, after in (
             ("yarn.lock", yarn, URL, moved),
             ("yarn.lock", yarn, URL.replace("@shop/", "@shop%2f"), moved),
             ("yarn.lock", yarn, taobao, moved),
+            ("yarn.lock", berry, f"::__archiveUrl={quote(URL, safe='')}", ""),
             ("pnpm-lock.yaml", pnpm, f", tarball: {URL}", ""),
             ("bun.lock", bun, URL, ""),
         ):

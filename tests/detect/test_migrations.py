@@ -63,6 +63,28 @@ class ChoiceTests(SynchronousTestCase):
         files = {**orms.DRIZZLE, "db/up.ts": "import 'drizzle-orm/node-postgres/migrator'"}
         self.assertEqual(chosen(files, **{"db:migrate": "tsx db/up.ts"}), "drizzle-kit push")
 
+    def test_script_that_forces_a_push_gives_way_to_one_that_keeps_data(self) -> None:
+        for name, script, safe in (
+            ("drizzle-push", "drizzle-kit push --force", "drizzle-kit push"),
+            ("prisma-push", "prisma db push --accept-data-loss", "prisma db push"),
+        ):
+            for key in ("db:migrate", "migrate:up"):
+                self.assertEqual(chosen(orms.ORMS[name], **{key: script}), safe)
+
+    def test_migration_that_drops_its_tables_first_may_drop_data(self) -> None:
+        anew = 'DROP TABLE IF EXISTS posts, "users" CASCADE;\nCREATE TABLE public."users" (id int);'
+        for code, effect in (
+            (f"query(`{anew}`)", Effect.UNKNOWN),
+            ("query(read(join(__dirname, 'schema.sql')))", Effect.UNKNOWN),
+            ("sequelize.sync({ force: true })", Effect.UNKNOWN),
+            ("// sequelize.sync({ force: true })", Effect.MIGRATES),
+            ("up('CREATE TABLE users (id int);'); down('DROP TABLE users;')", Effect.MIGRATES),
+            (f"once(`{anew}`); query('INSERT INTO schema_version VALUES (1)')", Effect.MIGRATES),
+        ):
+            files = {"package.json": package("pg"), "up.js": code, "db/schema.sql": anew}
+            for name in ("migrate", "migrate:up"):
+                self.assertIs(step_of(files, **{name: "node up.js"}).effect, effect, code)
+
     def test_script_that_seeds_is_not_a_setup(self) -> None:
         files = {"package.json": package("pg")}
         self.assertEqual(chosen(files, **{"db:init": "node init.js"}), "npm run db:init")

@@ -292,6 +292,18 @@ class SourceHintTests(HintCase):
         self.refused("update", "keys")
         self.service.ood("update", "keys")
 
+    def test_hint_replaces_a_password_that_anybody_could_guess(self) -> None:
+        self.addCleanup(self.service.run, "delete", "panel", "--purge")
+        page = SERVER.replace("'ok'", "String(process.env.ADMIN_PASSWORD)")
+        self.service.ood("init", "panel", self.write("panel", server_js=page))
+        self.write("panel", _env="ADMIN_PASSWORD=admin\n")
+        done = self.service.run("update", "panel")
+        self.follow(
+            next(line for line in (done.stdout + done.stderr).split("\n") if "guess" in line)
+        )
+        self.service.ood("start", "panel")
+        self.assertRegex(get(self.service.http_port, "panel.localhost").body, b"^[0-9a-f]{32}$")
+
     def test_hint_has_the_name_of_the_app(self) -> None:
         source = Path(self.write("lost", server_js=SERVER))
         self.service.ood("init", "lost", "--cwd", str(source))

@@ -184,6 +184,19 @@ class OverlapTests(RepositoryCase):
             down.unlink()
         assert_worker_is_kept()
 
+    def test_hint_helps_an_app_whose_lock_ood_cannot_see(self) -> None:
+        check = """const mine = `${process.env.HOME}/owner`;
+        const shell = (line) => require('child_process').execSync(line);
+        try { shell(`! kill -0 "$(cat ${mine})" 2>/dev/null`) } catch { process.exit(4) }
+        shell(`echo ${process.pid} > ${mine}`);"""
+        self.commit("first", check)
+        self.init()
+        self.service.ood("start", NAME)
+        said = " ".join(self.service.run("restart", NAME).stderr.split())
+        self.service.ood(*said.removesuffix(")").rpartition("after: ood ")[2].split())
+        self.service.ood("restart", NAME)
+        self.assertEqual(self.page(), "first")
+
     def test_each_kind_of_lock_is_recognized(self) -> None:
         lock = "`${process.env.HOME}/besetzt`"
         frees = f"process.on('exit', () => fs.rmSync({lock}, {{ recursive: true }}));"

@@ -88,12 +88,15 @@ class SiteVariableTests(SynchronousTestCase):
         self.assertIn("anybody could guess the value of ADMIN_PASSWORD", self.said("update", NAME))
         self.assertNotIn("ADMIN_PASSWORD", self.service.ood("config", "-a", NAME))
 
-    def test_release_command_gets_the_data_directory(self) -> None:
-        files = {"server.js": LISTEN % "", "Procfile": 'release: touch "$MARK" "$OTHER"\n'}
-        files["ood.json"] = '{"env": {"OTHER": "{data}/other", "MARK": "{data}/overruled"}}'
+    def test_release_command_gets_the_variables_of_the_site(self) -> None:
+        files = {
+            "server.js": LISTEN % "",
+            "Procfile": 'release: touch "$MARK" "$OTHER" "$HOME/$WORD"\n',
+        }
+        files["ood.json"] = '{"env": {"OTHER": "{data}/other", "MARK": "x", "WORD": "plain"}}'
         self.init(files, "--env", "MARK={data}/mark")
         data = self.service.home / "apps" / NAME / "data"
-        self.assertLessEqual({"mark", "other"}, {*os.listdir(data)})
+        self.assertLessEqual({"mark", "other", "plain"}, {*os.listdir(data)})
 
     def test_libsql_keeps_its_rows_across_an_update(self) -> None:
         scripts = {"build": "node server.js build", "start": "node server.js"}

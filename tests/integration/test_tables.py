@@ -1,7 +1,7 @@
 """A site's tables are created by what its project has, and its rows survive an update.
 
 Real ORMs are installed from the npm registry: ``OOD_TEST_ORMS=all`` runs every one, and
-``OOD_TEST_ORMS=knex,kysely`` the named ones.
+``OOD_TEST_ORMS=knex,kysely`` the named ones. Drizzle's push is tested in every run.
 """
 
 from __future__ import annotations
@@ -25,8 +25,6 @@ from tests.support.ood import RunningOod
 
 HOST = f"tables-{os.getpid()}.test"
 BUILD_SECONDS = 1800
-USUAL_ORMS = "drizzle-push"
-"""Tested in every run."""
 THIS_MACHINES = "root's databases would be in this machine's own server"
 
 PSQL = """
@@ -69,17 +67,17 @@ class SiteCase(SynchronousTestCase):
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(content if isinstance(content, str) else json.dumps(content))
 
-    def ood(self, *arguments: str) -> str:
+    def ood(self, *arguments: str, status: int = 0) -> str:
         done = self.service.run(*arguments, seconds=BUILD_SECONDS)
         output = done.stdout + done.stderr
-        if done.returncode and UNREACHABLE.search(output):
+        if done.returncode != status and UNREACHABLE.search(output):
             raise SkipTest(f"a download is not available: {output[-500:]}")
-        self.assertEqual(done.returncode, 0, output)
+        self.assertEqual(done.returncode, status, output)
         return output
 
-    def init(self, files: Mapping[str, Any], *options: str) -> str:
+    def init(self, files: Mapping[str, Any], *options: str, status: int = 0) -> str:
         self.write(files)
-        return self.ood("init", HOST, str(self.source), *options)
+        return self.ood("init", HOST, str(self.source), *options, status=status)
 
     def follow(self, output: str, lead: str) -> str:
         """Run the commands that ``output`` has after ``lead``."""
@@ -92,10 +90,10 @@ class SiteCase(SynchronousTestCase):
         self.assertEqual(answer.status, 200, answer.body)
         return list(answer.json())
 
-    def update(self) -> str:
+    def update(self, status: int = 0) -> str:
         with (self.source / "version").open("a") as file:
             file.write("+")
-        return self.ood("update", HOST)
+        return self.ood("update", HOST, status=status)
 
     def assert_user_survives_update(self) -> None:
         self.assertEqual(self.users("ada"), ["ada"])
@@ -105,7 +103,7 @@ class SiteCase(SynchronousTestCase):
 
 class TablesTests(SiteCase):
     def test_site_without_its_database_is_not_ready_until_the_advice_is_followed(self) -> None:
-        output = self.init(plain_site(**{"db:setup": CREATE, "db:seed": SEED}))
+        output = self.init(plain_site(**{"db:setup": CREATE, "db:seed": SEED}), status=3)
         self.assertIn("is not ready: it needs PostgreSQL", output)
         output = self.follow(output, "Next")
         self.assertIn("created 1 table", output)
@@ -115,21 +113,48 @@ class TablesTests(SiteCase):
         self.assertNotIn("seed", self.update())
         self.assertEqual(self.users(), ["demo"])
 
-    def test_adding_a_database_publishes_no_other_sources_but_an_update_does(self) -> None:
-        self.init(plain_site(**{"db:setup": CREATE}))
+    def test_start_says_what_is_missing_and_changed_sources_are_no_obstacle(self) -> None:
+        self.init(plain_site(**{"db:setup": CREATE}), status=3)
+        output = self.ood("start", HOST, status=3)
         self.write({"version": "2"})
-        added = self.service.run("database", "add", HOST, "postgres")
-        self.assertEqual(added.returncode, 1)
-        self.assertIn("has changed", added.stderr)
-        (self.source / "version").unlink()
-        self.follow(added.stderr, "To try again")
+        self.assertIn("has its present files", self.follow(output, "to create a database"))
         self.ood("start", HOST)
         self.assertEqual(self.users("ada"), ["ada"])
+
+    def test_site_with_the_address_of_its_own_database_is_ready(self) -> None:
+        self.init(plain_site(), status=3)
+        self.ood("config", "-a", HOST, "-s", "env.DATABASE_URL", "postgres:///mine")
+        self.ood("start", HOST)
+
+    def test_adding_a_database_publishes_no_other_sources_of_a_working_site(self) -> None:
+        self.init(plain_site(**{"db:setup": CREATE}), "--database", "none")
+        self.ood("start", HOST)
+        self.write({"version": "2"})
+        output = self.ood("database", "add", HOST, "postgres", status=3)
+        self.assertIn("has changed", output)
+        self.follow(output, "create the tables")
+        self.assertEqual(self.users("ada"), ["ada"])
+
+    def test_migration_that_starts_from_scratch_runs_only_once(self) -> None:
+        files = plain_site(migrate="psql -Xf tables.sql")
+        self.init({**files, "tables.sql": files["tables.txt"]}, "--database", "postgres")
+        self.ood("start", HOST)
+        self.assert_user_survives_update()
+
+    def test_rows_that_a_release_command_drops_are_named_with_the_way_back(self) -> None:
+        self.init({**plain_site(), "Procfile": f"release: {CREATE}"}, "--database", "postgres")
+        self.ood("start", HOST)
+        self.users("ada")
+        output = self.update()
+        self.assertIn("users (1 row)", output)
+        self.follow(output.replace("--data", "--data --yes"), "earlier data back")
+        self.assertEqual(self.users(), ["ada"])
 
     def test_failed_schema_file_is_named_and_tried_again(self) -> None:
         own = "CREATE DATABASE shop\n  WITH OWNER = me;\n\\c shop\nCREATE TABLE users (name {});\n"
         files = {**plain_site(), "db/schema.sql": own.format("txet")}
-        output = self.init(files, "--database", "postgres")
+        output = self.init(files, "--database", "postgres", status=3)
+        self.assertIn("its database has no tables", self.ood("start", HOST, status=3))
         self.assertIn('type "txet" does not exist', output)
         self.assertIn("is not ready", output)
         self.write({"db/schema.sql": own.format("text")})
@@ -153,6 +178,19 @@ class TablesTests(SiteCase):
         self.init(files, "--database", "postgres", "--env", "DATABASE_URL=postgres:///mine")
         self.assertEqual([*self.service.home.glob("apps/*/data/ran")], [])
 
+    def test_setup_is_not_run_on_a_database_that_the_sources_have_chosen(self) -> None:
+        elsewhere = "new (require('pg').Pool)({ host: 'db.invalid', database: 'shop' })"
+        for own in (
+            {"ood.json": {"env": {"DATABASE_URL": "postgres:///mine"}}},
+            {"db.js": elsewhere},
+        ):
+            self.init(
+                {**plain_site(**{"db:setup": "touch $HOME/ran"}), **own}, "--database", "postgres"
+            )
+            self.assertEqual([*self.service.home.glob("apps/*/data/ran")], [])
+            self.ood("delete", HOST, "--purge", "--yes")
+            (self.source / next(iter(own))).unlink()
+
     def test_predeploy_and_release_both_run_with_their_development_tools(self) -> None:
         files = plain_site()
         files["package.json"]["devDependencies"] = {"note": "file:vendor/note"}
@@ -167,7 +205,7 @@ class TablesTests(SiteCase):
     def test_why_names_the_missing_database_instead_of_its_variable(self) -> None:
         files = plain_site(**{"db:setup": CREATE})
         check = "if (!process.env.DATABASE_URL) throw new Error('DATABASE_URL is not set');"
-        self.init({**files, "server.js": check + files["server.js"]})
+        self.init({**files, "server.js": check + files["server.js"]}, status=3)
         self.service.run("start", HOST)
         output = " ".join(self.ood("why", HOST, "-n", "1").split())
         self.assertIn("it needs PostgreSQL, and has no database", output)
@@ -177,6 +215,20 @@ class TablesTests(SiteCase):
 
 
 class OrmTests(SiteCase):
+    def test_push_of_drizzle_applies_the_schema_or_keeps_the_old_release(self) -> None:
+        files = ORMS["drizzle-push"]
+        strict = files["drizzle.config.js"].replace("out:", "strict: true, out:")
+        output = self.init({**files, "drizzle.config.js": strict}, "--database", "postgres")
+        self.assertIn("created 1 table", output)
+        self.ood("start", HOST)
+        self.users("ada")
+        sessions = "CREATE TABLE sessions AS SELECT 1 AS id"
+        self.ood("run", HOST, "--", "psql", "-Xc", sessions)
+        self.assertIn("has changed nothing", self.update())
+        self.write({"schema.js": files["schema.js"].replace("text()", "text('title')")})
+        self.assertIn("has not applied the schema", self.update(status=1))
+        self.assertEqual(self.users(), ["ada"])
+
     def keeps_a_user(self, name: str) -> None:
         engine = "mariadb" if name.endswith("mariadb") else "postgres"
         if engine == "mariadb" and NO_MARIADB:
@@ -188,8 +240,8 @@ class OrmTests(SiteCase):
 
 
 def _add_tests() -> None:
-    wanted = os.environ.get("OOD_TEST_ORMS", USUAL_ORMS)
-    for name in ORMS if wanted == "all" else wanted.split(","):
+    wanted = os.environ.get("OOD_TEST_ORMS", "")
+    for name in ORMS if wanted == "all" else filter(None, wanted.split(",")):
 
         def test(self: OrmTests, name: str = name) -> None:
             self.keeps_a_user(name)

@@ -196,6 +196,24 @@ class FormTests(WebPageCase):
         self.show("#/apps/whole/database")
         self.page.locator("dd", has_text="B").filter(has_not_text="REDIS").first.wait_for()
 
+    def test_database_that_is_added_gets_its_tables_or_says_that_it_has_none(self) -> None:
+        if NO_POSTGRES or HAS_OWN_SERVER:
+            raise SkipTest(NO_POSTGRES or "root's databases would be in this machine's own server")
+        for name, statement, said in (
+            ("tables", "CREATE TABLE notes (id int);", "tables: deployment succeeded"),
+            ("faulty", "CREATE TABLE notes (id tni);", "its database has no tables"),
+        ):
+            source = write_app(self.service.directory / name, name)
+            (source / "schema.sql").write_text(statement)
+            self.addCleanup(self.service.run, "delete", name, "--purge")
+            self.service.ood("init", name, str(source))
+            self.service.ood("start", name)
+            self.show(f"#/apps/{name}/database")
+            self.button("Add a database").click()
+            self.button("Add", self.dialog()).click()
+            self.said(said)
+        self.service.ood("run", "tables", "--", "psql", "-Xc", "TABLE notes")
+
     def test_new_app_whose_home_page_fails_is_not_called_a_success(self) -> None:
         self.add("keyless")
         self.button("Install and start").click()

@@ -26,6 +26,8 @@ _TARBALL = re.compile(
     r"(?:@[^/]+/)?(?P<file>(?P=name)-\d[^/?]*\.tgz)(?:\?.*)?"
 )
 _CHECKSUM = re.compile(r"\bsha(?:1|256|384|512)-[\w+/]{20}|#[0-9a-f]{40}\b")
+_ARCHIVE = re.compile(r'::__archiveUrl=(http[^"&]+)(?="\r?\n(?:  .*\n)*?  checksum: )')
+"""A package's URL in the lock file of Yarn 2 or later, which otherwise names no registry."""
 _PNPM_TARBALL = re.compile(r", (?:tarball|registry): [^,}]*")
 
 
@@ -41,7 +43,7 @@ def mirrors_in(file: str, text: str) -> dict[str, str]:
 def without_mirrors(file: str, text: str, mirrors: Collection[str], registry: str) -> str:
     """Return a lock file whose packages come from the configured registry instead of ``mirrors``.
 
-    :param registry: its URL; only Yarn can't do without one.
+    :param registry: its URL; only Yarn 1 can't do without one.
     """
     if file in NPM:
         lock = _decoded(text)
@@ -55,12 +57,19 @@ def without_mirrors(file: str, text: str, mirrors: Collection[str], registry: st
         found = _TARBALL.fullmatch(unquote(url)) if _mirror_of(url) in mirrors else None
         if found is None:
             return entry
+        if _ARCHIVE.search(entry):
+            return _ARCHIVE.sub("", entry)
         if file == PNPM:
             return _PNPM_TARBALL.sub("", entry)
         elsewhere = f"{registry.rstrip('/')}/{found['package']}/-/{found['file']}"
         return entry.replace(url, elsewhere if file == YARN else "")
 
     return "".join(map(moved, _text_entries(file, text)))
+
+
+def needs_registry(file: str, text: str) -> bool:
+    """Whether a lock file is Yarn 1's, in which each package must have a URL."""
+    return file == YARN and "\n__metadata:" not in text
 
 
 def _mirror_of(url: str) -> str:
@@ -74,6 +83,8 @@ def _text_entries(file: str, text: str) -> list[str]:
 
 
 def _checked_url(entry: str) -> str:
+    if archive := _ARCHIVE.search(entry):
+        return unquote(archive[1])
     urls = _URL.findall(entry) if _CHECKSUM.search(entry) else ()
     return urls[-1] if urls else ""
 

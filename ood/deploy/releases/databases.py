@@ -13,7 +13,7 @@ from shlex import quote
 from ood.deploy.releases.steps import Steps
 from ood.detect.core import appjson
 from ood.detect.core.connections import REDIS
-from ood.detect.core.databases import SiteDatabases, advice, question
+from ood.detect.core.databases import SQL, SiteDatabases, advice, question
 from ood.detect.core.loginadvice import login_warnings
 from ood.detect.core.passwords import file_variables, is_guessable, prefers_env_file
 from ood.detect.core.project import Project
@@ -48,6 +48,7 @@ class Provided:
     :ivar migrates_at_start: whether the site's own SQLite, if any, is migrated by its start.
     :ivar notes: what was done, and what the user has to do.
     :ivar missing: engines of missing databases that the release needs.
+    :ivar is_bypassed: whether the site's code or its ``.env`` leads to another database.
     """
 
     env: Mapping[str, str] = field(default_factory=dict)
@@ -55,6 +56,7 @@ class Provided:
     missing: tuple[str, ...] = ()
     migrates: bool = False
     migrates_at_start: bool = False
+    is_bypassed: bool = False
 
 
 DESCRIPTION_LENGTH_MAX = 120
@@ -69,7 +71,7 @@ GENERATED = re.compile(f"[0-9a-f]{{{2 * SECRET_BYTES}}}")
 async def provide_variables(
     app: App,
     before: Mapping[str, str],
-    project: Project,
+    site: SiteDatabases,
     steps: Steps,
     filled: Callable[[Mapping[str, str]], Mapping[str, str]],
     *,
@@ -84,7 +86,7 @@ async def provide_variables(
     :param filled: replaces the placeholders in variables.
     :param current: the project of the current release, if there is one.
     """
-    site, is_new = SiteDatabases(project), app.release is None
+    project, is_new = site.project, app.release is None
     passwords = site.guessable_passwords()
     weak = [*site.guessable_secrets(), *passwords]
     overridden = file_variables(project) if prefers_env_file(site.code.files.values()) else {}
@@ -181,7 +183,7 @@ async def provide(
     name: str,
     app: App,
     order: Order,
-    project: Project,
+    site: SiteDatabases,
     steps: Steps,
     *,
     databases: IDatabases,
@@ -193,7 +195,7 @@ async def provide(
         from its data.
     :raises QuestionError: the user can be asked whether to create one.
     """
-    site, wanted = SiteDatabases(project), order.answers.get(DATABASE, "")
+    wanted = order.answers.get(DATABASE, "")
     existing = databases.engines(name)
     new = [engine for engine in wanted.split(",") if engine not in {"", ASK, NONE, *existing}]
     notes: list[str] = []
@@ -224,4 +226,8 @@ async def provide(
     own = {key: value for key, value in env.items() if key not in app.env}
     resolved = with_databases(own, databases.placeholders(name))
     steps.context = steps.context.with_variables(resolved)
-    return Provided(env, tuple(notes), missing, migrates=bool(env))
+    overridden = file_variables(site.project) if prefers_env_file(site.code.files.values()) else {}
+    is_bypassed = not env.keys().isdisjoint(overridden) or any(
+        "host" in site.code.fixed(engine) for engine in (*existing, *new) if engine in SQL
+    )
+    return Provided(env, tuple(notes), missing, migrates=bool(env), is_bypassed=is_bypassed)

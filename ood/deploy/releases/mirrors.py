@@ -12,7 +12,7 @@ from pathlib import Path
 from ood.common import userfiles
 from ood.deploy.core.commanderrors import NPM_GAVE_UP
 from ood.deploy.core.installvariables import SETTINGS_FILES
-from ood.deploy.core.mirrors import YARN, mirrors_in, without_mirrors
+from ood.deploy.core.mirrors import mirrors_in, needs_registry, without_mirrors
 from ood.deploy.core.pinning import LOCK_BYTES_MAX
 from ood.deploy.releases.steps import Steps
 from ood.detect.core.managers import LOCK_FILES
@@ -58,7 +58,7 @@ class Mirrors:
                 self._failures[mirror] = error
         if not self._failures:
             return ""
-        registry = await self._registry(manager) if self._file == YARN else ""
+        registry = await self._registry(manager) if needs_registry(self._file, text) else ""
         moved = await steps.reuse.attempt(
             lambda: without_mirrors(self._file, text, self._failures, registry)
         )

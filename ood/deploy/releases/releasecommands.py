@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from shlex import quote
 
+from ood.deploy.releases import drizzle
 from ood.deploy.releases.databases import Provided
 from ood.deploy.releases.steps import Steps
 from ood.deploy.releases.tables import SiteTables
@@ -22,10 +23,20 @@ from ood.system.command import OWN_PROGRAMS
 class ReleaseCommands:
     """They are the last step of a build that can fail, and may need its development dependencies.
 
+    :param env: the variables of the site's own file, which the rest of the build doesn't get.
+    :param current: the files of the release that the site has so far.
     :ivar keeps_tools: whether a command that the user was offered needs those, too.
     """
 
-    def __init__(self, steps: Steps, databases: Provided, tables: SiteTables) -> None:
+    def __init__(
+        self,
+        steps: Steps,
+        databases: Provided,
+        tables: SiteTables,
+        env: Mapping[str, str],
+        current: Files | None,
+    ) -> None:
+        self._env, self._current = env, current
         self._steps = steps
         self._databases = databases
         self._tables = tables
@@ -50,6 +61,7 @@ class ReleaseCommands:
     async def run(self, files: Files, plan: Plan, shared: Sequence[str]) -> None:
         """:param shared: the paths that the program is known to write to."""
         project, tables = Project(files, plan.directory), self._tables
+        await drizzle.skip_confirmation(self._steps, project)
         if commands := release_commands(project):
             await self._run(plan, project, {command: command for command in commands}, shared, {})
             if tables.is_new and tables.engine:
@@ -63,14 +75,20 @@ class ReleaseCommands:
         if not await tables.admit(step):
             self.keeps_tools = tables.decline(step, _for_user(plan, owner, step.command))
             return
+        await drizzle.skip_confirmation(self._steps, owner)
         try:
             titled = {step.title or step.command: step.command}
-            await self._run(plan, owner, titled, shared, tables.login if step.title else {})
+            output = await self._run(
+                plan, owner, titled, shared, tables.login if step.title else {}
+            )
         except ReleaseError as error:
             if not tables.tolerate(step, error):
                 raise
             return
-        if await tables.confirm(step):
+        if drizzle.has_given_up(owner, step.command, output):
+            before = self._current and drizzle.schema_of(Project(self._current, owner.directory))
+            tables.give_up(step, output, is_changed=before != drizzle.schema_of(owner))
+        elif await tables.confirm(step):
             self._offer_seed(plan, owner, step.command)
 
     def _offer_seed(self, plan: Plan, project: Project, done: str) -> None:
@@ -86,8 +104,11 @@ class ReleaseCommands:
         commands: Mapping[str, str],
         shared: Sequence[str],
         env: Mapping[str, str],
-    ) -> None:
-        """:param commands: by their titles."""
+    ) -> Sequence[str]:
+        """Return the last lines of the last command.
+
+        :param commands: by their titles.
+        """
         steps = self._steps
         target = steps.context.target
         data: AbstractAsyncContextManager[None] = nullcontext()
@@ -97,18 +118,22 @@ class ReleaseCommands:
         places = dict.fromkeys((project.directory, plan.directory, plan.base))
         programs = (os.path.join(target, place, OWN_PROGRAMS) for place in places)
         steps.context = steps.context.with_program_directories(*programs)
-        env = {**env, "HOME": steps.context.home}
+        env = {**self._env, **env, "HOME": steps.context.home}
+        output: Sequence[str] = ()
         try:
-            async with data:
+            async with data, self._tables.watched():
                 for title, command in commands.items():
                     steps.begin(f"running the release command ({title})")
-                    await steps.run(("sh", "-c", command), directory=project.directory, env=env)
+                    output = await steps.run(
+                        ("sh", "-c", command), directory=project.directory, env=env
+                    )
         except ReleaseError as error:
             needed = ",".join(self._databases.missing)
             if not needed:
                 raise
             hint = f"create its database, too: --database {quote(needed)}"
             raise ReleaseError(error.message, hint, error.log) from None
+        return output
 
 
 def _for_user(plan: Plan, project: Project, command: str) -> str:

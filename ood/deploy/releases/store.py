@@ -303,14 +303,25 @@ class ReleaseStore(TaskService):
         files = Directory(target, confined=True, hidden=hidden)
         steps.reuse.sources = f"{digest} {app.release}"
         provided = await self._provide(name, app, order, Project(files, directory), steps)
-        own = texts(site.config.get("env")).items()
-        located = {key: value for key, value in own if DATA in value and key not in app.env}
+        own = {
+            key: text for key, text in texts(site.config.get("env")).items() if key not in app.env
+        }
+        located = {key: value for key, value in own.items() if DATA in value}
         steps.context = steps.context.with_variables(self._filled(name, app, located))
         paths = self._detected(name, app).get("shared", ())
+        wanted = None if provided.is_bypassed else provided.env
         tables = SiteTables(
-            name, app, provided.env, self._databases, successor.current, is_added=order.repeat
+            name,
+            {**own, **app.env},
+            wanted,
+            self._databases,
+            successor.current,
+            is_added=order.repeat,
         )
-        commands = ReleaseCommands(steps, provided, tables)
+        own.pop("PATH", None)  # the commands need the release's programs
+        commands = ReleaseCommands(
+            steps, provided, tables, self._resolved(name, app, own), self._current_files(name, app)
+        )
         found = await ProjectBuild(
             steps,
             runtime,
@@ -368,19 +379,18 @@ class ReleaseStore(TaskService):
         before = self._detected(name, app)
         last = (record.found for record in self.listed(name, None) if "env" in record.found)
         earlier = next(last, {}) if app.release is None else before
-        current = None
-        if app.release is not None:
-            running = Directory(self._files.directory(name, app.release), confined=True)
-            current = Project(running, project.directory)
+        running = self._current_files(name, app)
+        current = None if running is None else Project(running, project.directory)
+        site = await self._examined(project)
         variables = earlier.get("env", {})
-        own = await provide_variables(app, variables, project, steps, filled, current=current)
+        own = await provide_variables(app, variables, site, steps, filled, current=current)
         found = Provided()
         if self._databases is not None:
-            running_site = SiteDatabases(current or project)
             engines = self._databases.engines(name) if current else ()
+            running_site = await self._examined(current) if current and engines else site
             ignored = {key for each in engines for key in running_site.traced(each)} - {*variables}
             found = await provide(
-                name, app, order, project, steps, databases=self._databases, ignored=ignored
+                name, app, order, site, steps, databases=self._databases, ignored=ignored
             )
         migrates = own.migrates or found.migrates
         # A site that has done without it may have been set up by hand.
@@ -391,7 +401,22 @@ class ReleaseStore(TaskService):
             found.missing,
             migrates=migrates,
             migrates_at_start=at_start and not migrates,
+            is_bypassed=found.is_bypassed,
         )
+
+    async def _examined(self, project: Project) -> SiteDatabases:
+        site: SiteDatabases = await completed(self._in_thread(SiteDatabases.examined, project))
+        return site
+
+    def _current_files(self, name: str, app: App) -> Directory | None:
+        if app.release is None:
+            return None
+        return Directory(self._files.directory(name, app.release), confined=True)
+
+    def _resolved(self, name: str, app: App, env: Mapping[str, str]) -> Mapping[str, str]:
+        """Replace the placeholders in ``env`` as for a worker."""
+        databases, own = self._databases, self._filled(name, app, env)
+        return own if databases is None else with_databases(own, databases.placeholders(name))
 
     def _filled(self, name: str, app: App, env: Mapping[str, str]) -> Mapping[str, str]:
         """Replace the placeholders in ``env`` as for a worker, except those of databases."""
@@ -450,8 +475,7 @@ class ReleaseStore(TaskService):
         env = environment.defaults(
             self._inherited, account.name, account.home, instance=0, port=app.port
         )
-        databases, own = self._databases, self._filled(name, app, app.env)
-        env |= own if databases is None else with_databases(own, databases.placeholders(name))
+        env |= self._resolved(name, app, app.env)
         env.update(OOD_APP=name, OOD_RUN=self._run)
         return releases.build_environment(env, str(cache))
 

@@ -20,7 +20,7 @@ from ood.deploy.releases.build import source_of
 from ood.deploy.releases.files import ReleaseFiles
 from ood.deploy.releases.fixes import Fixed, Fixing
 from ood.detect.core.databases import SQL
-from ood.errors import InvalidError, ReleaseError, without_logins
+from ood.errors import InvalidError, OtherSourcesError, ReleaseError, without_logins
 from ood.model import semver
 from ood.model.builtin import built_in_digest
 from ood.model.document import App
@@ -48,6 +48,7 @@ class Successor:
         self._repeated = self.current if order.security or order.repeat else None
         self._ordered = order.fixes if isinstance(order, FixOrder) else ()
         self._fixed = Fixed()
+        self._notes: tuple[str, ...] = ()
         self.order = structs.replace(order, build=self._repeated.build) if self._repeated else order
 
     def source(self, account: SystemUser) -> Source:
@@ -104,10 +105,13 @@ class Successor:
             if self.order.if_new and is_same and is_prepared and not self.order.fresh:
                 raise NothingNewError
         elif digest != current.digest and not isinstance(source, GitSource | NpmSource):
-            raise self._other_sources(current, "has changed")
+            serves = self._app.running and not current.missing_databases
+            if self.order.security or serves:
+                raise self._other_sources(current, "has changed")
+            self._notes = (f"{current.source} has changed, so this release has its present files",)
 
     def _other_sources(self, current: Release, what: str) -> ReleaseError:
-        return ReleaseError(
+        return (ReleaseError if self.order.security else OtherSourcesError)(
             f"the same sources can't be built again: {current.source} {what} since release "
             f"{current.name}",
             f"deploy the present ones (ood deploy {quote(self._name)}), then repeat this command",
@@ -161,7 +165,9 @@ class Successor:
                 record, source=self._repeated.source, digest=self._repeated.digest
             )
         notes = (*record.notes, *self._fixed.notes)
-        return structs.replace(record, build=self.order.build, fixes=self._fixed.fixes, notes=notes)
+        return structs.replace(
+            record, build=self.order.build, fixes=self._fixed.fixes, notes=(*notes, *self._notes)
+        )
 
 
 def _last_fetched(releases: Sequence[Release]) -> Release:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
 from shlex import quote
 
 from msgspec import structs
@@ -11,18 +12,20 @@ from ood.detect.core.databases import SQL
 from ood.detect.core.migrations import Effect, SchemaStep, is_journal
 from ood.errors import OodError, ReleaseError
 from ood.interfaces.data import IDatabases
-from ood.model.document import App
 from ood.model.placeholders import DATABASE
 from ood.model.release import Release, Tables
 from ood.text.encoding import without_colours
 
 PARTS = ("url", "host", "port", "database", "user", "password")
+TABLES_SHOWN = 8
+"""Maximum number of tables to name."""
 
 
 class SiteTables:
     """The tables of a site's SQL database, during one build.
 
-    :param wanted: the variables that lead the site to its databases.
+    :param env: the variables that the user and the site's own file have set.
+    :param wanted: the variables that lead the site to its databases; None if its code ignores them.
     :param current: the release that the site has so far.
     :param is_added: whether the release is built for a database that was just added.
     :ivar engine: that of the database; empty if ood can't be sure that the site uses it.
@@ -34,8 +37,8 @@ class SiteTables:
     def __init__(
         self,
         name: str,
-        app: App,
-        wanted: Mapping[str, str],
+        env: Mapping[str, str],
+        wanted: Mapping[str, str] | None,
         databases: IDatabases | None,
         current: Release | None,
         *,
@@ -46,7 +49,9 @@ class SiteTables:
         self._before: Mapping[str, int] | None = None
         engines = tuple(databases.engines(name)) if databases else ()
         used = [engine for engine in engines if engine in SQL]
-        is_certain = len(used) == 1 and not _leads_elsewhere(app.env, wanted, used[0])
+        is_certain = (
+            len(used) == 1 and wanted is not None and not _leads_elsewhere(env, wanted, used[0])
+        )
         self.engine = used[0] if is_certain else ""
         self.is_new = is_added or current is None or not all(map(current.is_prepared_for, used))
         self._is_added = is_added
@@ -86,6 +91,12 @@ class SiteTables:
     def decline(self, step: SchemaStep, command: str) -> bool:
         """Explain why a step isn't run; return whether the user was offered its ``command``."""
         if step.effect is Effect.UNKNOWN:  # it is only for a new database
+            if step.is_conventional or self.record.step:
+                self.notes.append(
+                    f"ood runs {step.title or step.command} only on a new database, because it "
+                    "could drop data. If this version needs other tables, change them by hand: "
+                    f"ood database shell {quote(self._name)}"
+                )
             return False
         why = "ood can't look into its database"
         if self._before is not None:
@@ -93,6 +104,46 @@ class SiteTables:
         offer = "" if step.title else f". To run it: ood run {quote(self._name)} -- {command}"
         self.notes.append(f"ood doesn't apply {step.title or step.command}, because {why}{offer}")
         return bool(offer)
+
+    @asynccontextmanager
+    async def watched(self) -> AsyncIterator[None]:
+        """Tell the user of the tables that lose all their rows in the block."""
+        before = await self._counts() if self._before is None else self._before
+        yield
+        if not before or not any(before.values()) or (after := await self._counts()) is None:
+            return
+        lost = [
+            f"{name} ({rows} row{'s' * (rows > 1)})"
+            for name, rows in before.items()
+            if rows and not after.get(name) and not is_journal(name)
+        ]
+        if lost:
+            self.notes.append(
+                "warning: the release command has emptied, removed or renamed "
+                f"{', '.join(lost[:TABLES_SHOWN])}{' and others' * (len(lost) > TABLES_SHOWN)}. "
+                f"To get the earlier data back: ood rollback {quote(self._name)} --data"
+            )
+
+    def give_up(self, step: SchemaStep, output: Sequence[str], *, is_changed: bool) -> None:
+        """Deal with a push that has ended well, but hasn't made the tables match the schema.
+
+        :param is_changed: whether the schema differs from that of the current release.
+        :raises ReleaseError: the new release would run on the old tables.
+        """
+        error = ReleaseError(
+            f"{step.command} has not applied the schema: it has failed, or would drop data",
+            f"change the tables by hand (ood database shell {quote(self._name)}), or accept the "
+            "loss with this line in a Procfile: release: drizzle-kit push --force",
+            tuple(output),
+        )
+        if self.is_new:
+            self._fail(": ".join((error.message, *_errors(error))))
+        elif is_changed:
+            raise error
+        else:  # as with a table of sessions, which it wants to drop each time
+            self.notes.append(
+                f"{step.command} has changed nothing; the schema is the same as before"
+            )
 
     def tolerate(self, step: SchemaStep, error: ReleaseError) -> bool:
         """Record the failure of a step that is inferred and unproven; return whether it is."""

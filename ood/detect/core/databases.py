@@ -161,8 +161,15 @@ class SiteDatabases:
     """Infers a site's databases from its sources."""
 
     def __init__(self, project: Project) -> None:
-        self._project = project
+        self.project = project
         self.code = SiteCode(project)
+
+    @classmethod
+    def examined(cls, project: Project) -> SiteDatabases:
+        """Read and trace the sources at once, which may take a second: call it in a thread."""
+        site = cls(project)
+        site.secrets()
+        return site
 
     def needs(self, known: Container[str]) -> Needs:
         """Return the databases that the site needs.
@@ -176,7 +183,7 @@ class SiteDatabases:
             if engine in wanted and not LOCATING & {*self._parts(engine).values()}
             if any(map(usual.search, self._code))
         }
-        own = {*_NAME.findall(self._project.text(".env"))}
+        own = {*_NAME.findall(self.project.text(".env"))}
         missing = []
         served = {*USUAL} - fixed
         for engine in (one for one in wanted if one in served):
@@ -206,7 +213,7 @@ class SiteDatabases:
         """Whether the site's code reads any variable that leads to a database."""
         if engine in ALWAYS and any(not each.parts for each in self.code.connections(engine)):
             return True
-        texts = (self._prisma, *self._code, *examples_in(self._project))
+        texts = (self._prisma, *self._code, *examples_in(self.project))
         names = (name for name, value in self.variables(engine).items() if "{" in value)
         read = re.compile(rf"\b(?:{'|'.join(names)})\b")
         return any(map(read.search, texts))
@@ -223,53 +230,51 @@ class SiteDatabases:
         """Return the variable for the URL of a database file, of Prisma or libsql; may be empty."""
         provider, url = _PROVIDER.search(self._prisma), _PRISMA_URL.search(self._prisma)
         if provider and url and _kind(provider[1]) == SQLITE:
-            return "" if url[1] in own_variables(self._project) else url[1]
+            return "" if url[1] in own_variables(self.project) else url[1]
         name = next(iter(self.code.required(LIBSQL, "url")), "")
-        return "" if name in file_variables(self._project) else name
+        return "" if name in file_variables(self.project) else name
 
     def unused_tokens(self) -> list[str]:
         """Return the variables for libsql's server, which sites insist on even with a file."""
-        own = file_variables(self._project)
+        own = file_variables(self.project)
         return [name for name in self.code.required(LIBSQL, TOKEN) if name not in own]
 
     def is_in_files(self) -> bool:
         """Whether the site uses SQLite."""
-        has_driver = any(map(_SQLITE.search, self._project.dependencies))
+        has_driver = any(map(_SQLITE.search, self.project.dependencies))
         return has_driver and {*self._wanted()} <= {SQLITE, REDIS}
 
     def usual_values(self) -> dict[str, str]:
         """Return the example variables that the site needs, except database variables."""
-        found = usual_values(self._project, self._code)
+        found = usual_values(self.project, self._code)
         return {name: value for name, value in found.items() if name not in self.own_variables}
 
     def data_paths(self) -> dict[str, str]:
-        return data_paths(self._project, self._code)
+        return data_paths(self.project, self._code)
 
     def lifetimes(self) -> dict[str, str]:
         """Return values for the variables that say how long a signed token is valid."""
-        own, names = file_variables(self._project), self.code.signing.lifetimes
+        own, names = file_variables(self.project), self.code.signing.lifetimes
         return {name: LIFETIME for name in names if name not in own and is_settable(name)}
 
     def secrets(self) -> tuple[str, ...]:
         """Return the variables without a value of their own that can be any random string."""
-        own = file_variables(self._project)
+        own = file_variables(self.project)
         signing = [name for name in self._signing if name not in own]
-        return secrets_in(self._project, self.names, self._code, signing)
+        return secrets_in(self.project, self.names, self._code, signing)
 
     def guessable_secrets(self) -> list[str]:
         """Return the variables that can be any random string, and have a placeholder instead."""
-        weak = [
-            name for name, value in file_variables(self._project).items() if is_guessable(value)
-        ]
+        weak = [name for name, value in file_variables(self.project).items() if is_guessable(value)]
         return [name for name in weak if name in self._signing or is_secret(name)]
 
     def guessable_passwords(self) -> list[str]:
-        found = guessable_passwords(self._project, self._code, self.own_variables)
+        found = guessable_passwords(self.project, self._code, self.own_variables)
         return [name for name in found if is_settable(name) and name not in self._signing]
 
     @cached_property
     def _signing(self) -> list[str]:
-        names = (*self.code.signing.secrets, *implied_secrets(self._project, self.names))
+        names = (*self.code.signing.secrets, *implied_secrets(self.project, self.names))
         return [name for name in names if is_settable(name) and name not in self.own_variables]
 
     @cached_property
@@ -279,7 +284,7 @@ class SiteDatabases:
 
     def _wanted(self) -> Iterator[str]:
         """Yield the databases that the site requires."""
-        project = self._project
+        project = self.project
         beside = {_kind(one) for name in COMPOSE for one in _IMAGE.findall(project.text(name))}
         drivers = {one for one, names in DRIVERS.items() if names & project.dependencies.keys()}
         used = [one for one in SQL if one in drivers]
@@ -304,15 +309,15 @@ class SiteDatabases:
 
     def _of_settings(self, drivers: Container[str]) -> str:
         """Return the server named in example settings, if the site has a driver for it."""
-        examples = (self._project.text(name) for name, _ in missing_settings(self._project))
+        examples = (self.project.text(name) for name, _ in missing_settings(self.project))
         named = (_kind(one) for text in examples for one in _CHOSEN.findall(text))
         return next((one for one in named if one in drivers), "")
 
     def _of_typeorm(self, drivers: Container[str]) -> str:
         """Return the database that TypeORM's settings name, if the site has a driver for it."""
-        if not self._project.uses("typeorm"):
+        if not self.project.uses("typeorm"):
             return ""
-        own = (self._project.text(name) for name in ORM_CONFIGURATION)
+        own = (self.project.text(name) for name in ORM_CONFIGURATION)
         code = (text for text in self._code if "typeorm" in text)
         named = [_kind(one) for text in (*own, *code) for one in _ORM_TYPE.findall(text)]
         found = [one for one in named if one in drivers]
@@ -321,9 +326,9 @@ class SiteDatabases:
     @cached_property
     def _prisma(self) -> str:
         """The database part of Prisma's schema; since version 7 the URL is elsewhere."""
-        found = (_SCHEMA.search(self._project.text(name)) for name in PRISMA)
+        found = (_SCHEMA.search(self.project.text(name)) for name in PRISMA)
         source = next((one[1] for one in found if one is not None), "")
-        return source and source + self._project.configuration("prisma.config")
+        return source and source + self.project.configuration("prisma.config")
 
     def _parts(self, engine: str) -> dict[str, str]:
         """Map the site's variables for an engine to the part of the login that each holds."""
@@ -377,8 +382,8 @@ class SiteDatabases:
         yield from self._code
 
     def _beside_code(self) -> Iterator[str]:
-        yield from examples_in(self._project)
-        yield from map(self._project.text, COMPOSE)
+        yield from examples_in(self.project)
+        yield from map(self.project.text, COMPOSE)
 
     @cached_property
     def _code(self) -> tuple[str, ...]:

@@ -9,6 +9,7 @@ from enum import Enum, auto
 from shlex import join, quote
 
 from ood.detect.core import appjson
+from ood.detect.core.erasing import erases, forces_push
 from ood.detect.core.imports import loaded_files
 from ood.detect.core.managers import LIFECYCLE
 from ood.detect.core.project import Project
@@ -39,7 +40,7 @@ _SETUP_SCRIPTS = re.compile(
 _SEED_SCRIPTS = re.compile(r"(?:\w+[:-])?seeds?(?:[:-](?:run|all|db|prod))?")
 _FOR_DEVELOPERS = re.compile(r"\b(?:dev|reset|create|generate|make|rollback|down|undo)\b")
 _UNSUITABLE = re.compile(
-    r"seed|\b(?:drop|fresh|revert|test|development|local|docker|watch|nodemon|force)\b",
+    r"seed|\b(?:drop|fresh|revert|test|development|local|docker|watch|nodemon|force|data-loss)\b",
     re.IGNORECASE,
 )
 """Marks a command that does more than create tables, or does so elsewhere."""
@@ -145,6 +146,8 @@ def schema_step(project: Project, engine: str = "") -> SchemaStep | None:
     sources = Sources(project)
     tools = tools_of(sources)
     step = next(_migrations(project, tools), None) or next(_pushes(sources, tools, engine), None)
+    if step and step.effect is Effect.MIGRATES and erases(sources, step.command):
+        step = replace(step, effect=Effect.UNKNOWN)
     is_needless = step and not step.is_conventional and any(tool.is_automatic for tool in tools)
     return None if is_needless else step
 
@@ -208,7 +211,7 @@ def _call(script: str) -> str:
 def _usual_scripts(project: Project) -> Iterator[str]:
     for name in SCRIPTS:
         command = project.scripts.get(name, "")
-        if command and not _FOR_DEVELOPERS.search(command):
+        if command and not (_FOR_DEVELOPERS.search(command) or forces_push(project, _call(name))):
             yield name
 
 

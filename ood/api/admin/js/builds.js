@@ -108,11 +108,15 @@ async function dismiss(app) {
 /** A build's record doesn't know whether the app works, so its best state is "built". */
 const BADGES = { "": ["launching", "running"], running: ["launching", "running"], succeeded: ["built", "built"], cancelled: ["stopped", "cancelled"] };
 
+/** Return what a job's app lacks of its database, if anything. */
+export const unreadiness = (job) => job.app?.trouble.find((message) => message.startsWith("it is not ready"));
+
 /** Return the badge's state and label for a job; `now` is the app's latest status. */
 export function outcome(job, now) {
   if (job.ended !== "succeeded") return BADGES[job.ended] ?? ["errored", job.ended];
   if (job.notStarted || actions.isCrashed(now)) return ["errored", "built, but the app doesn't work"];
   if (!job.app) return BADGES.succeeded;
+  if (unreadiness(job)) return ["errored", "built, but the app is not ready"];
   return job.app.running ? ["online", "succeeded"] : ["built", "built, but not started"];
 }
 

@@ -1,7 +1,7 @@
 // Starting a deployment: the source field, uploads, and questions from the build.
 
 import { request } from "./api.js";
-import { begin, outcome } from "./builds.js";
+import { begin, outcome, unreadiness } from "./builds.js";
 import { h, text } from "./dom.js";
 import { bytes, percent } from "./format.js";
 import { redraw } from "./live.js";
@@ -32,7 +32,7 @@ export async function deploy(name, path, params) {
     if (job.failure?.code !== "question") {
       const [state, label] = outcome(job, job.app);
       const isBad = state === "errored";
-      toast(`${name}: ${label === job.ended ? `deployment ${label}` : label}`, isBad ? "bad" : "ok", isBad ? (job.failure ?? job.notStarted)?.message ?? "" : "");
+      toast(`${name}: ${label === job.ended ? `deployment ${label}` : label}`, isBad ? "bad" : "ok", isBad ? (job.failure ?? job.notStarted)?.message ?? unreadiness(job) ?? "" : "");
       return job;
     }
     const answer = await askQuestion(job.failure);

@@ -75,7 +75,7 @@ function add(app, taken, done) {
   const kinds = h("select", ENGINES.filter(([engine]) => !taken.includes(engine)).map(([value, label]) => h("option", { value }, label)));
   dialog({
     title: `A database for ${app}`, ok: "Add", fields: [field("engine", "Type", kinds, "See the app's documentation for the one it needs.")],
-    body: h("p", "The app gets the connection details as environment variables at its next restart."),
+    body: h("p", "The app gets the connection details as environment variables at its next restart. If it has migrations or a schema, it is deployed again to create its tables."),
     submit: async () => {
       const { needsRelease, notes, variables } = await request("POST", appPath(app, "databases"), { engine: kinds.value });
       outcomes.delete(app);

@@ -1,0 +1,57 @@
+"""Recognizes scripts that are called migrations, but start from an empty database each time."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+
+from ood.detect.core.project import Project
+from ood.detect.core.schematools import Sources
+from ood.detect.core.scripts import expanded, own_files
+
+FILES_MAX = 20
+"""SQL files to examine; a script that names more applies migrations one by one."""
+
+_FORCED = re.compile(r"\bpush\b[^&;]*--(?:force|accept-data-loss)")
+_WIPING_COMMAND = re.compile(r"\b(?:(?:schema|db):drop|dropdb|db:wipe|:(?:fresh|refresh))\b")
+_WIPING_CODE = re.compile(
+    r"\bDROP\s+(?:SCHEMA|DATABASE)\b|\.sync\(\s*\{[^}]{0,100}\bforce\s*:\s*true"
+    r"|\.synchronize\(\s*true|\.dropDatabase\(",
+    re.IGNORECASE,
+)
+_DROPPED = re.compile(r"\bDROP\s+TABLE\s+(?:IF\s+EXISTS\s+)?([^;]{1,500})", re.IGNORECASE)
+_CREATED = re.compile(
+    r"\bCREATE\s+TABLE\s+(?:IF\s+NOT\s+EXISTS\s+)?(?:\W?\w+\W?\.)?\W{0,2}(\w+)", re.IGNORECASE
+)
+_KEEPS_JOURNAL = re.compile(
+    r"\bINSERT\s+INTO\s+\S{0,40}(?:migrat|version)|user_version|umzug", re.IGNORECASE
+)
+_COMMENT = re.compile(r"^[ \t]*(?://|--).*", re.MULTILINE)
+_SQL_FILE = re.compile(r"[\w./-]{1,200}\.sql\b")
+
+
+def forces_push(project: Project, command: str) -> bool:
+    """Whether a command pushes a schema, and agrees to the loss of data."""
+    return _FORCED.search(expanded(project, command)) is not None
+
+
+def erases(sources: Sources, command: str) -> bool:
+    """Whether a command drops tables in order to create them again, without keeping a journal."""
+    project = sources.project
+    line = expanded(project, command)
+    code = "\n".join((line, *map(project.text, own_files(project, line))))
+    names = {posixpath.basename(name) for name in _SQL_FILE.findall(code)}
+    files = [path for path in sources.paths if posixpath.basename(path) in names] if names else []
+    text = _COMMENT.sub("", "\n".join((code, *map(project.text, files[:FILES_MAX]))))
+    if _WIPING_COMMAND.search(line):
+        return True
+    return not _KEEPS_JOURNAL.search(text) and bool(_WIPING_CODE.search(text) or _recreates(text))
+
+
+def _recreates(text: str) -> bool:
+    last_created = {match[1].lower(): match.start() for match in _CREATED.finditer(text)}
+    return any(
+        last_created.get(name.lower(), 0) > match.start()
+        for match in _DROPPED.finditer(text)
+        for name in re.findall(r"\w+", re.split(r"(?i)\bCREATE\b", match[1])[0])
+    )
