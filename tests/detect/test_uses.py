@@ -237,6 +237,10 @@ class SecretTests(SynchronousTestCase):
             self.assertEqual(found(f"ADMIN_PASSWORD={value}"), ["ADMIN_PASSWORD"], value)
         self.assertEqual(found("", "process.env.ADMIN_PASS || 'admin123'"), ["ADMIN_PASS"])
         self.assertEqual(found("DOOR_KEY=1234", "a === process.env.DOOR_KEY"), ["DOOR_KEY"])
+        for name, value in (("SENHA_ADMIN", "change_me"), ("ADMIN_PW", "admin")):
+            self.assertEqual(found(f"{name}={value}", f"a !== process.env.{name}"), [name])
+        for name, value in (("STUFE", "production"), ("ADMIN_USER", "change_me")):
+            self.assertEqual(found(f"{name}={value}", f"a !== process.env.{name}"), [])
         self.assertEqual(found("firma=secret", JWT + "jwt.sign(a, process.env.firma)"), ["firma"])
         for env in ("PASSWORD=", "PASSWORD=k8Zq0vX2", "SMTP_PASSWORD=change_me", "DB_PASS=root"):
             self.assertEqual(found(env), [], env)

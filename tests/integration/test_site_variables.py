@@ -91,12 +91,12 @@ class SiteVariableTests(SynchronousTestCase):
     def test_release_command_gets_the_variables_of_the_site(self) -> None:
         files = {
             "server.js": LISTEN % "",
-            "Procfile": 'release: touch "$MARK" "$OTHER" "$HOME/$WORD"\n',
+            "Procfile": 'release: touch "$MARK" "$OTHER" "$OTHER-$WORD"\n',
         }
         files["ood.json"] = '{"env": {"OTHER": "{data}/other", "MARK": "x", "WORD": "plain"}}'
         self.init(files, "--env", "MARK={data}/mark")
         data = self.service.home / "apps" / NAME / "data"
-        self.assertLessEqual({"mark", "other", "plain"}, {*os.listdir(data)})
+        self.assertLessEqual({"mark", "other", "other-plain"}, {*os.listdir(data)})
 
     def test_libsql_keeps_its_rows_across_an_update(self) -> None:
         scripts = {"build": "node server.js build", "start": "node server.js"}

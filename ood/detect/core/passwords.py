@@ -17,7 +17,7 @@ _GUESSABLE = re.compile(
 )
 GUESSABLE_LENGTH_MAX = 100
 """Longer values are no placeholders."""
-_ENDINGS = r"(?:PASS|PASSWORD|PASSWD|PWD|PASSCODE|PASSPHRASE)"
+_ENDINGS = r"(?:PASS|PASSWORD|PASSWD|PWD|PW|PASSCODE|PASSPHRASE)"
 _OWN = re.compile(
     r"(?:(?:ACCESS|ADMIN|APP|AUTH|BASIC|DASHBOARD|DEFAULT|FIRST|INITIAL|LOGIN|MASTER|OWNER|PANEL"
     rf"|SEED|SITE|SUPER|SUPERADMIN|SUPERUSER|UI|USER|WEB)_?)*{_ENDINGS}"
@@ -29,7 +29,12 @@ _READ = r"""\benv(?:\.|\[["'])(\w+)(?:["']\])?"""
 _DEFAULT = re.compile(rf"""{_READ}\s*(?:\|\||\?\?)\s*["']([^"'\n]{{1,100}})["']""")
 _COMPARED = re.compile(rf"[!=]==?\s*(?:process\.)?{_READ}|{_READ}\s*[!=]==?\s*(?!undefined|null)\w")
 _FOR_MAIL = re.compile(rf"\bpass\s*:\s*(?:process\.)?{_READ}")
-_CREDENTIAL = re.compile(rf"(?!.*(?:HASH|_FILE))\w*(?:{_ENDINGS}|TOKEN|KEY|SECRET)", re.IGNORECASE)
+_NO_SECRET = re.compile(
+    r"HASH|_FILE|(?:USER|NAME|MAIL|LOGIN|MODE|TYPE|METHOD|ID|URL)\Z", re.IGNORECASE
+)
+_CREDENTIAL = re.compile(rf"\w*(?:{_ENDINGS}|TOKEN|KEY|SECRET)", re.IGNORECASE)
+_FOR_A_PASSWORD = re.compile(r"change|replace|pass|secret|qwerty|[a-z]123", re.IGNORECASE)
+"""Guessable values that show their purpose in any language, unlike ``admin`` or ``production``."""
 _OVERRIDES = re.compile(r"\bconfig\(\s*\{[^}]{0,200}\boverride\s*:\s*true")
 
 
@@ -53,13 +58,20 @@ def guessable_passwords(
     values = {name: value for text in code for name, value in _DEFAULT.findall(text)}
     values |= file_variables(project)
     weak = [name for name, value in values.items() if is_guessable(value)]
-    if not (weak := [name for name in weak if _CREDENTIAL.fullmatch(name)]):
+    weak = [name for name in weak if _is_credential(name, values[name])]
+    if not weak:
         return
     compared = {left or right for text in code for left, right in _COMPARED.findall(text)}
     others = {*databases, *(name for text in code for name in _FOR_MAIL.findall(text))}
     for name in weak:
         if name in compared or (_OWN.fullmatch(name) and name not in others):
             yield name
+
+
+def _is_credential(name: str, value: str) -> bool:
+    if _NO_SECRET.search(name):
+        return False
+    return bool(_CREDENTIAL.fullmatch(name) or _FOR_A_PASSWORD.search(value))
 
 
 def prefers_env_file(code: Iterable[str]) -> bool:

@@ -69,7 +69,9 @@ class Trial(Replacement):
 def _locks_a_file(pids: Collection[int]) -> bool:
     """Whether a process has a whole file to itself, as native code such as LevelDB's does."""
     try:
-        return any(int(pid) in pids for pid in _WHOLE_FILE_LOCK.findall(LOCKS.read_text()))
+        return any(
+            int(pid) in pids for pid in _WHOLE_FILE_LOCK.findall(LOCKS.read_text(encoding="ascii"))
+        )
     except OSError:
         return False
 
