@@ -21,7 +21,8 @@ from ood.common.atomic import replace_file
 from ood.common.background import Background, deferred
 from ood.data.clients import TakenError, undoing
 from ood.data.core.gaps import uses
-from ood.data.logins import PASSWORD_BYTES, is_same, may_be_same, namesake, url_of
+from ood.data.core.mongodb import INTERNAL
+from ood.data.logins import MONGODB, PASSWORD_BYTES, includes, may_be_same, namesake, url_of
 from ood.errors import ConflictError, NotFoundError, OodError, StartupError, UnavailableError
 from ood.interfaces.data import IDatabaseEngine, IDatabases, IRenewingEngine
 from ood.model.document import App
@@ -281,7 +282,9 @@ class Databases(Service):
         await self._drop_unfinished()
         engine = self.engine(name)
         login: Login = await engine.login(wanted)
-        if login.database.isdecimal() and saved_name.isdecimal():
+        # In a server of its own, it keeps its number or name, which the site's code may contain.
+        is_numbered = login.database.isdecimal() and saved_name.isdecimal()
+        if is_numbered or (name == MONGODB and saved_name not in {"", *INTERNAL}):
             login = msgspec.structs.replace(login, database=saved_name)
         known = self._known
         if temporary:
@@ -331,7 +334,7 @@ class Databases(Service):
             name
             for name, site in sorted(self._apps().items())
             if name != app
-            if uses(site.env, login) or any(is_same(login, other) for other in self.stored(name))
+            if uses(site.env, login) or any(includes(login, other) for other in self.stored(name))
         ]
 
     async def remove(self, app: str, engine: str | None = None) -> None:

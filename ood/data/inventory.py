@@ -15,7 +15,7 @@ from shlex import quote
 
 from ood.common import userfiles
 from ood.data.core.gaps import is_system_path, is_within, path_in, references, uses
-from ood.data.logins import is_same
+from ood.data.logins import includes
 from ood.detect.core.connections import MONGODB
 from ood.detect.core.databases import SQL, TITLES, SiteDatabases
 from ood.detect.core.project import BrokenPackageError, Project
@@ -96,7 +96,7 @@ def take_inventory(
         env = variables(apps, name, app)
         gaps += _database_gaps(name, project, env, known, [login for _, login in others])
         for other, login in others:
-            if uses(env, login) and not any(is_same(login, own) for own in databases):
+            if uses(env, login) and not any(includes(login, own) for own in databases):
                 title = f"{login.database} in {TITLES.get(login.engine, login.engine)}"
                 borrowed[title] = (*borrowed.get(title, ()), other)
                 lenders += [other] if has_login(env, login) else []

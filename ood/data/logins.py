@@ -8,6 +8,8 @@ from collections.abc import Container
 from itertools import count
 from urllib.parse import SplitResult, quote, unquote, urlsplit
 
+from msgspec.structs import replace
+
 from ood.model.logins import Login
 
 LOOPBACK = "127.0.0.1"
@@ -67,6 +69,13 @@ def may_be_same(login: Login, other: Login) -> bool:
 
 def is_same(login: Login, other: Login) -> bool:
     return may_be_same(login, other) and _host(login) == _host(other)
+
+
+def includes(whole: Login, login: Login) -> bool:
+    """Whether replacing or removing the first database does the same to the second."""
+    if whole.engine == MONGODB and not whole.external:  # it has all databases of its server
+        login = replace(login, database=whole.database)
+    return is_same(whole, login)
 
 
 def _host(login: Login) -> str:

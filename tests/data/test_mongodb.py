@@ -23,11 +23,12 @@ from ood.data.clients import DatabaseError
 from ood.data.core.dumpfiles import DumpError, check_beginning
 from ood.data.core.gaps import uses
 from ood.data.core.mongodb import MongodbError, destinations, installation
+from ood.data.databases import Databases
 from ood.data.engines import mongodb, mongodb_server
 from ood.data.engines.mongodb import MongodbEngine
 from ood.data.engines.mongodb_archive import Collection, Reader, Writer
 from ood.data.engines.mongodb_server import PREVIOUS, READY
-from ood.data.logins import new_login, parse_url, url_of
+from ood.data.logins import includes, new_login, parse_url, url_of
 from ood.errors import MissingPackagesError
 from ood.model.logins import Login
 from tests.support.databases import NO_MONGODB, clock, server_directory, server_user
@@ -56,6 +57,9 @@ def fill(client: MongoClient) -> None:
     shop.odd.create_index([("text", "text")])
     shop.create_collection("emails", viewOn="users", pipeline=[{"$project": {"_id": 0}}])
     shop.create_collection("log", capped=True, size=4096).insert_many([{"_id": 2}, {"_id": 1}])
+    grown = shop.create_collection("grown", capped=True, size=4096)
+    grown.insert_many([{"_id": number} for number in range(50)])
+    grown.update_many({}, {"$set": {"text": "x" * 200}})
     shop.create_collection("empty", changeStreamPreAndPostImages={"enabled": True})
     shop.create_collection("clustered", clusteredIndex={"key": {"_id": 1}, "unique": True})
     shop.create_collection("series", timeseries={"timeField": "at", "metaField": "of"})
@@ -115,7 +119,8 @@ class ServerTests(TestCase):
     async def test_everything_arrives_under_another_name_and_differences_are_found(self) -> None:
         fill(self.connect(self.login))
         dump, other = await self.dump(self.login), await self.create("ood-check-0123abcd")
-        self.assertEqual(await self.engine.load(other, dump), [])
+        (remark,) = await self.engine.load(other, dump)
+        self.assertIn("shop_example is now ood_check_0123abcd", remark)
         await self.engine.compare(other, dump)
         client = self.connect(other)
         copy = client.get_default_database()
@@ -137,6 +142,7 @@ class ServerTests(TestCase):
     async def test_dumps_are_exchanged_with_the_vendors_programs(self) -> None:
         client = self.connect(self.login)
         fill(client)
+        client.get_default_database().grown.drop()  # mongorestore would cut it
         counts, ours = await self.engine.counts(self.login), await self.dump(self.login)
         client.drop_database(self.login.database)
         self.tool("mongorestore", ours, "--drop", "--bypassDocumentValidation", "--stopOnError")
@@ -231,6 +237,13 @@ class ServerTests(TestCase):
         await self.engine.load(external, dump)
         self.assertEqual(await self.engine.counts(self.login), {"other.pages": 1, "wiki.pages": 1})
 
+    async def test_database_that_comes_back_keeps_its_name(self) -> None:
+        engines = {"mongodb": lambda: self.engine}
+        databases = Databases(self.directory / "logins.json", self.directory, lambda: engines)
+        login = await databases.provide("wiki.example", "mongodb", "Named-in-code")
+        self.assertEqual(self.connect(login).get_default_database().name, "Named-in-code")
+        await self.engine.check(login)
+
     async def test_dump_of_a_busy_server_without_snapshots_says_so(self) -> None:
         async with self.engine._server(self.login).staging(self.login) as standalone:
             external = replace(standalone, external=True)
@@ -276,6 +289,7 @@ class ArchiveTests(SynchronousTestCase):
         login = new_login("mongodb", 1, "site", "site")
         self.assertEqual(destinations(["old"], "", login, []), {"old": "site"})
         self.assertEqual(destinations(["old"], "", login, ["old"]), {"old": "old"})
+        self.assertEqual(destinations(["old"], "old", login, ["old"]), {"old": "old"})
         self.assertEqual(destinations(["fixed"], "former", login, []), {"fixed": "fixed"})
         self.assertEqual(destinations(["a", "b"], "", login, []), {"a": "a", "b": "b"})
         external = replace(login, external=True)
@@ -293,6 +307,16 @@ class AddressTests(SynchronousTestCase):
             login = parse_url("mongodb", 27017, url)
             self.assertEqual(url_of("mongodb", login), url)
             self.assertTrue(uses({"MONGO_URI": url}, login), url)
+
+    def test_any_database_on_a_sites_server_shares_its_fate(self) -> None:
+        own = new_login("mongodb", 27020, "shop", "shop")
+        for address, is_shared in (("27020/blog", True), ("27020/", True), ("27021/blog", False)):
+            url = f"mongodb://shop:secret@localhost:{address}?authSource=admin"
+            other = parse_url("mongodb", 27017, url)
+            self.assertEqual((uses({"URL": url}, own), includes(own, other)), (is_shared,) * 2)
+            self.assertFalse(includes(other, own))
+        elsewhere = replace(own, external=True)
+        self.assertFalse(uses({"URL": "mongodb://localhost:27020/blog"}, elsewhere))
 
 
 class InstallationTests(SynchronousTestCase):

@@ -11,7 +11,7 @@ from ood.data.clients import IProbingEngine, NotLoadableError, server_of
 from ood.data.contents.checking import scratch_database
 from ood.data.contents.saved import SavedDatabase
 from ood.data.core.gaps import LOCAL_HOSTS
-from ood.data.logins import is_same
+from ood.data.logins import includes, is_same
 from ood.errors import ConflictError, MissingPackagesError, NotFoundError, OodError
 from ood.interfaces.data import IDatabases, IStagingEngine
 from ood.model.copies import Gap, split_remarks
@@ -210,7 +210,7 @@ class Loads:
         """
         for load in self.loads:
             for login, app in restored.items():
-                if load.dump is not None and load.login is not None and is_same(load.login, login):
+                if load.dump is not None and load.login is not None and includes(login, load.login):
                     load.dump, load.arrived = None, True
                     self.notes.append(f"{_described(login)} came back with {app}, which shares it")
 

@@ -43,7 +43,7 @@ from ood.data.contents.replacing import Replacer
 from ood.data.contents.saved import Owners, SavedDirectory
 from ood.data.contents.saving import Saver
 from ood.data.inventory import CWD, DATA, RELEASE, Inventory, borrowed_gaps
-from ood.data.logins import is_same
+from ood.data.logins import includes
 from ood.errors import OodError, UnavailableError, UnsafeError
 from ood.model.copies import Gap, Occasion, Replaced, rollback_command
 from ood.model.document import App, to_plain
@@ -138,7 +138,7 @@ class Restoration:
         for login in filter(None, map(target.loads.login, engines)):
             if target.loads.stays(login):
                 continue
-            if takes_dumps(login) and not any(is_same(login, other) for other in restored):
+            if takes_dumps(login) and not any(includes(other, login) for other in restored):
                 sharing = await self._sharers(target, login)
                 self.neighbours |= {*sharing} - {other.name for other in self._targets}
 
@@ -349,7 +349,7 @@ class Restoration:
             if login.engine not in target.work.created
             # Undoing a move must not take back what is written there meanwhile.
             if login.engine in target.work.staged or not target.loads.stays(login)
-            if not any(is_same(login, other) for other in restored)
+            if not any(includes(other, login) for other in restored)
         ]
         becomes_proxy = is_new_here(plan.app) and not is_new_here(target.before)
         if not plan.trees and not becomes_proxy:  # only a whole copy brings a site's kind back
@@ -511,7 +511,7 @@ class Restoration:
         return [
             f"its database {login.database} wasn't saved with that, and keeps its present content"
             for login in self._replacer.databases.of(target.name)
-            if login.engine not in loaded and not any(is_same(login, other) for other in shared)
+            if login.engine not in loaded and not any(includes(other, login) for other in shared)
         ]
 
 

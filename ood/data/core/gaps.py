@@ -71,19 +71,26 @@ class Reference(NamedTuple):
 
     def may_be(self, login: Login) -> bool:
         """Whether nothing that is known, including port and name, tells it apart from a login's."""
-        # A dump of Redis has all of a server's databases.
-        database = self.database if self.engine == "redis" else login.database
+        is_whole = self.is_server_of(login)
+        database = self.database if is_whole else login.database
         return (
             self.leads_to(login.engine, login.host.lower(), database)
             and (self.port == login.port or 0 in {self.port, login.port})
-            and (self.engine == "redis" or self.name in {"", database})
+            and (is_whole or self.name in {"", database})
         )
+
+    def is_server_of(self, login: Login) -> bool:
+        """Whether only the server counts, because a dump has all of its databases."""
+        is_own = login.engine == "mongodb" and not login.external and self.port == login.port
+        return is_own or self.engine == "redis"
 
 
 def uses(env: Mapping[str, str], login: Login) -> bool:
     """Whether variables lead to a database, and not just to its host."""
     return any(
-        found.port if login.engine == "redis" else found.database or found.name
+        found.port
+        if login.engine == "redis" or found.is_server_of(login)
+        else found.database or found.name
         for found in references(env)
         if found.may_be(login)
     )

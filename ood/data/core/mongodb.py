@@ -91,9 +91,9 @@ def destinations(
             )
         return dict.fromkeys(names, login.database)
     own = [name for name in names if name != ADMIN]
-    if not main and len(own) == 1 and own[0] not in present:
+    if not main and len(own) == 1:
         main = own[0]
-    if main in names and login.database not in names:
+    if main in names and main not in present and login.database not in names:
         names[main] = login.database
     return names
 

@@ -33,13 +33,15 @@ def is_content(database: str, name: str) -> bool:
 
 @dataclass
 class Digest:
-    """The number and checksum of documents, in any order."""
+    """The number, bytes and checksum of documents, in any order."""
 
     count: int = 0
+    size: int = 0
     total: int = 0
 
     def add(self, document: bytes) -> None:
         self.count += 1
+        self.size += len(document)
         self.total += int.from_bytes(hashlib.sha256(document).digest(), "big")
 
 

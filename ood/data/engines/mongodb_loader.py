@@ -22,6 +22,8 @@ BATCH_DOCUMENTS = 10_000
 DENIED = frozenset({13, 8000})
 """The errors of MongoDB and of Atlas for a missing privilege."""
 DURABLY = {"writeConcern": {"w": "majority"}}
+CAPS = {"size": "cappedSize", "max": "cappedMax"}
+"""The limits of a capped collection, by their names in ``create`` and in ``collMod``."""
 OPLOG = ("", "oplog")
 PROBE = "ood_probe"
 OBSOLETE = frozenset({"v", "ns", "background", "autoIndexId", "flags"})
@@ -54,10 +56,14 @@ class Loader:
 
     def load(self) -> Answer:
         empty(self._content)
-        for collection in self._targets.values():
-            self._run(collection, {"create": collection.name, **_options(collection)})
+        for namespace, collection in self._targets.items():
+            options = _options(collection) | self._excess(namespace)
+            self._run(collection, {"create": collection.name, **options})
         for namespace, batch in self._batches():
             self._insert(self._targets[namespace], batch)
+        for namespace, collection in self._targets.items():
+            if caps := {CAPS[key]: collection.options[key] for key in self._excess(namespace)}:
+                self._run(collection, {"collMod": collection.name, **caps})
         # Others may write to an external server, and documents expire there.
         changed = [] if self._login.external else [*self._changed()]
         for collection in self._targets.values():
@@ -68,6 +74,15 @@ class Loader:
         if self._unapplied:
             omissions.append(f"the {self._unapplied} changes in the dump's oplog aren't applied")
         return Answer(adaptations=[*self._adaptations()], omissions=omissions)
+
+    def _excess(self, namespace: Namespace) -> dict[str, int]:
+        """Return the limits that a capped collection needs while it is loaded, where they differ.
+
+        Only an insertion enforces them, so it exceeds them if documents have grown since.
+        """
+        options, digest = self._targets[namespace].options, self._digests[namespace]
+        needed = {"size": digest.size, "max": digest.count} if options.get("capped") else {}
+        return {key: amount for key, amount in needed.items() if 0 < options.get(key, 0) < amount}
 
     def _batches(self) -> Iterator[tuple[Namespace, Sequence[bytes]]]:
         current, size = OPLOG, 0
@@ -130,7 +145,8 @@ class Loader:
         database = self._login.database
         if self._digests[ADMIN, "system.users"].count:
             yield "the dump's users are left out: the site keeps its login"
-        if self._archive.main or self._login.external:
+        main = self._archive.main
+        if self._login.external or (main and (main == database or main not in self._names)):
             return
         for dumped, name in self._names.items():
             if dumped != name:
