@@ -191,6 +191,19 @@ class TablesTests(SiteCase):
             self.ood("delete", HOST, "--purge", "--yes")
             (self.source / next(iter(own))).unlink()
 
+    def test_adding_a_database_starts_no_step_on_another_one(self) -> None:
+        mark, url = "touch $HOME/ran", "postgres://shop:secret@localhost/shop"
+        self.init(plain_site(migrate=mark), "--env", f"DATABASE_URL={url}")
+        self.assertIn("may change a database other", self.ood("database", "add", HOST, "postgres"))
+        self.ood("config", "-a", HOST, "-s", "env.DATABASE_URL", "{postgres.url}")
+        self.write(plain_site(migrate=f". ./.env && {mark}") | {".env": f"DATABASE_URL={url}"})
+        self.update()
+        (self.source / ".env").unlink()
+        fixed = f"new (require('pg').Pool)({{ connectionString: '{url}' }})"
+        self.write(plain_site(migrate=mark) | {"server.js": fixed})
+        self.update()
+        self.assertEqual([*self.service.home.glob("apps/*/data/ran")], [])
+
     def test_predeploy_and_release_both_run_with_their_development_tools(self) -> None:
         files = plain_site()
         files["package.json"]["devDependencies"] = {"note": "file:vendor/note"}

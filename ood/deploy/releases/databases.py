@@ -228,6 +228,8 @@ async def provide(
     steps.context = steps.context.with_variables(resolved)
     overridden = file_variables(site.project) if prefers_env_file(site.code.files.values()) else {}
     is_bypassed = not env.keys().isdisjoint(overridden) or any(
-        "host" in site.code.fixed(engine) for engine in (*existing, *new) if engine in SQL
+        site.code.fixed(engine).keys() & {"host", "database"}
+        for engine in (*existing, *new)
+        if engine in SQL
     )
     return Provided(env, tuple(notes), missing, migrates=bool(env), is_bypassed=is_bypassed)

@@ -12,6 +12,7 @@ from ood.deploy.releases.databases import Provided
 from ood.deploy.releases.steps import Steps
 from ood.deploy.releases.tables import SiteTables
 from ood.detect.core.databases import SiteDatabases
+from ood.detect.core.erasing import has_own_login
 from ood.detect.core.migrations import find_step, release_commands, seed_command
 from ood.detect.core.plan import Plan
 from ood.detect.core.project import Files, Project
@@ -72,6 +73,8 @@ class ReleaseCommands:
         owner, step = find_step(project, plan.base, tables.engine)
         if step is None:
             return
+        if not step.title and has_own_login(owner, step.command):
+            tables.bypass()
         if not await tables.admit(step):
             self.keeps_tools = tables.decline(step, _for_user(plan, owner, step.command))
             return

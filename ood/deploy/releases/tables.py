@@ -49,10 +49,10 @@ class SiteTables:
         self._before: Mapping[str, int] | None = None
         engines = tuple(databases.engines(name)) if databases else ()
         used = [engine for engine in engines if engine in SQL]
-        is_certain = (
-            len(used) == 1 and wanted is not None and not _leads_elsewhere(env, wanted, used[0])
+        self._is_bypassed = len(used) == 1 and (
+            wanted is None or _leads_elsewhere(env, wanted, used[0])
         )
-        self.engine = used[0] if is_certain else ""
+        self.engine = used[0] if len(used) == 1 and not self._is_bypassed else ""
         self.is_new = is_added or current is None or not all(map(current.is_prepared_for, used))
         self._is_added = is_added
         self.record = Tables(engines=engines, step=self._earlier.step if self._earlier else "")
@@ -68,8 +68,15 @@ class SiteTables:
             f"OOD_DATABASE_{part.upper()}": known[f"{{{self.engine}.{part}}}"] for part in PARTS
         }
 
+    def bypass(self) -> None:
+        """Record that the step has a login of its own."""
+        if self.engine:
+            self.engine, self._is_bypassed = "", True
+
     async def admit(self, step: SchemaStep) -> bool:
         """Whether a step may run."""
+        if self._is_bypassed and self._earlier is not None and not self._earlier.step:
+            return False  # it has never run on that other database, which no copy has
         if self.is_new or not self._is_routine(step):
             self._before = await self._counts()
         if self._is_routine(step):
@@ -90,7 +97,7 @@ class SiteTables:
 
     def decline(self, step: SchemaStep, command: str) -> bool:
         """Explain why a step isn't run; return whether the user was offered its ``command``."""
-        if step.effect is Effect.UNKNOWN:  # it is only for a new database
+        if step.effect is Effect.UNKNOWN and not (self._is_bypassed and self.is_new):
             if step.is_conventional or self.record.step:
                 self.notes.append(
                     f"ood runs {step.title or step.command} only on a new database, because it "
@@ -99,7 +106,9 @@ class SiteTables:
                 )
             return False
         why = "ood can't look into its database"
-        if self._before is not None:
+        if self._is_bypassed:
+            why = "it may change a database other than the one that ood has for the site"
+        elif self._before is not None:
             why = "its database has tables from elsewhere"
         offer = "" if step.title else f". To run it: ood run {quote(self._name)} -- {command}"
         self.notes.append(f"ood doesn't apply {step.title or step.command}, because {why}{offer}")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import posixpath
 import re
 
+from ood.detect.core.passwords import file_variables
 from ood.detect.core.project import Project
 from ood.detect.core.schematools import Sources
 from ood.detect.core.scripts import expanded, own_files
@@ -26,6 +27,11 @@ _CREATED = re.compile(
 _KEEPS_JOURNAL = re.compile(
     r"\bINSERT\s+INTO\s+\S{0,40}(?:migrat|version)|user_version|umzug", re.IGNORECASE
 )
+_URL = re.compile(r"\b(?:postgres(?:ql)?|mysql|mariadb)://[^\s$]+(?:\s|\Z)")
+_ENV_FILE = re.compile(
+    r"(?:^|[\s;&('\"])(?:\.|source|cat|grep) [^&;]{0,100}\.env\b"
+    r"|\benv-cmd\b(?![^&;]{0,100}--no-override)|\bdotenvx? [^&;]{0,100}(?<![\w-])(?:-o|--over\w+)\b"
+)
 _COMMENT = re.compile(r"^[ \t]*(?://|--).*", re.MULTILINE)
 _SQL_FILE = re.compile(r"[\w./-]{1,200}\.sql\b")
 
@@ -33,6 +39,12 @@ _SQL_FILE = re.compile(r"[\w./-]{1,200}\.sql\b")
 def forces_push(project: Project, command: str) -> bool:
     """Whether a command pushes a schema, and agrees to the loss of data."""
     return _FORCED.search(expanded(project, command)) is not None
+
+
+def has_own_login(project: Project, command: str) -> bool:
+    """Whether a command has a database's URL, or replaces its variables by those of a file."""
+    line = expanded(project, command)
+    return bool(_URL.search(line) or (_ENV_FILE.search(line) and file_variables(project)))
 
 
 def erases(sources: Sources, command: str) -> bool:
