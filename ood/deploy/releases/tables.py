@@ -108,6 +108,7 @@ class SiteTables:
         why = "ood can't look into its database"
         if self._is_bypassed:
             why = "it may change a database other than the one that ood has for the site"
+            why += ", and could drop its data" if step.effect is Effect.UNKNOWN else ""
         elif self._before is not None:
             why = "its database has tables from elsewhere"
         offer = "" if step.title else f". To run it: ood run {quote(self._name)} -- {command}"
