@@ -72,7 +72,10 @@ async def _init(session: CommandContext, app: str, order: Mapping[str, Any]) -> 
 
 
 async def show_readiness(session: CommandContext, app: str) -> None:
-    """Say whether a stopped app can be started, or what its database lacks."""
+    """Say whether a stopped app can be started, or what its database lacks.
+
+    A missing database leaves the exit status at 0: scripts go on with ``&& ood database add``.
+    """
     releases = (await session.client.ask("GET", app_path(app, "releases")))["releases"]
     current: Mapping[str, Any] = next((record for record in releases if record["current"]), {})
     start = f"ood start {quote(app)}"
@@ -88,9 +91,8 @@ async def show_readiness(session: CommandContext, app: str) -> None:
         state = f"not ready: it needs {titles}. Next: {adding} && {start}"
     elif (current.get("tables") or {}).get("failure"):
         state = f"not ready: its tables are not set up. If it creates them itself: {start}"
-    else:
-        state = ""
-    if state:
         session.invocation.is_incomplete = True
+    else:
+        state = f"ready. Next: {start}"
     if not session.output.json:
-        session.output.advise(f"{app} is {state or f'ready. Next: {start}'}")
+        session.output.advise(f"{app} is {state}")

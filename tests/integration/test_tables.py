@@ -103,7 +103,7 @@ class SiteCase(SynchronousTestCase):
 
 class TablesTests(SiteCase):
     def test_site_without_its_database_is_not_ready_until_the_advice_is_followed(self) -> None:
-        output = self.init(plain_site(**{"db:setup": CREATE, "db:seed": SEED}), status=3)
+        output = self.init(plain_site(**{"db:setup": CREATE, "db:seed": SEED}))
         self.assertIn("is not ready: it needs PostgreSQL", output)
         output = self.follow(output, "Next")
         self.assertIn("created 1 table", output)
@@ -114,7 +114,7 @@ class TablesTests(SiteCase):
         self.assertEqual(self.users(), ["demo"])
 
     def test_start_says_what_is_missing_and_changed_sources_are_no_obstacle(self) -> None:
-        self.init(plain_site(**{"db:setup": CREATE}), status=3)
+        self.init(plain_site(**{"db:setup": CREATE}))
         output = self.ood("start", HOST, status=3)
         self.write({"version": "2"})
         self.assertIn("has its present files", self.follow(output, "to create a database"))
@@ -122,7 +122,7 @@ class TablesTests(SiteCase):
         self.assertEqual(self.users("ada"), ["ada"])
 
     def test_site_with_the_address_of_its_own_database_is_ready(self) -> None:
-        self.init(plain_site(), status=3)
+        self.init(plain_site())
         self.ood("config", "-a", HOST, "-s", "env.DATABASE_URL", "postgres:///mine")
         self.ood("start", HOST)
 
@@ -218,7 +218,7 @@ class TablesTests(SiteCase):
     def test_why_names_the_missing_database_instead_of_its_variable(self) -> None:
         files = plain_site(**{"db:setup": CREATE})
         check = "if (!process.env.DATABASE_URL) throw new Error('DATABASE_URL is not set');"
-        self.init({**files, "server.js": check + files["server.js"]}, status=3)
+        self.init({**files, "server.js": check + files["server.js"]})
         self.service.run("start", HOST)
         output = " ".join(self.ood("why", HOST, "-n", "1").split())
         self.assertIn("it needs PostgreSQL, and has no database", output)
