@@ -44,11 +44,17 @@ _STATUS = re.compile(rb"HTTP/1\.[01] ([1-5][0-9][0-9])[ \r\n]")
 
 PEER = "\r\nX-Ood-Peer: 127.0.0.1 1 80"
 """Makes the guard report a client address on a pipe: rate limiters fail without one."""
+SECURE_PEER = "\r\nX-Ood-Peer: 127.0.0.1 1 443 https"
+SECURE_PROXY = "\r\nX-Forwarded-Proto: https"
 
 
-def health_request(path: str, host: str, *, piped: bool = False) -> bytes:
+def health_request(path: str, host: str, *, piped: bool = False, secure: bool = False) -> bytes:
+    """:param secure: whether the app should take it for a request over HTTPS."""
     fields = f"Host: {host}\r\nUser-Agent: ood\r\nAccept: */*\r\nConnection: close"
-    fields += PEER if piped else ""
+    if secure:
+        fields += SECURE_PEER if piped else SECURE_PROXY
+    elif piped:
+        fields += PEER
     return f"GET {path} HTTP/1.1\r\n{fields}\r\n\r\n".encode("latin-1")
 
 

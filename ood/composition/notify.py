@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
+from urllib.parse import parse_qsl
 
 from ood.control.machines import Apps
 from ood.data.databases import Databases
@@ -45,7 +46,8 @@ class Masking:
         app = self._store.document.apps[name]
         logins = self._databases.placeholders(name).items()
         passwords = [(key, value) for key, value in logins if key.endswith(".password}")]
-        variables = [*app.env.items(), *self._former.of(name), *passwords]
+        query = parse_qsl((app.health_path or "").partition("?")[2])  # a site may log requests
+        variables = [*app.env.items(), *self._former.of(name), *passwords, *query]
         return secrets_of(variables, {name, *app.domains})
 
     def masked(self, name: str, text: str) -> str:

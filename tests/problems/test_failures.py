@@ -88,6 +88,36 @@ class FailureTests(SynchronousTestCase):
         self.assertNotIn(False, self.verdicts([SUCCESS] * HOUR, home_works=False))
         self.assertFalse(self.verdicts([Responses(served=1000)], home_works=False)[-1])
 
+    def test_monitor_does_not_hide_a_home_page_that_fails_for_one_visitor(self) -> None:
+        self.assertTrue(self.verdicts([ERROR, *[SUCCESS] * 5], home_works=False)[-1])
+
+    def test_visitors_who_are_served_outweigh_a_home_page_that_fails_for_ood(self) -> None:
+        periods = [ERROR, *[Responses(served=5)] * 40]
+        self.assertNotIn(True, self.verdicts(periods, home_works=False))
+
+    def test_files_that_are_served_do_not_hide_a_home_page_that_hangs(self) -> None:
+        def verdict(*, home_works: bool) -> bool:
+            self.failures.doubt()
+            return self.verdicts([Responses(served=50, refused=10)], home_works=home_works)[0]
+
+        self.assertNotIn(False, [verdict(home_works=False) for _ in range(HOUR)][5:])
+        self.assertFalse([verdict(home_works=True) for _ in range(3)][-1])
+
+    def test_monitor_does_not_hide_a_home_page_that_fails_for_one_visitor(self) -> None:
+        self.assertTrue(self.verdicts([ERROR, *[SUCCESS] * 5], home_works=False)[-1])
+
+    def test_visitors_who_are_served_outweigh_a_home_page_that_fails_for_ood(self) -> None:
+        periods = [ERROR, *[Responses(served=5)] * 40]
+        self.assertNotIn(True, self.verdicts(periods, home_works=False))
+
+    def test_files_that_are_served_do_not_hide_a_home_page_that_hangs(self) -> None:
+        def verdict(*, home_works: bool) -> bool:
+            self.failures.doubt()
+            return self.verdicts([Responses(served=50, refused=10)], home_works=home_works)[0]
+
+        self.assertNotIn(False, [verdict(home_works=False) for _ in range(HOUR)][5:])
+        self.assertFalse([verdict(home_works=True) for _ in range(3)][-1])
+
     def test_visitors_who_give_up_are_a_problem_only_if_the_home_page_fails(self) -> None:
         self.failures.doubt()
         self.assertNotIn(True, self.verdicts([Responses(refused=1)] * 10))

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from twisted.internet.interfaces import IReactorFDSet, IReactorTime
 
-from ood.health import ask_status
 from ood.interfaces import Backend, BackendConnection
 from ood.model.document import App
 from ood.net.connect import connect_local
 from ood.problems.sources.looking import ANSWER_SECONDS
+from ood.problems.sources.visiting import Address, visit
 from ood.problems.speed import watch_clock
 from ood.procmon.app import NodeApp
 from ood.procmon.workers.worker import Worker
@@ -23,6 +23,8 @@ SILENT_SECONDS = 15.0
 """A worker that has missed three heartbeats is blocked; requests to it would only pile up."""
 TIMEOUT_SECONDS = ANSWER_SECONDS - 1
 """Timeout of a request, which ends before the look does."""
+LIMITED = 429
+"""The status once ood's requests have used up a site's rate limit, whether it works or not."""
 
 
 class Asker:
@@ -67,20 +69,34 @@ class Asker:
 
     async def ask_worker(self, name: str, worker: Worker, path: str) -> int | None:
         """Return the status of a worker's response; None if there is none."""
-        return await self._ask(
-            worker.app.settings.main_host(name), worker.endpoints.connect(), path
+        return verdict(await self._visit(name, worker.app.settings, worker.endpoints.connect, path))
+
+    async def ask_port(self, name: str, app: App, path: str) -> list[int | None]:
+        """Ask a site without workers; return each request's status. They count as a visitor's."""
+
+        def connect() -> BackendConnection | None:
+            sock = connect_local(app.port)
+            return None if sock is None else BackendConnection(sock, Backend(name, 0), pipe=False)
+
+        return await self._visit(name, app, connect, path)
+
+    async def _visit(
+        self, name: str, app: App, connect: Callable[[], BackendConnection | None], path: str
+    ) -> list[int | None]:
+        def is_own(address: Address) -> bool:
+            is_routed = any(address.path.startswith(prefix) for prefix in app.routes)
+            return address.host in app.hosts(name) and not is_routed
+
+        address = Address(app.main_host(name), path)
+        return await visit(
+            self._reactor, self._clock, connect, address, follows=is_own, seconds=TIMEOUT_SECONDS
         )
 
-    async def ask_port(self, name: str, app: App, path: str) -> int | None:
-        """The same for a site without workers. This request counts as a visitor's."""
-        sock = connect_local(app.port)
-        connection = None if sock is None else BackendConnection(sock, Backend(name, 0), pipe=False)
-        return await self._ask(app.main_host(name), connection, path)
 
-    async def _ask(self, host: str, connection: BackendConnection | None, path: str) -> int | None:
-        return await ask_status(
-            self._reactor, self._clock, connection, host, path, seconds=TIMEOUT_SECONDS
-        )
+def verdict(statuses: Sequence[int | None]) -> int | None:
+    """Return the status that stands for a visit: a redirect does, unless its target fails."""
+    last = statuses[-1]
+    return last if last is None or last >= 500 or last == LIMITED else statuses[0]
 
 
 def is_blocked(worker: Worker) -> bool:

@@ -16,7 +16,7 @@ from ood.model.document import App
 from ood.model.problems import Relation, Trouble
 from ood.problems.probe import Probe
 from ood.problems.service import Problems
-from ood.problems.sources.asking import Asker
+from ood.problems.sources.asking import LIMITED, Asker, verdict
 from ood.problems.sources.core.failures import SHARE_MIN, Failures, Responses
 from ood.problems.sources.core.pages import Findings, Pages
 from ood.problems.sources.core.words import listed
@@ -136,7 +136,7 @@ class Errors(Probe):
             self._counted[name] = total = responses(traffic, app)
             new, suspect = total.since(before.get(name, Responses())), suspects.get(name)
             has_worked = self._home_pages.has_worked(name)
-            found, is_given_up = self._follow_pages(now, traffic)
+            found, given_up = self._follow_pages(now, traffic)
             if self._is_closed(name):
                 continue
             if total.served and not has_worked:
@@ -146,15 +146,15 @@ class Errors(Probe):
             failed = max(new.failed, deaths) + hung  # ood may have sent a 502 for the deaths
             repeated = min(max(found.repeated, deaths) + hung, failed)
             new = Responses(new.served, max(new.refused - hung, 0), failed, repeated)
-            is_doubted = is_given_up and has_worked and not new.served
+            is_doubted = has_worked and Responses(new.served, failed=given_up).fail(SHARE_MIN)
             if suspect is None and not (is_doubted or new.fail(SHARE_MIN)):
                 continue
             suspect = suspect or _Suspect(Failures(now))
+            if is_doubted:
+                suspect.failures.doubt()
             suspect.failures.add(now, new)
             suspect.death = death or suspect.death
             suspect.hanging = masked(found.page) if hung else suspect.hanging
-            if is_doubted:
-                suspect.failures.doubt()
             self._relate(name, app, suspect)
             if not suspect.failures.is_over:
                 self._suspects[name] = suspect
@@ -165,8 +165,8 @@ class Errors(Probe):
             if name in document.apps and not pages.is_empty(now)
         }
 
-    def _follow_pages(self, now: float, traffic: AppTraffic) -> tuple[Findings, bool]:
-        """Judge the paths since the last look; also return whether any visitor has given up."""
+    def _follow_pages(self, now: float, traffic: AppTraffic) -> tuple[Findings, int]:
+        """Judge the paths since the last look; also return how many visitors have given up."""
         errors, given_up, slow = [], [], []
         for path, status, count in traffic.notable.take():
             if is_scanned(path):
@@ -178,9 +178,10 @@ class Errors(Probe):
             elif not is_unasked(path):
                 given_up.append((path, count))
         if not (errors or given_up or slow):
-            return Findings(), False
+            return Findings(), 0
         pages = self._pages.setdefault(traffic.app, Pages())
-        return pages.add(now, errors=errors, given_up=given_up, slow=slow), bool(given_up)
+        found = pages.add(now, errors=errors, given_up=given_up, slow=slow)
+        return found, sum(count for _, count in given_up)
 
     def _relate(self, name: str, app: App, suspect: _Suspect) -> None:
         """Follow the other problems. Errors that are listed beside them have another cause."""
@@ -211,10 +212,12 @@ class Errors(Probe):
                 return None
             status = await self._asker.ask_worker(name, workers[0], "/")
         else:
-            status = await self._asker.ask_port(name, app, "/")
-            self._discount(name, status)
+            statuses = await self._asker.ask_port(name, app, "/")
+            for status in statuses:
+                self._discount(name, status)
+            status = verdict(statuses)
         self._home_pages.note(name, status)
-        return status is not None and status < 500
+        return None if status == LIMITED else status is not None and status < 500
 
     def _discount(self, name: str, status: int | None) -> None:
         """Keep ood's own request from counting as a visitor's."""

@@ -12,7 +12,7 @@ from ood.interfaces import IStore
 from ood.model.problems import Relation, Trouble
 from ood.problems.probe import Probe
 from ood.problems.service import Problems
-from ood.problems.sources.asking import Asker
+from ood.problems.sources.asking import LIMITED, Asker
 from ood.problems.sources.looking import Errands, held
 from ood.procmon.workers.worker import Worker
 
@@ -49,7 +49,7 @@ class Health(Probe):
         troubles = []
         for name, path in paths.items():
             online = [worker for worker in workers[name] if worker.state == "online"]
-            found = [statuses.get(worker) for worker in online]
+            found = [status for status in map(statuses.get, online) if status != LIMITED]
             failed = [status for status in found if status is None or status not in HEALTHY]
             if failed:
                 troubles.append(_trouble(name, path, failed, len(found)))

@@ -22,6 +22,36 @@ require('http').createServer((request, response) => {
   response.writeHead(request.headers.host === 'www.tenant.test' ? 200 : 500).end();
 }).listen(process.env.PORT);
 """
+REDIRECTING = """
+require('http').createServer(({ headers, url }, response) => {
+  const redirect = (location) => response.writeHead(301, { location }).end();
+  if (headers['x-forwarded-proto'] !== 'https') return redirect(`https://${headers.host}${url}`);
+  if (url === '/') return redirect('en');
+  response.writeHead(require('fs').existsSync('broken-') ? 500 : 200).end();
+}).listen(process.env.PORT);
+"""
+LIMITED = """
+const { existsSync: exists } = require('fs');
+require('http').createServer((request, response) => {
+  console.log(request.url);
+  response.writeHead(exists('limited') ? 429 : exists('broken-') ? 500 : 200).end();
+}).listen(process.env.PORT);
+"""
+REDIRECTING = """
+require('http').createServer(({ headers, url }, response) => {
+  const redirect = (location) => response.writeHead(301, { location }).end();
+  if (headers['x-forwarded-proto'] !== 'https') return redirect(`https://${headers.host}${url}`);
+  if (url === '/') return redirect('en');
+  response.writeHead(require('fs').existsSync('broken-') ? 500 : 200).end();
+}).listen(process.env.PORT);
+"""
+LIMITED = """
+const { existsSync: exists } = require('fs');
+require('http').createServer((request, response) => {
+  console.log(request.url);
+  response.writeHead(exists('limited') ? 429 : exists('broken-') ? 500 : 200).end();
+}).listen(process.env.PORT);
+"""
 
 
 class SiteTests(WatchedTests):
@@ -98,6 +128,70 @@ class SiteTests(WatchedTests):
         self.break_path("blog")
         self.told("blog answers", meanwhile=lambda: self.visit("blog"))
         self.assertEqual([found["subject"] for found in self.problems()], ["blog"])
+
+    def test_errors_behind_redirects_are_told_until_they_are_fixed(self) -> None:
+        port = self.service.add_script("shop", REDIRECTING)
+        self.service.add_script("api", REDIRECTING, "-s", "healthPath", "/up")
+        broken = [self.break_path(site) for site in ("shop", "api")]
+        self.assertEqual(get(port, "shop.localhost", "/en", X_Forwarded_Proto="https").status, 500)
+        self.told("shop answers", "Its home page fails")
+        self.told("api runs, but is not healthy: GET /up returned 500")
+        for marker in broken:
+            marker.unlink()
+        self.told(OVER, "shop answers")
+        self.told(OVER, "not healthy")
+
+    def test_rate_limit_for_own_requests_neither_raises_nor_ends_a_problem(self) -> None:
+        self.service.add_script("shop", LIMITED)
+        self.service.add_script("api", LIMITED, "-s", "healthPath", "/up")
+        self.service.add_script("blog", SITE)  # its problem shows that enough time has passed
+        self.break_path("shop")
+        self.visit("shop")
+        self.told("shop answers")
+        for site in ("shop", "api"):
+            (self.service.directory / site / "limited").touch()
+        broken = self.break_path("blog")
+        self.told("blog answers", meanwhile=lambda: self.visit("blog"))
+        broken.unlink()
+        self.told(OVER, "blog answers")
+        self.assertEqual([found["subject"] for found in self.problems()], ["shop"])
+
+    def test_query_of_the_health_path_is_not_mailed_with_the_log(self) -> None:
+        self.service.add_script("shop", LIMITED, "-s", "healthPath", "/up?key=Zq81hhT0")
+        self.break_path("shop")
+        self.assertNotIn("Zq81hhT0", self.told("not healthy", "/up?key=").text)
+
+    def test_errors_behind_redirects_are_told_until_they_are_fixed(self) -> None:
+        port = self.service.add_script("shop", REDIRECTING)
+        self.service.add_script("api", REDIRECTING, "-s", "healthPath", "/up")
+        broken = [self.break_path(site) for site in ("shop", "api")]
+        self.assertEqual(get(port, "shop.localhost", "/en", X_Forwarded_Proto="https").status, 500)
+        self.told("shop answers", "Its home page fails")
+        self.told("api runs, but is not healthy: GET /up returned 500")
+        for marker in broken:
+            marker.unlink()
+        self.told(OVER, "shop answers")
+        self.told(OVER, "not healthy")
+
+    def test_rate_limit_for_own_requests_neither_raises_nor_ends_a_problem(self) -> None:
+        self.service.add_script("shop", LIMITED)
+        self.service.add_script("api", LIMITED, "-s", "healthPath", "/up")
+        self.service.add_script("blog", SITE)  # its problem shows that enough time has passed
+        self.break_path("shop")
+        self.visit("shop")
+        self.told("shop answers")
+        for site in ("shop", "api"):
+            (self.service.directory / site / "limited").touch()
+        broken = self.break_path("blog")
+        self.told("blog answers", meanwhile=lambda: self.visit("blog"))
+        broken.unlink()
+        self.told(OVER, "blog answers")
+        self.assertEqual([found["subject"] for found in self.problems()], ["shop"])
+
+    def test_query_of_the_health_path_is_not_mailed_with_the_log(self) -> None:
+        self.service.add_script("shop", LIMITED, "-s", "healthPath", "/up?key=Zq81hhT0")
+        self.break_path("shop")
+        self.assertNotIn("Zq81hhT0", self.told("not healthy", "/up?key=").text)
 
     def test_sites_that_drop_every_connection_are_told(self) -> None:
         for site in ("handed", "proxied"):

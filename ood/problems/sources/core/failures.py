@@ -92,7 +92,7 @@ class Failures:
         return self.home_fails or is_unknown or self._is_doubted
 
     def doubt(self) -> None:
-        """Let the home page decide: visitors have left before any status was sent."""
+        """Let the home page decide on the next period, in which visitors have given up waiting."""
         self._is_doubted = True
 
     def add(self, now: float, responses: Responses) -> None:
@@ -100,6 +100,8 @@ class Failures:
         is_bad = responses.fail(SHARE_GOING_ON if self.failing else SHARE_MIN)
         if is_bad:
             self._failed_at, self._served_since, self._is_home_known = now, 0, False
+        elif self._is_doubted and (self.home_fails or not self.failing):
+            self._served_since = 0
         else:
             self._served_since += responses.served
         if any(responses) and (is_bad or self._periods):
@@ -122,10 +124,11 @@ class Failures:
         """
         self._home_has_worked = has_worked
         since, self._is_home_known, self._is_doubted = self._home_fails_since, True, False
+        is_outweighed = self._served_since >= SERVED_MIN or not has_worked
         if works and since is not None and self.failing:
             if now - self._failed_at >= CALM_SECONDS:
                 self.forget()
-        elif works or (not self.failing and (self._served_since or not has_worked)):
+        elif works or (is_outweighed and not self.failing):
             self._home_fails_since = None
         elif since is None:
             self._home_fails_since = now

@@ -1,0 +1,25 @@
+"""Where a redirect leads ood's own request."""
+
+from __future__ import annotations
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from ood.problems.sources.visiting import Address, Answer, read_answer
+
+
+class RedirectTests(SynchronousTestCase):
+    def test_location_is_read_from_the_whole_head_and_not_from_the_body(self) -> None:
+        head = b"HTTP/1.1 103 Early Hints\r\n\r\nHTTP/1.1 302 Found\r\nLOCATION: /en\r\n"
+        self.assertIsNone(read_answer(head))
+        self.assertEqual(read_answer(head + b"\r\n"), Answer(302, "/en"))
+        self.assertEqual(read_answer(b"HTTP/1.1 304 -\r\n\r\n\nLocation: /a\n\n"), Answer(304))
+
+    def test_location_is_resolved_as_a_browser_does(self) -> None:
+        here = Address("shop.example", "/a/b?c")
+        for location, expected in {
+            "en?d#e": Address("shop.example", "/a/en?d"),
+            "https://WWW.shop.example:8443": Address("www.shop.example", "/", secure=True),
+            "mailto:ann@shop.example": None,
+            "http://[": None,
+        }.items():
+            self.assertEqual(here.resolve(location), expected)
