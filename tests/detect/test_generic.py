@@ -601,6 +601,13 @@ class WorkspaceTests(SynchronousTestCase):
         self.assertEqual(api_variables(project, ()), {"VITE_API": "http://localhost:5000/api"})
         self.assertEqual(api_variables(project, {"VITE_API": ""}), {})
 
+    def test_api_address_without_an_example_is_the_site_itself(self) -> None:
+        code = "get(`${import.meta.env.VITE_API_URL}/api/me`, import.meta.env.VITE_MAPS_URL)"
+        files = {"src/App.jsx": code}
+        self.assertEqual(api_variables(Project(Tree(files)), ()), {"VITE_API_URL": ""})
+        files[".env.production"] = "VITE_API_URL=https://api.example"
+        self.assertEqual(api_variables(Project(Tree(files)), ()), {})
+
 
 class VariableTests(SynchronousTestCase):
     """Environment variables that a program needs."""

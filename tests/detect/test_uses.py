@@ -175,6 +175,28 @@ class LoginWarningTests(SynchronousTestCase):
         url = "require('postgres')(`postgres://${env.UNO}:${env.DOS}@db.example/shop`)"
         self.assertIn("host 'db.example'", fixed_login(site(url), "postgres")[0])
 
+    def test_remedy_suits_the_way_in_which_the_login_is_written(self):
+        connect = "require('mongoose').connect"
+        models = "new Sequelize(process.env[config.use_env_variable])"
+        login = {"database": "shop", "username": "root", "dialect": "mysql"}
+        for engine, files, remedy in (
+            ("mongodb", f"{connect}('mongodb://localhost/shop')", "MONGODB_URI in place of the"),
+            ("mongodb", f"{connect}('mongodb+srv://me:' + f('x') + '@a.example/b')", "whole URL"),
+            ("mariadb", MYSQL + "mysql.createPool({ port: 3307 })", "process.env.DB_PORT there"),
+            ("mariadb", MYSQL + "mysql.createPool({ user: 'root' })", "DB_PASSWORD as password"),
+            (
+                "mariadb",
+                {"config/config.json": {"production": login}, "models/index.js": models},
+                'add the line "use_env_variable": "DATABASE_URL",',
+            ),
+        ):
+            self.assertIn(remedy, fixed_login(site(files), engine)[1])
+        self.assertIsNone(fixed_login(site(MYSQL + "mysql.createPool({ port: 3306 })"), "mariadb"))
+
+    def test_start_file_without_an_extension_is_read(self):
+        files = {"bin/www": "require('mongoose').connect(process.env.ENLACE)"}
+        self.assertEqual(traced(files, "mongodb"), {"ENLACE": "url"})
+
     def test_defaults_and_setup_connections_are_not_fixed(self):
         for code in (
             "mysql.createPool({ database: process.env.BASE || 'shop' })",

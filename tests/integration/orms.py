@@ -194,7 +194,14 @@ KYSELY_CTL = {
 }
 SQL_FILE = {
     "package.json": _package("mysql2@3"),
-    "shop.sql": "CREATE DATABASE IF NOT EXISTS shop;\nUSE shop;\nCREATE TABLE users (name text);",
+    "shop.sql": """
+        CREATE SCHEMA IF NOT EXISTS `shop`; USE shop; CREATE USER me; -- it's mine
+        CREATE TABLE `shop`.`users` (name varchar(9), UNIQUE INDEX name (name ASC) VISIBLE)
+          COLLATE=utf8mb4_0900_ai_ci;
+        DELIMITER ;;
+        /*!50003 CREATE*/ /*!50017 DEFINER=`root`@`localhost`*/ /*!50003 TRIGGER tidy BEFORE INSERT
+          ON users FOR EACH ROW BEGIN SET NEW.name = trim(NEW.name); END */;;
+    """,
     "server.js": server(
         f"const db = require('mysql2/promise').createPool({URL});"
         "const add = (name) => db.query('INSERT INTO users VALUES (?)', [name]);"

@@ -162,6 +162,30 @@ class TablesTests(SiteCase):
         self.ood("start", HOST)
         self.assert_user_survives_update()
 
+    def test_dump_of_a_newer_server_creates_the_tables(self) -> None:
+        dump = (
+            "SET transaction_timeout = 0;\nCREATE TABLE public.users (name text);\n"
+            "ALTER TABLE public.users OWNER TO me;\nCOPY public.users FROM stdin;\no'b\n\\.\n"
+        )
+        self.init({**plain_site(), "shop.sql": dump}, "--database", "postgres")
+        self.ood("start", HOST)
+        self.assertEqual(self.users(), ["o'b"])
+
+    def test_migration_that_validates_the_port_gets_one(self) -> None:
+        files = plain_site(migrate=f"test $PORT -gt 0 && {CREATE}")
+        self.assertIn("created 1 table", self.init(files, "--database", "postgres"))
+
+    def test_schema_waits_for_code_that_uses_the_database(self) -> None:
+        files = {**plain_site(), "schema.sql": "CREATE TABLE users (name text)"}
+        self.write({**files, "db.js": "new (require('pg').Pool)({ host: 'db.invalid' })"})
+        self.init({}, "--database", "postgres")
+        self.write({"db.js": "new (require('pg').Pool)({ host: process.env.DB_HOST })"})
+        self.assertIn("created 1 table", self.ood("update", HOST))
+
+    def test_site_without_any_schema_gets_a_warning(self) -> None:
+        output = self.init(plain_site(), "--database", "postgres")
+        self.assertIn("nothing in its sources that creates them", output)
+
     def test_inferred_steps_leave_a_database_with_data_alone(self) -> None:
         self.init(plain_site(), "--database", "postgres")
         self.ood("run", HOST, "--", "sh", "-c", f"{CREATE}; {SEED}")

@@ -14,9 +14,16 @@ from ood.deploy.releases.steps import Steps
 from ood.detect.core import appjson
 from ood.detect.core.connections import REDIS
 from ood.detect.core.databases import SQL, SiteDatabases, advice, question
-from ood.detect.core.loginadvice import login_warnings
+from ood.detect.core.loginadvice import fixed_login, login_warnings, usual_mongodb
 from ood.detect.core.passwords import file_variables, is_guessable, prefers_env_file
+from ood.detect.core.pitfalls import (
+    development_settings,
+    erasing_start,
+    required_tls,
+    unset_settings,
+)
 from ood.detect.core.project import Project
+from ood.detect.core.schematools import Sources
 from ood.detect.core.variables import addresses_in, proxy_variables
 from ood.detect.serveractions import (
     ACTIONS_KEY_BYTES,
@@ -35,10 +42,6 @@ USUAL_REDIS = (
     "it expects Redis at 127.0.0.1:6379. To install one there, shared by all programs on this "
     "machine: apt install redis-server"
 )
-USUAL_MONGODB = (
-    "its code expects MongoDB at 127.0.0.1:27017, without a password, and reads no variable for "
-    "another address; see ood help mongodb"
-)
 
 
 @dataclass(frozen=True)
@@ -49,6 +52,7 @@ class Provided:
     :ivar notes: what was done, and what the user has to do.
     :ivar missing: engines of missing databases that the release needs.
     :ivar is_bypassed: whether the site's code or its ``.env`` leads to another database.
+    :ivar fixed_login: what its code fixes of the login for a new database, and the remedy.
     """
 
     env: Mapping[str, str] = field(default_factory=dict)
@@ -57,6 +61,7 @@ class Provided:
     migrates: bool = False
     migrates_at_start: bool = False
     is_bypassed: bool = False
+    fixed_login: tuple[str, str] | None = None
 
 
 DESCRIPTION_LENGTH_MAX = 120
@@ -196,7 +201,7 @@ async def provide(
     :raises QuestionError: the user can be asked whether to create one.
     """
     wanted = order.answers.get(DATABASE, "")
-    existing = databases.engines(name)
+    existing, sources = databases.engines(name), Sources(site.project)
     new = [engine for engine in wanted.split(",") if engine not in {"", ASK, NONE, *existing}]
     notes: list[str] = []
     missing: tuple[str, ...] = ()
@@ -208,7 +213,7 @@ async def provide(
             raise QuestionError(asked.text, asked.option, asked.choices)
         notes += [advice(name, engine) for engine in missing]
         notes += [USUAL_REDIS] if needs.usual_redis else []
-        notes += [USUAL_MONGODB] if needs.usual_mongodb else []
+        notes += [usual_mongodb(site, name)] if needs.usual_mongodb else []
     for engine in new:
         title = databases.engine(engine).title
         steps.begin(f"creating its database in {title}")
@@ -221,6 +226,7 @@ async def provide(
             notes.append(USUAL_REDIS)
         else:
             notes += login_warnings(site, name, engine)
+            notes += required_tls(sources, name, engine, site.code.parts(engine))
     env = site.variables_of((*existing, *new), app.env)
     env = {key: value for key, value in env.items() if new or key not in ignored}
     own = {key: value for key, value in env.items() if key not in app.env}
@@ -232,4 +238,17 @@ async def provide(
         for engine in (*existing, *new)
         if engine in SQL
     )
-    return Provided(env, tuple(notes), missing, migrates=bool(env), is_bypassed=is_bypassed)
+    notes += erasing_start(sources, name)
+    if app.release is None:
+        notes += development_settings(sources, name, app.env)
+    if new and app.release is None:
+        notes += unset_settings(site, name, steps.context.env)
+    fixed = (fixed_login(site, engine) for engine in new if engine in SQL)
+    return Provided(
+        env,
+        tuple(notes),
+        missing,
+        migrates=bool(env),
+        is_bypassed=is_bypassed,
+        fixed_login=next(filter(None, fixed), None),
+    )

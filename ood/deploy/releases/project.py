@@ -24,6 +24,7 @@ from ood.detect.core.examples import (
     package_elsewhere,
     required_settings,
     settings_to_copy,
+    uncopied_modules,
 )
 from ood.detect.core.frontends import (
     LOOPBACK,
@@ -217,10 +218,10 @@ class ProjectBuild:
         options = [*found.settings.get("nodeArgs", ()), OLD_OPENSSL]
         return Detected({**found.settings, "nodeArgs": options}, found.notes)
 
-    async def _run_release_commands(self, plan: Plan, shared: Sequence[str]) -> None:
-        """:param shared: the paths that the program is known to write to."""
+    async def _run_release_commands(self, plan: Plan, found: Detected) -> None:
         if self._commands is not None:
-            await self._commands.run(self._files, plan, (*self._shared, *shared))
+            shared = (*self._shared, *found.settings.get("shared", ()))
+            await self._commands.run(self._files, plan, shared, found.settings.get("env", {}))
 
     async def _prune(self, plan: Plan) -> None:
         if self._commands is None or not self._commands.keeps_tools:
@@ -248,7 +249,7 @@ class ProjectBuild:
             raise _nothing_to_build()
         if self._settled:
             await self._installation.link_manager(plan)
-            await self._run_release_commands(plan, ())
+            await self._run_release_commands(plan, Detected())
             if self._prunable_settled(plan):
                 await self._prune(plan)
             return Detected()
@@ -263,7 +264,7 @@ class ProjectBuild:
             found = self._with_settings(found, result.directory, result.serving.script)
             found = await self._with_old_hashes(found, Project(self._files, result.directory))
         await self._installation.link_manager(plan)
-        await self._run_release_commands(plan, found.settings.get("shared", ()))
+        await self._run_release_commands(plan, found)
         if not isinstance(result.serving, Site):
             if pages := detection.pages_beside(self._files, result):
                 self._for_visitors = True
@@ -400,6 +401,17 @@ def copy_package_file(files: Directory, steps: Steps) -> None:
     if package:
         steps.begin(f"using {package}")
         steps.write(PACKAGE, files.text(package) or "")
+
+
+def copy_example_modules(project: Project, steps: Steps) -> list[str]:
+    """Copy the examples of files that the sources import but lack; return notes about them."""
+    copies = [*uncopied_modules(project)]
+    for example, real in copies:
+        steps.write(project.path(real), project.text(example))
+    return [
+        f"{real} is a copy of {example}; to change it, add that file to its sources"
+        for example, real in copies
+    ]
 
 
 def site_directories(files: Directory, app: App, order: Order) -> tuple[str, str]:

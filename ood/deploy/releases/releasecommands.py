@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, nullcontext
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext
 from shlex import quote
 
 from ood.deploy.releases import drizzle
@@ -13,12 +13,26 @@ from ood.deploy.releases.steps import Steps
 from ood.deploy.releases.tables import SiteTables
 from ood.detect.core.databases import SiteDatabases
 from ood.detect.core.erasing import has_own_login
-from ood.detect.core.migrations import find_step, release_commands, seed_command
+from ood.detect.core.migrations import (
+    SchemaStep,
+    find_step,
+    lacks_schema,
+    release_commands,
+    seed_command,
+    setup_for_file,
+)
+from ood.detect.core.passwords import file_variables
 from ood.detect.core.plan import Plan
 from ood.detect.core.project import Files, Project
 from ood.detect.core.scripts import needs_tools
+from ood.detect.core.sqlschema import Schema
 from ood.errors import ReleaseError
 from ood.system.command import OWN_PROGRAMS
+
+VALIDATED = ("PORT", "HOST", "LOG_LEVEL")
+"""Variables of a server that migrations need too, if they load its validated settings."""
+UNUSED_PORT = "3000"
+"""Passes for a port; a release command opens none."""
 
 
 class ReleaseCommands:
@@ -59,19 +73,30 @@ class ReleaseCommands:
         seed = seed_command(owner) if self._tables.is_new else ""
         return needs_tools(owner, f"{step.command}; {seed}", *step.files)
 
-    async def run(self, files: Files, plan: Plan, shared: Sequence[str]) -> None:
-        """:param shared: the paths that the program is known to write to."""
+    async def run(
+        self, files: Files, plan: Plan, shared: Sequence[str], of_server: Mapping[str, str]
+    ) -> None:
+        """:param shared: the paths that the program is known to write to.
+        :param of_server: the variables that were detected for its start.
+        """
         project, tables = Project(files, plan.directory), self._tables
+        known = {*self._steps.context.env, *file_variables(project)}
+        server = {"PORT": UNUSED_PORT, **of_server}
+        lacking = {name: server[name] for name in VALIDATED if name in server and name not in known}
+        self._env = {**lacking, **self._env}
         await drizzle.skip_confirmation(self._steps, project)
         if commands := release_commands(project):
-            await self._run(plan, project, {command: command for command in commands}, shared, {})
+            await self._run(plan, project, {command: command for command in commands}, shared)
             if tables.is_new and tables.engine:
                 self._offer_seed(plan, project, " ".join(commands))
             return
         if not self._databases.migrates:
+            self._offer_setup(project)
             return
         owner, step = find_step(project, plan.base, tables.engine)
         if step is None:
+            if tables.is_new and tables.engine and lacks_schema(project):
+                await tables.warn_if_empty()
             return
         if not step.title and has_own_login(owner, step.command):
             tables.bypass()
@@ -81,9 +106,7 @@ class ReleaseCommands:
         await drizzle.skip_confirmation(self._steps, owner)
         try:
             titled = {step.title or step.command: step.command}
-            output = await self._run(
-                plan, owner, titled, shared, tables.login if step.title else {}
-            )
+            output = await self._run(plan, owner, titled, shared, step)
         except ReleaseError as error:
             if not tables.tolerate(step, error):
                 raise
@@ -93,6 +116,13 @@ class ReleaseCommands:
             tables.give_up(step, output, is_changed=before != drizzle.schema_of(owner))
         elif await tables.confirm(step):
             self._offer_seed(plan, owner, step.command)
+
+    def _offer_setup(self, project: Project) -> None:
+        if not self._steps.context.is_first or not SiteDatabases(project).is_in_files():
+            return
+        if command := setup_for_file(project):
+            self._tables.offer_setup(command)
+            self.keeps_tools = needs_tools(project, command)
 
     def _offer_seed(self, plan: Plan, project: Project, done: str) -> None:
         seed = seed_command(project)
@@ -106,11 +136,12 @@ class ReleaseCommands:
         project: Project,
         commands: Mapping[str, str],
         shared: Sequence[str],
-        env: Mapping[str, str],
+        step: SchemaStep | None = None,
     ) -> Sequence[str]:
         """Return the last lines of the last command.
 
         :param commands: by their titles.
+        :param step: the one that they carry out, unless they are the project's own.
         """
         steps = self._steps
         target = steps.context.target
@@ -121,22 +152,38 @@ class ReleaseCommands:
         places = dict.fromkeys((project.directory, plan.directory, plan.base))
         programs = (os.path.join(target, place, OWN_PROGRAMS) for place in places)
         steps.context = steps.context.with_program_directories(*programs)
-        env = {**self._env, **env, "HOME": steps.context.home}
+        login = self._tables.login if step and step.title else {}
+        env = {**self._env, **login, "HOME": steps.context.home}
         output: Sequence[str] = ()
         try:
             async with data, self._tables.watched():
                 for title, command in commands.items():
                     steps.begin(f"running the release command ({title})")
-                    output = await steps.run(
-                        ("sh", "-c", command), directory=project.directory, env=env
-                    )
+                    with _input(step.schema if step else None) as stdin:
+                        output = await steps.run(
+                            ("sh", "-c", command), directory=project.directory, env=env, stdin=stdin
+                        )
         except ReleaseError as error:
-            needed = ",".join(self._databases.missing)
-            if not needed:
-                raise
-            hint = f"create its database, too: --database {quote(needed)}"
-            raise ReleaseError(error.message, hint, error.log) from None
+            if needed := ",".join(self._databases.missing):
+                hint = f"create its database, too: --database {quote(needed)}"
+                raise ReleaseError(error.message, hint, error.log) from None
+            if fixed := self._databases.fixed_login:
+                hint = f"{fixed[1]}, then repeat the command"
+                raise ReleaseError(f"{error.message}; {fixed[0]}", hint, error.log) from None
+            raise
         return output
+
+
+@contextmanager
+def _input(schema: Schema | None) -> Iterator[int | None]:
+    """Provide a descriptor from which a client reads a schema."""
+    if schema is None:
+        yield None
+        return
+    with open(os.memfd_create("schema"), "w+b") as file:
+        file.write(schema.script.encode(errors="replace"))
+        file.seek(0)
+        yield file.fileno()
 
 
 def _for_user(plan: Plan, project: Project, command: str) -> str:

@@ -31,7 +31,12 @@ from ood.deploy.releases.databases import Provided, provide, provide_variables
 from ood.deploy.releases.files import ReleaseFiles, Rescue, make_owned_directory, remove_tree
 from ood.deploy.releases.fixes import Fixing
 from ood.deploy.releases.npm import LOCK, add_packages, is_open, lock, unpack_project
-from ood.deploy.releases.project import ProjectBuild, copy_package_file, site_directories
+from ood.deploy.releases.project import (
+    ProjectBuild,
+    copy_example_modules,
+    copy_package_file,
+    site_directories,
+)
 from ood.deploy.releases.releasecommands import ReleaseCommands
 from ood.deploy.releases.reuse import Reuse
 from ood.deploy.releases.steps import BuildContext, Progress, Steps
@@ -302,6 +307,7 @@ class ReleaseStore(TaskService):
         hidden = {*fixed.own_files, *([os.path.join(base, LOCK)] if own_lock else ())}
         files = Directory(target, confined=True, hidden=hidden)
         steps.reuse.sources = f"{digest} {app.release}"
+        copied = copy_example_modules(Project(files, directory), steps)
         provided = await self._provide(name, app, order, Project(files, directory), steps)
         own = {
             key: text for key, text in texts(site.config.get("env")).items() if key not in app.env
@@ -342,7 +348,7 @@ class ReleaseStore(TaskService):
             found=_with_variables({**plugins, **found.settings}, provided.env),
             config=site.config,
             config_file=site.name,
-            notes=(*found.notes, *provided.notes, *tables.notes, *site.notes),
+            notes=(*found.notes, *copied, *provided.notes, *tables.notes, *site.notes),
             digest=digest,
             built_in=built_in_digest(app.env),
             node=node,
@@ -402,6 +408,7 @@ class ReleaseStore(TaskService):
             migrates=migrates,
             migrates_at_start=at_start and not migrates,
             is_bypassed=found.is_bypassed,
+            fixed_login=found.fixed_login,
         )
 
     async def _examined(self, project: Project) -> SiteDatabases:

@@ -10,6 +10,7 @@ from msgspec import structs
 
 from ood.detect.core.databases import SQL
 from ood.detect.core.migrations import Effect, SchemaStep, is_journal
+from ood.detect.core.pitfalls import no_schema
 from ood.errors import OodError, ReleaseError
 from ood.interfaces.data import IDatabases
 from ood.model.placeholders import DATABASE
@@ -55,6 +56,8 @@ class SiteTables:
         self.engine = used[0] if len(used) == 1 and not self._is_bypassed else ""
         self.is_new = is_added or current is None or not all(map(current.is_prepared_for, used))
         self._is_added = is_added
+        if wanted is None and self.is_new:  # left to the first release whose code uses it
+            engines = tuple(engine for engine in engines if engine not in used)
         self.record = Tables(engines=engines, step=self._earlier.step if self._earlier else "")
         self.notes: list[str] = []
 
@@ -173,9 +176,24 @@ class SiteTables:
         created = [name for name in after or () if not is_journal(name)]
         if created:
             self.notes.append(f"created {len(created)} table{'s' * (len(created) > 1)}")
+            if step.schema is not None and step.schema.adds_accounts:
+                self.notes.append(
+                    f"warning: {step.title} has added accounts, whose passwords are in its "
+                    "sources; change them before the site is public"
+                )
         elif after is not None:
             self._fail(f"{step.title or step.command} has created none")
         return bool(created)
+
+    async def warn_if_empty(self) -> None:
+        if await self._counts() == {}:
+            self.notes.append(no_schema(self._name))
+
+    def offer_setup(self, command: str) -> None:
+        self.notes.append(
+            "its server doesn't create its tables. A script does, which may replace existing ones. "
+            f"To run it: ood run {quote(self._name)} -- {command}"
+        )
 
     def offer_seed(self, command: str) -> None:
         self.notes.append(

@@ -76,10 +76,13 @@ _LOCAL = frozenset({"localhost", "127.0.0.1", "::1", "0.0.0.0", ""})  # noqa: S1
 
 @dataclass
 class Connection:
-    """:ivar parts: the possible values of each part of the login."""
+    """:ivar parts: the possible values of each part of the login.
+    :ivar written_url: the beginning of a URL that the code has, instead of separate options.
+    """
 
     engine: str
     parts: dict[str, Values] = field(default_factory=dict)
+    written_url: Text | None = None
 
     def add(self, part: str, values: Values) -> None:
         if values:
@@ -184,6 +187,7 @@ def _add_url_parts(connection: Connection, pieces: tuple[Values, ...]) -> None:
     match = _URL.fullmatch(url)
     if match is None or any("\0" in text.text for text in texts.values()):
         return
+    connection.written_url = connection.written_url or texts.get(0)
     for part, written in match.groupdict().items():
         if hole := _HOLE.fullmatch(written or ""):
             is_whole = part == SERVER and match["database"] is None

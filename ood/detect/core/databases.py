@@ -21,7 +21,7 @@ from ood.detect.core.connections import (
 from ood.detect.core.examples import missing_settings
 from ood.detect.core.passwords import file_variables, guessable_passwords, is_guessable
 from ood.detect.core.plan import Question
-from ood.detect.core.project import Project
+from ood.detect.core.project import PACKAGE, Project, texts
 from ood.detect.core.sitecode import SiteCode, is_settable
 from ood.detect.core.variables import (
     data_paths,
@@ -83,6 +83,8 @@ KINDS: Mapping[str, str] = {
     "valkey": REDIS,
 }
 """Aliases of database engines."""
+SERVER_DIRECTORIES = ("server", "backend")
+"""Where a site whose scripts are at the top may have its server, as a package of its own."""
 COMPOSE = ("docker-compose.yml", "docker-compose.yaml", "compose.yml", "compose.yaml")
 PRISMA = ("prisma/schema.prisma", "schema.prisma", "src/prisma/schema.prisma")
 
@@ -213,10 +215,10 @@ class SiteDatabases:
         """Whether the site's code reads any variable that leads to a database."""
         if engine in ALWAYS and any(not each.parts for each in self.code.connections(engine)):
             return True
-        texts = (self._prisma, *self._code, *examples_in(self.project))
+        sources = (self._prisma, *self._code, *examples_in(self.project))
         names = (name for name, value in self.variables(engine).items() if "{" in value)
         read = re.compile(rf"\b(?:{'|'.join(names)})\b")
-        return any(map(read.search, texts))
+        return any(map(read.search, sources))
 
     def variables_of(self, engines: Sequence[str], present: Mapping[str, str]) -> dict[str, str]:
         """Return the variables for several databases; one that suits two keeps its present one."""
@@ -286,11 +288,15 @@ class SiteDatabases:
         """Yield the databases that the site requires."""
         project = self.project
         beside = {_kind(one) for name in COMPOSE for one in _IMAGE.findall(project.text(name))}
-        drivers = {one for one, names in DRIVERS.items() if names & project.dependencies.keys()}
+        nested = (project.settings(f"{name}/{PACKAGE}") for name in SERVER_DIRECTORIES)
+        packages = {*project.dependencies}.union(
+            *(texts(each.get("dependencies")) for each in nested)
+        )
+        drivers = {one for one, names in DRIVERS.items() if names & packages}
         used = [one for one in SQL if one in drivers]
         if used and {MONGODB, REDIS} <= drivers:  # it supports any, or monitors them
             drivers, used = drivers & beside, [one for one in used if one in beside]
-        in_files = any(map(_SQLITE.search, project.dependencies))
+        in_files = any(map(_SQLITE.search, packages))
         provider = _PROVIDER.search(self._prisma)
         chosen = (
             _kind(provider[1])

@@ -11,6 +11,7 @@ from ood.detect.core.commands import start_of_command
 from ood.detect.core.imports import loaded_files
 from ood.detect.core.plan import Server
 from ood.detect.core.project import PACKAGE, Files, Project
+from ood.detect.core.schematools import Sources
 from ood.detect.core.serving import RELEASE, main_process, processes
 
 _EXAMPLE = re.compile(r"[._-](?:example|sample|default|template|dist|tmpl)(?=\.|$)", re.IGNORECASE)
@@ -49,6 +50,15 @@ def required_settings(project: Project, script: str) -> Iterator[tuple[str, str]
         )
         if imported or (reading and not is_optional):
             yield example, real
+
+
+def uncopied_modules(project: Project) -> Iterator[tuple[str, str]]:
+    """Yield the examples of TypeScript files that a build needs, each with the file's name."""
+    sources = Sources(project)
+    for path in sources.named(_EXAMPLE):
+        real = _EXAMPLE.sub("", path)
+        if real.endswith(".ts") and not project.has(real) and sources.is_imported(real):
+            yield path, real
 
 
 def package_elsewhere(files: Files) -> str:

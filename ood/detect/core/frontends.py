@@ -5,12 +5,15 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Callable, Container, Iterator, Sequence
+from itertools import islice
 
 from ood.detect.core import workspaces
-from ood.detect.core.imports import loaded_files
+from ood.detect.core.imports import FILES_MAX, loaded_files
 from ood.detect.core.managers import LIFECYCLE, run_arguments
+from ood.detect.core.passwords import file_variables
 from ood.detect.core.plan import Build, Server, Site
 from ood.detect.core.project import BrokenPackageError, Project
+from ood.detect.core.schematools import Sources
 from ood.detect.core.serving import PUBLISHED, detector_of, server_framework, started_file
 from ood.detect.interfaces import IDetector
 
@@ -46,6 +49,11 @@ EXAMPLES = (".env.example", ".env.sample", ".env.template", ".env.development", 
 """Files with the variables that a front end is built with."""
 BUNDLERS = ("vite.config", "vue.config", "webpack.config", "rollup.config", "angular")
 """Configuration files that set a front end's output directory."""
+_API_ORIGIN = re.compile(
+    r"\benv\.((?:VITE|REACT_APP|VUE_APP)_(?:(?:API|BACKEND|BASE|SERVER)_?)+(?:UR[IL])?)\b"
+    r"(?!\s*(?:\|\||\?))"
+)
+"""A variable without a default for the address of the front end's own server."""
 _STATIC = re.compile(r"\b(?:static|serveStatic|sirv)\s*\(((?:\(\)|\$\{|[^;\n){]){1,200})")
 """The path in a call that publishes a directory."""
 _PATH_PART = re.compile(r"""["'`](?:\$\{[^}]*\})?([\w./-]+)["'`]""")
@@ -261,8 +269,21 @@ def unshown_frontend(root: Project, server: Project, detectors: Sequence[IDetect
 def api_variables(project: Project, known: Container[str]) -> dict[str, str]:
     """Return the variables for a front end's API, as in its examples.
 
+    One that has none, and that the code puts before ``/api``, is empty instead of "undefined".
+
     :param known: names of variables that a user has set.
     """
     texts = [project.text(name) for name in EXAMPLES if not project.has(".env")]
     found = (match for text in texts for match in _API_VARIABLE.finditer(text))
-    return {match[1]: match[2] for match in found if match[1] not in known}
+    code = [text for text in _browser_code(project) if "/api" in text]
+    unset = (name for text in code for name in _API_ORIGIN.findall(text))
+    own = file_variables(project)
+    values = {name: "" for name in unset if name not in own}
+    values |= {match[1]: match[2] for match in found}
+    return {name: value for name, value in values.items() if name not in known}
+
+
+def _browser_code(project: Project) -> Iterator[str]:
+    return map(
+        project.text, islice(Sources(project).named(r"\.(?:[jt]sx?|vue|svelte)\Z"), FILES_MAX)
+    )

@@ -6,16 +6,17 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto
-from shlex import join, quote
+from shlex import quote
 
 from ood.detect.core import appjson
 from ood.detect.core.erasing import erases, forces_push
 from ood.detect.core.imports import loaded_files
 from ood.detect.core.managers import LIFECYCLE
 from ood.detect.core.project import Project
-from ood.detect.core.schematools import Sources, Tool, tools_of
+from ood.detect.core.schematools import Sources, Tool, is_for_development, running, tools_of
 from ood.detect.core.scripts import expanded, own_files
 from ood.detect.core.serving import RELEASE, processes
+from ood.detect.core.sqlschema import CREATES_TABLE, Schema, sql_schema
 from ood.detect.core.workspaces import built_before
 
 SCRIPTS = (
@@ -49,14 +50,12 @@ _STARTS = ("prestart", "start", "prestart:prod", "start:prod", "production")
 _MIGRATES = re.compile(r"migrat|\.sync\(", re.IGNORECASE)
 """Code of a server that creates its tables itself."""
 _JOURNAL = re.compile(r"migrat|SequelizeMeta|typeorm_metadata", re.IGNORECASE)
-_CREATES = re.compile(r"\bCREATE\s+TABLE\b", re.IGNORECASE)
-_SCHEMA_FILE = re.compile(
-    r"(?i)(?:^|/)(?:\w*[_.-])?(?:schema|init|database|db|tables|setup|structure)\.sql\Z"
+_HAS_OWN_TABLES = re.compile(r"(?i)migrat|\.sync\(|synchronize|\bcreate\s*table|\.sql\b")
+_SAVES = re.compile(r"(?i)\bINSERT\s+INTO\b")
+_NEEDS_DIRECTION = re.compile(
+    r"(?:node-pg-migrate|db-migrate|dbmate)(?: +--?\S+(?: +(?!up\b)\S+)?)*"
 )
-_OWN_DATABASE = (
-    r"/^\s*((CREATE|DROP)\s+DATABASE\b|USE\s)/I{:a;/;/!{N;ba};s/^[^;]*;//};/^\\c(onnect)?\s/d"
-)
-"""Makes sed remove the statements that choose a database of the developer's."""
+"""Tools that are documented with a script to which ``up`` or ``down`` is appended."""
 _CLIENTS = {
     "postgres": "psql --no-psqlrc --quiet --single-transaction --set ON_ERROR_STOP=1 --file -",
     "mariadb": 'MYSQL_PWD="$OOD_DATABASE_PASSWORD" mariadb --no-defaults -h "$OOD_DATABASE_HOST" '
@@ -81,6 +80,7 @@ class SchemaStep:
 
     :ivar title: describes a command that is too long to show.
     :ivar files: those that the command loads without naming them.
+    :ivar schema: the command's input.
     :ivar is_conventional: whether it is the documented way to deploy with its tool. Other steps are
         inferred, and the site may do without them.
     """
@@ -89,6 +89,7 @@ class SchemaStep:
     effect: Effect = Effect.MIGRATES
     title: str = ""
     files: tuple[str, ...] = ()
+    schema: Schema | None = None
     is_conventional: bool = False
 
     @property
@@ -149,7 +150,31 @@ def schema_step(project: Project, engine: str = "") -> SchemaStep | None:
     if step and step.effect is Effect.MIGRATES and erases(sources, step.command):
         step = replace(step, effect=Effect.UNKNOWN)
     is_needless = step and not step.is_conventional and any(tool.is_automatic for tool in tools)
-    return None if is_needless else step
+    if step is None or is_needless:
+        return None
+    if not step.title and any(is_for_development(project, tool.settings) for tool in tools):
+        return replace(step, command=f"env NODE_ENV=development {step.command}")
+    return step
+
+
+def lacks_schema(project: Project) -> bool:
+    """Whether a site without a step needs tables, and its server shows no way to create them."""
+    sources = Sources(project)
+    if _migrates_at_start(project) or not (tools_of(sources) or any(sources.containing(_SAVES))):
+        return False
+    return all(map(sources.is_script, sources.containing(_HAS_OWN_TABLES)))
+
+
+def setup_for_file(project: Project) -> str:
+    """Return the command that creates the tables of a SQLite file, if the server doesn't.
+
+    It may drop them as well, so it can't be a part of each start.
+    """
+    step, sources = schema_step(project), Sources(project)
+    if not lacks_schema(project) or (step and step.effect is not Effect.UNKNOWN):
+        return ""
+    scripts = sources.containing(CREATES_TABLE, r"sqlite")
+    return step.command if step else next((running(project, path) for path in scripts), "")
 
 
 def _migrations(project: Project, tools: Sequence[Tool]) -> Iterator[SchemaStep]:
@@ -162,7 +187,8 @@ def _migrations(project: Project, tools: Sequence[Tool]) -> Iterator[SchemaStep]
         seeds = has_command and "seed" in expanded(project, _call(name))
         if not seeds and not _lacks_migrations(project, name, tools):
             files = tuple(file for tool in tools for file in tool.files)
-            yield SchemaStep(_call(name), files=files, is_conventional=True)
+            direction = " up" if _NEEDS_DIRECTION.fullmatch(project.scripts[name]) else ""
+            yield SchemaStep(_call(name) + direction, files=files, is_conventional=True)
     if project.uses("@adonisjs/lucid"):
         yield SchemaStep("node build/ace.js migration:run --force", is_conventional=True)
     for tool in with_migrations:
@@ -192,12 +218,8 @@ def _pushes(sources: Sources, tools: Sequence[Tool], engine: str) -> Iterator[Sc
         )
     for name in filter(_SETUP_SCRIPTS.fullmatch, _plain_scripts(project)):
         yield SchemaStep(_call(name), Effect.UNKNOWN)
-    if engine in _CLIENTS:
-        files = [path for path in sources.named(r"\.sql\Z") if _CREATES.search(project.text(path))]
-        path = next(filter(_SCHEMA_FILE.search, files), files[0] if len(files) == 1 else "")
-        if path and not _UNSUITABLE.search(path):
-            reading = join(("sed", "-E", _OWN_DATABASE, "--", path))
-            yield SchemaStep(f"{reading} | {_CLIENTS[engine]}", Effect.UNKNOWN, title=path)
+    if not any(tool.has_migrations for tool in tools) and (schema := sql_schema(sources, engine)):
+        yield SchemaStep(_CLIENTS[engine], Effect.UNKNOWN, title=schema.title, schema=schema)
 
 
 def _of_tool(tool: Tool, command: str) -> SchemaStep:

@@ -253,8 +253,12 @@ def _lenient(root: Project, project: Project) -> Mapping[str, str]:
 
 
 def _own_packages(root: Project, project: Project, serving: Serving | None) -> Iterator[Build]:
-    """Yield the install command for a nested package that contains the server's file."""
+    """Yield the install command for a nested package that contains the server."""
     script = serving.script if isinstance(serving, Server) else ""
+    if isinstance(serving, Server) and serving.interpreter == "npm":
+        for directory in workspaces.uninstalled(project, script):
+            if Project(root.files, directory).dependencies.keys() - project.dependencies.keys():
+                yield Build(("install",), directory)
     for one in () if script.startswith("node_modules/") else workspaces.beside(root):
         below = project.path(script).startswith(f"{one}/") and one != project.directory
         if below and Project(root.files, one).dependencies:

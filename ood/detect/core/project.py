@@ -102,6 +102,11 @@ class Project:
 
     # -- other files
 
+    @property
+    def readme(self) -> str:
+        names = (name for name in self.names() if name.lower() in {"readme.md", "readme"})
+        return next(map(self.text, names), "")
+
     def script_file(self, name: str) -> str | None:
         """Return the file that Node runs for ``name``; None if there is none."""
         name = posixpath.normpath(name) if name else ""

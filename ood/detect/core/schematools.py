@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from shlex import join, quote
 
+from ood.detect.core.javascript import Script, entries
 from ood.detect.core.project import CONFIGURATION_ENDINGS, Project
 
 DEPTH_MAX = 6
@@ -17,6 +18,8 @@ FILES_MAX = 3_000
 """Directory entries to examine."""
 CHARACTERS_MAX = 4_000_000
 """Amount of code to read, which takes a few tenths of a second."""
+SETTINGS_CHARACTERS_MAX = 20_000
+"""Length of a tool's settings to parse; real ones have a thousand."""
 
 _NO_SOURCES = re.compile(
     r"\..*|node_modules|dist|build|public|static|assets|tests?|e2e|__tests__|docs|examples?"
@@ -25,6 +28,8 @@ _NO_SOURCES = re.compile(
 _CODE = re.compile(r"\.[cm]?[jt]s\Z")
 _MIGRATION = re.compile(r"(?:^|/)[^/]*migrations?/.*\.(?:[cm]?[jt]s|sql)\Z", re.IGNORECASE)
 _COMMENT = re.compile(r"^[ \t]*(?://|/?\*).*", re.MULTILINE)
+_IMPORTED = re.compile(r"""(?:from|require|import)[ (]*["'][^"'\n]{0,200}/([^/"'\n]+)/?["']""")
+_SECTION = re.compile(r"""\b(?:development|production)["']?\s*:\s*\{""")
 _SYNC = re.compile(r"\.sync\(\s*[){]")
 _CONDITION = re.compile(
     r"\bif\s*\([^\n]{0,100}(?:env\b|dev|prod|sync)[^\n]{0,100}\)[^;}]*\Z", re.IGNORECASE
@@ -72,7 +77,7 @@ class Sources:
     def code(self) -> Mapping[str, str]:
         """The text of code files by path, without lines of comments."""
         found, left = {}, CHARACTERS_MAX
-        for path in self.named(_CODE):
+        for path in self.named(rf"{_CODE.pattern}|(?:^|/)bin/www\Z"):
             text = self.project.text(path)
             if (left := left - len(text)) < 0:
                 break
@@ -82,15 +87,26 @@ class Sources:
     def named(self, pattern: str | re.Pattern[str]) -> Iterator[str]:
         return filter(re.compile(pattern).search, self.paths)
 
-    def containing(self, *patterns: str) -> Iterator[str]:
+    def containing(self, *patterns: str | re.Pattern[str]) -> Iterator[str]:
         """Yield the code files that match all patterns."""
         for path, text in self.code.items():
             if all(re.search(pattern, text) for pattern in patterns):
                 yield path
 
+    @cached_property
+    def _imported(self) -> frozenset[str]:
+        """The last parts of the paths that the code imports, without extensions."""
+        names = (name for text in self.code.values() for name in _IMPORTED.findall(text))
+        return frozenset(_CODE.sub("", name) for name in names)
+
     def is_imported(self, path: str) -> bool:
-        stem = re.escape(posixpath.basename(_CODE.sub("", path)))
-        return any(self.containing(rf"""(?:from|require|import)[ (]*["'][^"'\n]*/{stem}["'.]"""))
+        stem = _CODE.sub("", path)
+        names = {posixpath.basename(name) for name in (stem, stem.removesuffix("/index"))}
+        return not names.isdisjoint(self._imported)
+
+    def is_script(self, path: str) -> bool:
+        """Whether a code file is run by hand, and is no part of the server."""
+        return ".listen(" not in self.code[path] and not self.is_imported(path)
 
 
 @dataclass(frozen=True)
@@ -102,6 +118,7 @@ class Tool:
     :ivar push: the command that creates the tables of a schema without migrations.
     :ivar push_keeps_data: whether ``push`` refuses to drop data, so that updates can repeat it.
     :ivar files: those that its commands load.
+    :ivar settings: its file with a section for each value of ``NODE_ENV``.
     :ivar is_automatic: whether the server creates the tables itself, also in production.
     :ivar is_conventional: whether the project is laid out for the tool's documented deployment.
     """
@@ -113,6 +130,7 @@ class Tool:
     push: str = ""
     push_keeps_data: bool = True
     files: tuple[str, ...] = ()
+    settings: str = ""
     is_automatic: bool = False
     is_conventional: bool = False
 
@@ -154,6 +172,7 @@ def _knex(sources: Sources) -> Tool | None:
         any(sources.named(_MIGRATION)) or bool(file and not option),
         f"knex migrate:latest{option}" if file else "",
         files=(file,),
+        settings=file,
         is_conventional=file.endswith("js") and not option,
     )
 
@@ -167,15 +186,37 @@ def _drizzle(sources: Sources) -> Tool | None:
     option = "" if is_usual else f" --config {quote(file)}"
     has_kit = bool(file) and project.uses("drizzle-kit")
     has_usual = any(any(project.matching(pattern)) for pattern in DRIZZLE_JOURNALS)
+    dialect = _old_drizzle_dialect(project, file)
     has_any = has_usual or any(sources.named(r"meta/_journal\.json\Z|/snapshot\.json\Z"))
+    applies = r"drizzle-kit migrate|drizzle-orm/[\w-]+/migrator"
+    if dialect:  # it has no command for migrations, but they lead to the schema that it pushes
+        migrators = [*sources.containing(applies)]
+        script = next(filter(sources.is_script, migrators), "")
+        return Tool(
+            "drizzle",
+            applies,
+            has_any and bool(migrators),
+            running(project, script) if script else "",
+            f"drizzle-kit push:{dialect}{option}" if has_kit else "",
+            is_automatic=bool(migrators) and not script,
+        )
     return Tool(
         "drizzle",
-        r"drizzle-kit migrate|drizzle-orm/[\w-]+/migrator",
+        applies,
         has_any,
         f"drizzle-kit migrate{option}" if has_kit else "",
         f"drizzle-kit push{option}" if has_kit else "",
         is_conventional=has_kit and is_usual and has_usual == has_any,
     )
+
+
+def _old_drizzle_dialect(project: Project, settings: str) -> str:
+    """Return the suffix that the commands of drizzle-kit have before 0.21; empty since."""
+    version = {**project.dependencies, **project.development}.get("drizzle-kit", "")
+    if not re.match(r"[~^=]?0\.(?:1\d|20)\b", version):
+        return ""
+    driver = re.search(r"""driver["']?\s*:\s*["'](pg|mysql)""", project.text(settings))
+    return driver[1] if driver else "sqlite"
 
 
 def _sequelize(sources: Sources) -> Tool | None:
@@ -185,8 +226,10 @@ def _sequelize(sources: Sources) -> Tool | None:
     program = "sequelize-cli" if project.uses("sequelize-cli") else "npx --yes sequelize-cli@6"
     command = f"{program} db:migrate"
     migration = next(sources.named(_MIGRATION), "")
+    named = sources.named(r"(?:^|/)config/(?:config|database)\.(?:json|c?js)\Z")
+    suitable = (path for path in named if "/config." in path or _SECTION.search(project.text(path)))
+    settings = next(suitable, "")
     if not project.has(".sequelizerc"):
-        settings = next(sources.named(r"(?:^|/)config/config\.(?:json|c?js)\Z"), "")
         places = ("--config", settings, "--migrations-path", posixpath.dirname(migration))
         command = f"{command} {join(places)}" if settings else ""
     models = next(sources.named(r"(?:^|/)models/index\.[cm]?js\Z"), "")
@@ -197,22 +240,37 @@ def _sequelize(sources: Sources) -> Tool | None:
         bool(migration),
         command,
         join(("node", "-e", SEQUELIZE_MODELS, models)) if exports else "",
-        is_automatic=any(map(_syncs_always, _server_code(sources))),
+        settings=settings,
+        is_automatic=any(
+            any(unconditional(_SYNC, sources.code[path])) for path in server_files(sources, _SYNC)
+        ),
     )
 
 
-def _server_code(sources: Sources) -> Iterator[str]:
-    """Yield the code files that aren't scripts to be run by hand."""
-    for path, text in sources.code.items():
-        is_script = re.search(r"seed|script|sync|migrat|setup|init|reset", path, re.IGNORECASE)
-        if ".sync(" in text and (not is_script or sources.is_imported(path)):
-            yield text
+def server_files(sources: Sources, pattern: re.Pattern[str]) -> Iterator[str]:
+    """Yield the code files that match, except those that are named like scripts and are such."""
+    for path in sources.containing(pattern):
+        is_named = re.search(r"seed|script|sync|migrat|setup|init|reset", path, re.IGNORECASE)
+        if not is_named or not sources.is_script(path):
+            yield path
 
 
-def _syncs_always(code: str) -> bool:
-    starts = (call.start() for call in _SYNC.finditer(code))
-    before = (code[max(start - CONDITION_CHARACTERS_MAX, 0) : start] for start in starts)
-    return not all(map(_CONDITION.search, before))
+def unconditional(pattern: re.Pattern[str], code: str) -> Iterator[re.Match[str]]:
+    """Yield the matches that don't depend on the environment."""
+    for match in pattern.finditer(code):
+        before = code[max(match.start() - CONDITION_CHARACTERS_MAX, 0) : match.start()]
+        if not _CONDITION.search(before):
+            yield match
+
+
+def is_for_development(project: Project, settings: str) -> bool:
+    """Whether a tool's settings have a section for development, but none for production."""
+    text = project.text(settings)[:SETTINGS_CHARACTERS_MAX] if settings else ""
+    for literal, _ in Script(settings, text).objects:
+        sections = dict(entries(literal))
+        if "development" in sections:
+            return "production" not in sections and "..." not in sections
+    return False
 
 
 def _typeorm(sources: Sources) -> Tool | None:
@@ -273,10 +331,7 @@ def _mikro_orm(sources: Sources) -> Tool | None:
         "mikro-orm migration:up" if has_program else "",
         "mikro-orm schema:update --run --safe" if has_program else "",
         files=tuple(sources.named(r"mikro-orm\.config\.")),
-        is_automatic=any(
-            ".listen(" in sources.code[path] or sources.is_imported(path)
-            for path in sources.containing(automatic)
-        ),
+        is_automatic=not all(map(sources.is_script, sources.containing(automatic))),
     )
 
 
@@ -285,8 +340,7 @@ def _kysely(sources: Sources) -> Tool | None:
     if not project.uses("kysely"):
         return None
     file = next(sources.containing(r"\.migrateToLatest\("), "")
-    is_loaded = bool(file) and (".listen(" in sources.code[file] or sources.is_imported(file))
-    command = "" if is_loaded or not file else _running(project, file)
+    command = running(project, file) if file and sources.is_script(file) else ""
     has_program = project.uses("kysely-ctl")
     return Tool(
         "kysely",
@@ -296,7 +350,7 @@ def _kysely(sources: Sources) -> Tool | None:
     )
 
 
-def _running(project: Project, file: str) -> str:
+def running(project: Project, file: str) -> str:
     """Return the command that runs one of the project's files."""
     if not file.endswith("ts"):
         return f"node {quote(file)}"

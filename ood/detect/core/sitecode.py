@@ -19,7 +19,8 @@ from ood.detect.core.flow import Flow, Text, Variable
 from ood.detect.core.project import Project
 from ood.detect.core.signing import Signing, signing
 
-_SOURCE = re.compile(r".*\.(?:[cm]?[jt]s|json|ya?ml)")
+_SOURCE = re.compile(r".*\.(?:[cm]?[jt]s|json|ya?ml)|(?:.*/)?bin/www")
+"""Paths of sources; Express's generator gives the start file no extension."""
 _NO_SOURCES = re.compile(
     r"\..*|.*lock\.(?:json|yaml)|node_modules|dist|build|public|static|tests?|__tests__|docs|locales?"
 )
@@ -36,7 +37,9 @@ _RESERVED = re.compile(
 )
 """Variables that mean something else to ood or to Node, and those whose database tests erase."""
 _VALID = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,99}")
-_FIXABLE = ("host", "user", "password", "database")
+_FIXABLE = ("host", "port", "user", "password", "database")
+_PORTS = {POSTGRES: "5432", MARIADB: "3306"}
+"""Ports of the servers that all sites share; the others have a server each."""
 
 
 def is_settable(name: str) -> bool:
@@ -71,7 +74,7 @@ class SiteCode:
                 path = f"{directory}/{name}".lstrip("/")
                 if _NO_SOURCES.fullmatch(name):
                     continue
-                if _SOURCE.fullmatch(name):
+                if _SOURCE.fullmatch(path):
                     yield path
                 elif path.count("/") < DEPTH_MAX and self._project.has_directory(path):
                     waiting.append(path)
@@ -122,4 +125,13 @@ class SiteCode:
                 found[part] = text
         if engine == MONGODB:  # the site's user may use any name
             found.pop("database", None)
+        if "port" in found and found["port"].text == _PORTS.get(engine):
+            del found["port"]
         return found
+
+    def written_url(self, engine: str) -> Text | None:
+        """Return the beginning of a URL in the code, unless a variable can take its place."""
+        given = self.connections(engine)
+        if any(each.variables("url") for each in given):
+            return None
+        return next(filter(None, (each.written_url for each in given)), None)

@@ -64,12 +64,18 @@ _OPERATOR_SUPPLIED = re.compile(
     r"|HOST|HOSTNAME|SERVER|DOMAINS?|E?MAIL|FROM|PHONE|PATH|FILE|DIR|DIRECTORY)"
 )
 """Variables that only the site's operator can supply."""
+_OWN_ADDRESS = re.compile(
+    r"(?:API|APP|HTTP|SERVER)_(?:PORT=\d{4}|HOST=(?:0\.0\.0\.0|127\.0\.0\.1|localhost)|PREFIX=/[\w/]*)"
+)
+"""Where a server listens; it reaches its visitors on any port."""
 _HAS_FALLBACK = re.compile(
     r"[\"'\])]*\s*(?:\|\||\?|[!=]=|&&)|[^\n]{0,99}(?:default|ptional)"
     r"|\s*:\s*\{[^}]*default",
     re.IGNORECASE,
 )
 """Code after a variable's name that shows the variable to be optional."""
+_IN_SCHEMA = re.compile(r":\s*(?:z\.|Env\.schema\.|[Jj]oi\.[^\n]*required)")
+"""Code after a variable's name that rejects its absence, whatever defaults other code has."""
 _REFUSES = re.compile(r"\A\s*\)\s*\{?\s*(?:console\.\w+\(.*\s*)?(?:throw\b|process\.exit\b)")
 """Code that exits or throws after a condition."""
 _VOLUME = re.compile(r"/(?:data|db|storage|uploads|var/lib)(?:/[\w./-]*)?")
@@ -98,10 +104,18 @@ def absent_files(project: Project) -> tuple[str, ...]:
 
 
 def usual_values(project: Project, code: Iterable[str]) -> dict[str, str]:
-    """Return values from the ``.env`` examples for variables that have no default in the code."""
+    """Return values from the ``.env`` examples for variables that have no default in the code.
+
+    A project without such a file often shows one in its README.
+    """
     own, found = own_variables(project), dict[str, str]()
-    for name, written in _DEFINED.findall("\n".join(examples_in(project))):
+    examples = examples_in(project) or (project.readme,)
+    for name, written in _DEFINED.findall("\n".join(examples)):
         value = unquoted(written)
+        if name not in own and _OWN_ADDRESS.fullmatch(f"{name}={value}"):
+            found[name] = value
+        if name == "LOG_LEVEL" and name not in own and value.islower():
+            found[name] = "info"  # the example's is for development
         known = name in own or _USUAL.fullmatch(name) or _OPERATOR_SUPPLIED.fullmatch(name)
         if not known and _PLAIN.fullmatch(value) and not _PLACEHOLDER.fullmatch(value):
             found[name] = value
@@ -111,11 +125,14 @@ def usual_values(project: Project, code: Iterable[str]) -> dict[str, str]:
         rf"(!|\bif ?\()?(?:process\.)?(?:env\.)?\b({'|'.join(found)})\b(?=([^}}]{{0,200}}))"
     )
     needed: dict[str, bool] = {}
+    validated: set[str] = set()
     for text in code:
         for asked, name, rest in used.findall(text):
             optional = bool(asked) or _HAS_FALLBACK.match(rest) is not None
             needed[name] = needed.get(name, True) and not optional
-    return {name: value for name, value in found.items() if needed.get(name)}
+            if not optional and _IN_SCHEMA.match(rest):
+                validated.add(name)
+    return {name: value for name, value in found.items() if needed.get(name) or name in validated}
 
 
 def unquoted(written: str) -> str:
@@ -206,10 +223,16 @@ def needed_variables(project: Project, script: str, known: Iterable[str]) -> tup
 
     :param known: variables that are set; a file ``.env`` may have others.
     """
+    files = loaded_files(project, [] if "node_modules/" in script else [script])
+    return unset_variables(project, (file.text for file in files), known)
+
+
+def unset_variables(project: Project, code: Iterable[str], known: Iterable[str]) -> tuple[str, ...]:
+    """Like :func:`needed_variables`, for any code."""
     needed: dict[str, None] = {}
     optional = {*known, *own_variables(project)}
     characters = 0
-    for _, text, _ in loaded_files(project, [] if "node_modules/" in script else [script]):
+    for text in code:
         characters += len(text)
         if characters > CHARACTERS_MAX:
             break

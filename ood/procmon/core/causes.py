@@ -159,13 +159,15 @@ def _for_sources(advice: str) -> str:
     return adapted.replace(RESTART, REPEAT)
 
 
-OF_PAGES = frozenset({"refused", "no-host", "database-login", "database-rights", "no-database"})
+OF_LOGINS = frozenset({"refused", "no-host", "database-login", "database-rights", "no-database"})
+"""Kinds of errors that a wrong login causes."""
+OF_PAGES = OF_LOGINS | {"no-tables", "database-tls"}
 """Kinds of errors that a running app may log when it fails to render a page."""
 
 
 def _by_fixed_login(site: SiteFacts, cause: Cause) -> Cause:
     """Blame a database's refusal on the login in the code, if there is one."""
-    if site.fixed_login is None or cause.kind not in OF_PAGES:
+    if site.fixed_login is None or cause.kind not in OF_LOGINS:
         return cause
     text, remedy = site.fixed_login
     return Cause("fixed-login", text, f"{remedy}, then: ood update {{app}}", cause.error)

@@ -123,6 +123,21 @@ ERRORS: tuple[KnownError, ...] = (
         anywhere=True,
     ),
     _error(
+        "no-tables",
+        r"relation \"([^\"\n]+)\" does not exist|Table '([^'\n]+)' doesn't exist"
+        r"|no such table: ([\w.]+)",
+        "its database lacks a table",
+        "its README may name a command that creates the tables; to run one: ood run {app} -- "
+        "COMMAND. To apply a file with SQL: ood database shell {app} < FILE",
+    ),
+    _error(
+        "database-tls",
+        r"The server does not support SSL|Server does not support secure connection",
+        "it demands encryption from a database that has none",
+        "one on this machine doesn't need it: remove the option ssl in its sources, then: "
+        "ood update {app}",
+    ),
+    _error(
         "configuration",
         r"(?i)(?:missing|no|(?:unable to|can(?:no|')t|could(?: not|n't)) (?:read|find|load|open))"
         r" (?:the |a |your )?config(?:uration)? file\b",

@@ -52,6 +52,7 @@ _MAJOR = re.compile(r"(?<![\d.])(\d{2})(?!\d)")
 _REFUSED_LOGIN = re.compile(
     r"permission denied for|must be owner of|authentication failed|Access denied for user"
     r'|(?:role|database) "[^"]*" does not exist|Unknown database|ENOTFOUND|EAI_AGAIN'
+    r"|ECONNREFUSED (?!\S+:(?:3306|5432)\b)"  # on these ports, the server itself is down
 )
 _WRITES = re.compile(r"ENOENT[^'\n]*, (?:open|mkdir|mkdtemp|copyfile) '(/[^'\n]+)'")
 _DENIED = re.compile(r"(?:EACCES|EPERM)[^'\n]*'(/[^'\n]+)'")

@@ -1,0 +1,106 @@
+"""Warns of what lets a site with a database start, but not save or keep its visitors' data."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Container, Iterable, Iterator, Mapping
+from shlex import join, quote
+
+from ood.detect.core.connections import MARIADB, POSTGRES
+from ood.detect.core.databases import SiteDatabases
+from ood.detect.core.schematools import (
+    Sources,
+    is_for_development,
+    server_files,
+    tools_of,
+    unconditional,
+)
+from ood.detect.core.variables import unset_variables
+
+VARIABLES_SHOWN = 8
+"""Names that fit into a note."""
+
+_ERASES = re.compile(r"(?:\.sync\(\s*\{[^{}]{0,100}\b(force)|\b(dropSchema))\s*:\s*true\b")
+_TLS = re.compile(
+    r"""\bssl["']?\s*:\s*(?:[^,?\n]{0,60}[pP]roduction["']?\s*\?\s*)?(true\b|\{[^{}]{0,300}\})"""
+)
+_IS_LOGIN = re.compile(r"\b(?:connectionString|dialect|database|DATABASE_URL)\b")
+_UNVERIFIED = re.compile(r"""rejectUnauthorized["']?\s*:(?!\s*true)""")
+
+
+def line_of(match: re.Match[str], group: int = 0) -> int:
+    return match.string.count("\n", 0, match.start(group)) + 1
+
+
+def erasing_start(sources: Sources, app: str) -> Iterator[str]:
+    """Yield a warning if the server drops its tables whenever it starts."""
+    for path in server_files(sources, _ERASES):
+        for match in unconditional(_ERASES, sources.code[path]):
+            option, line = match[match.lastindex or 0], line_of(match, match.lastindex or 0)
+            yield (
+                f"warning: it deletes all its data each time it starts ({path}, line {line}); in "
+                f"its sources, change {option}: true to {option}: false there, then: "
+                f"ood update {quote(app)}"
+            )
+            return
+
+
+def development_settings(sources: Sources, app: str, known: Container[str]) -> Iterator[str]:
+    """Yield a warning if the site looks for database settings for production, and has none.
+
+    :param known: variables that a user has set.
+    """
+    for settings in (tool.settings for tool in tools_of(sources)):
+        if "NODE_ENV" in known or not is_for_development(sources.project, settings):
+            continue
+        stem = re.escape(posixpath.basename(settings).partition(".")[0])
+        if any(sources.containing(rf"""/{stem}["'.]""", r"NODE_ENV")):
+            yield (
+                f"warning: {settings} has settings for development, but none for production. To "
+                "use those, although its error pages may then show visitors details of its code: "
+                f"ood config -a {quote(app)} -s env.NODE_ENV development"
+            )
+
+
+def no_schema(app: str) -> str:
+    return (
+        "warning: it needs tables, and ood found nothing in its sources that creates them. Get "
+        f"their SQL from its developer, and apply it: ood database shell {quote(app)} < FILE"
+    )
+
+
+def unset_settings(site: SiteDatabases, app: str, known: Iterable[str]) -> Iterator[str]:
+    """Yield the variables without which a site may start, but fail to send mail or to sign up."""
+    code = site.code.files.values()
+    if names := unset_variables(site.project, code, {*known, *site.own_variables}):
+        more = len(names) - VARIABLES_SHOWN
+        listed = ", ".join(names[:VARIABLES_SHOWN]) + (f" and {more} more" if more > 0 else "")
+        yield (
+            f"it reads variables that are not set: {listed}. Parts of it may not work without "
+            f"them; its README may have their values. To set one: ood config -a {quote(app)} -s "
+            f"{quote(f'env.{names[0]}')} VALUE"
+        )
+
+
+def required_tls(
+    sources: Sources, app: str, engine: str, parts: Mapping[str, str]
+) -> Iterator[str]:
+    """Yield a warning if the site demands a certificate that a local server doesn't have.
+
+    :param parts: the part of the login that each of its variables holds.
+    """
+    for path in sources.containing(_TLS, _IS_LOGIN) if engine in {POSTGRES, MARIADB} else ():
+        for match in _TLS.finditer(sources.code[path]):
+            if engine == POSTGRES and _UNVERIFIED.search(match[1]):
+                continue  # Debian's server has a self-signed one
+            remedy = f"remove the option ssl in its sources, then: ood update {quote(app)}"
+            url = next((name for name, part in parts.items() if part == "url"), "")
+            if url and engine == POSTGRES and sources.project.uses("pg"):
+                quoted = join((f"env.{url}", "{postgres.url}?sslmode=disable"))
+                remedy = f"turn that off: ood config -a {quote(app)} -s {quoted}"
+            yield (
+                f"warning: it demands a certificate from its database ({path}, line "
+                f"{line_of(match)}). For one on this machine, which needs no encryption, {remedy}"
+            )
+            return

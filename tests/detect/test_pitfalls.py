@@ -1,0 +1,125 @@
+"""Warnings for sites that would start, but not save or keep anything."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from ood.detect import detection
+from ood.detect.core import pitfalls
+from ood.detect.core.databases import SiteDatabases
+from ood.detect.core.examples import uncopied_modules
+from ood.detect.core.migrations import lacks_schema, schema_step, setup_for_file
+from ood.detect.core.plan import Build
+from ood.detect.core.project import Project
+from ood.detect.core.schematools import Sources
+from ood.detect.core.variables import usual_values
+from tests.detect.support import Tree, package
+
+
+def project(files: dict[str, Any], *dependencies: str) -> Project:
+    return Project(Tree({"package.json": package(*dependencies), **files}))
+
+
+def command(site: Project) -> str:
+    step = schema_step(site, "postgres")
+    return "" if step is None else step.command
+
+
+class WarningTests(SynchronousTestCase):
+    def test_start_that_drops_the_tables_is_named_with_its_line(self) -> None:
+        for path, code, is_erasing in (
+            ("bin/www", "// db.sync()\ndb.sync({ force: true })", True),
+            ("src/app.module.ts", "forRoot({\n dropSchema: true })", True),
+            ("app.js", "\n// db.sync({ force: true })", False),
+            ("app.js", "if (env === 'test')\n db.sync({ force: true })", False),
+            ("seed.js", "\ndb.sync({ force: true })", False),
+        ):
+            warnings = "".join(pitfalls.erasing_start(Sources(project({path: code})), "shop"))
+            self.assertEqual(f"({path}, line 2)" in warnings, is_erasing, code)
+
+    def test_demand_for_a_certificate_gets_a_remedy(self) -> None:
+        for engine, option, remedy in (
+            ("postgres", "true", "env.DB '{postgres.url}?sslmode=disable'"),
+            ("postgres", "isProduction ? { require: true } : false", "sslmode=disable"),
+            ("postgres", "{ rejectUnauthorized: false }", ""),
+            ("postgres", "process.env.DB_SSL ? true : false", ""),
+            ("mariadb", "{ rejectUnauthorized: false }", "remove the option ssl"),
+        ):
+            sources = Sources(project({"db.js": f"open({{ database, ssl: {option} }})"}, "pg"))
+            warning = "".join(pitfalls.required_tls(sources, "shop", engine, {"DB": "url"}))
+            self.assertIn(remedy, warning)
+            self.assertEqual(bool(warning), bool(remedy), option)
+
+    def test_settings_only_for_development_are_migrated_and_offered(self) -> None:
+        files = {"db.js": "knex(require('./knexfile')[process.env.NODE_ENV])"}
+        for other, is_lacking in (("/* production: {} */", True), ("production: {}", False)):
+            settings = f"module.exports = {{ development: {{}}, {other} }}"
+            site = project({**files, "knexfile.js": settings}, "knex")
+            self.assertEqual(command(site).startswith("env NODE_ENV=development knex"), is_lacking)
+            warnings = "".join(pitfalls.development_settings(Sources(site), "shop", ()))
+            self.assertEqual("-s env.NODE_ENV development" in warnings, is_lacking)
+
+    def test_variables_without_a_value_are_listed(self) -> None:
+        site = project({"mail.js": "send(process.env.RELAY, process.env.DB, process.env.N || 1)"})
+        (note,) = pitfalls.unset_settings(SiteDatabases(site), "shop", ["DB"])
+        self.assertIn("not set: RELAY. ", note)
+
+
+class SetupTests(SynchronousTestCase):
+    def test_site_that_saves_rows_needs_a_source_of_tables(self) -> None:
+        saving = "run('INSERT INTO users VALUES (1)'); app.listen(1);"
+        self.assertTrue(lacks_schema(project({"app.js": saving})))
+        self.assertFalse(lacks_schema(project({"app.js": f"{saving} run(read('schema.sql'))"})))
+        self.assertFalse(lacks_schema(project({"app.js": "require('wiki').start()"})))
+
+    def test_script_for_a_sqlite_file_is_found(self) -> None:
+        files = {
+            "app.js": "run('INSERT INTO users VALUES (1)'); app.listen(1)",
+            "tools/make.js": "require('sqlite3'); run('CREATE TABLE users (id)')",
+        }
+        self.assertEqual(setup_for_file(project(files)), "node tools/make.js")
+        files["app.js"] += "; require('./tools/make')"
+        self.assertEqual(setup_for_file(project(files)), "")
+
+    def test_migration_script_without_a_direction_goes_up(self) -> None:
+        for script, suffix in (("node-pg-migrate -m db", " up"), ("node-pg-migrate up", "")):
+            site = project({"package.json": package(scripts={"migrate": script})})
+            self.assertEqual(command(site), f"npm run migrate{suffix}")
+
+    def test_old_drizzle_kit_gets_its_own_commands(self) -> None:
+        files = {
+            "package.json": {"devDependencies": {"drizzle-kit": "^0.20.14", "tsx": "*"}},
+            "drizzle.config.ts": "export default { driver: 'pg' }",
+            "drizzle/meta/_journal.json": "",
+        }
+        self.assertEqual(command(project(files)), "drizzle-kit push:pg")
+        files["up.ts"] = "import 'drizzle-orm/postgres-js/migrator'"
+        self.assertEqual(command(project(files)), "tsx up.ts")
+        self.assertEqual(command(project({**files, "main.ts": "import './up'"})), "")
+
+    def test_example_of_an_imported_module_is_to_be_copied(self) -> None:
+        files = dict.fromkeys(("src/keys.ts.example", "src/unused.example.ts"), "")
+        site = project({**files, "src/main.ts": "import { KEY } from './keys'"})
+        self.assertEqual([*uncopied_modules(site)], [("src/keys.ts.example", "src/keys.ts")])
+
+    def test_server_in_a_package_of_its_own_is_installed_and_gets_its_database(self) -> None:
+        files = {
+            "package.json": package("express", scripts={"start": "cd server && node app.js"}),
+            "server/package.json": package("mongoose"),
+        }
+        self.assertIn(Build(("install",), "server"), detection.plan(Tree(files)).build)
+        self.assertEqual(SiteDatabases(project(files)).needs(()).engines, ("mongodb",))
+
+    def test_log_level_without_a_default_is_info(self) -> None:
+        site = project({".env.example": "LOG_LEVEL=debug"})
+        use = "log(env.LOG_LEVEL ?? 'warn')"
+        self.assertEqual(usual_values(site, [use]), {})
+        self.assertEqual(usual_values(site, ["LOG_LEVEL: z.enum(A),", use]), {"LOG_LEVEL": "info"})
+
+    def test_readme_stands_in_for_an_example_file(self) -> None:
+        readme = "```\nROUNDS=10\nAPI_PORT=5000\nAPI_HOST=api.example\nMAIL_PASSWORD=abc\n```"
+        code = "use(env.ROUNDS, env.API_PORT, env.API_HOST, env.MAIL_PASSWORD)"
+        found = usual_values(project({"readme.md": readme}), [code])
+        self.assertEqual(found, {"ROUNDS": "10", "API_PORT": "5000"})
