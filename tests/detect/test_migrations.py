@@ -85,6 +85,28 @@ class ChoiceTests(SynchronousTestCase):
             for name in ("migrate", "migrate:up"):
                 self.assertIs(step_of(files, **{name: "node up.js"}).effect, effect, code)
 
+    def test_migration_that_empties_tables_may_drop_data(self) -> None:
+        journal = "query('INSERT INTO migrations VALUES (1)'); query('DELETE FROM locks')"
+        for seed, effect in (
+            ("query('DELETE FROM users')", Effect.UNKNOWN),
+            ("query(`TRUNCATE ${table} CASCADE`)", Effect.UNKNOWN),
+            ("knex('users').del()", Effect.UNKNOWN),
+            ("prisma.user.deleteMany({})", Effect.UNKNOWN),
+            ("User.destroy({ where: {} })", Effect.UNKNOWN),
+            ("query('DELETE FROM \"users\"\n WHERE demo')", Effect.MIGRATES),
+            ("query('INSERT INTO roles VALUES (1) ON CONFLICT DO NOTHING')", Effect.MIGRATES),
+        ):
+            files = {"package.json": package("pg"), "up.js": journal, "seed.js": seed}
+            self.assertIs(step_of(files, migrate="node up.js && node seed.js").effect, effect, seed)
+        scripts = {"migrate": "npm run clean && node up.js", "clean": "knex migrate:rollback --all"}
+        self.assertIs(step_of(files, **scripts).effect, Effect.UNKNOWN)
+
+    def test_mikro_orm_is_not_trusted_with_the_column_types_of_a_server(self) -> None:
+        files = orms.ORMS["mikro-orm-push"]
+        self.assertIs(step_of(files).effect, Effect.UNKNOWN)
+        sqlite = package("@mikro-orm/cli", "@mikro-orm/sqlite")
+        self.assertIs(step_of({**files, "package.json": sqlite}).effect, Effect.ADAPTS)
+
     def test_script_that_seeds_is_not_a_setup(self) -> None:
         files = {"package.json": package("pg")}
         self.assertEqual(chosen(files, **{"db:init": "node init.js"}), "npm run db:init")

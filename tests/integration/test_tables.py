@@ -142,13 +142,25 @@ class TablesTests(SiteCase):
         self.assert_user_survives_update()
 
     def test_rows_that_a_release_command_drops_are_named_with_the_way_back(self) -> None:
-        self.init({**plain_site(), "Procfile": f"release: {CREATE}"}, "--database", "postgres")
+        files = {**plain_site(), "Procfile": f"release: {CREATE}; {SEED}"}
+        self.init(files, "--database", "postgres")
         self.ood("start", HOST)
         self.users("ada")
         output = self.update()
-        self.assertIn("users (1 row)", output)
+        self.assertIn("users (from 2 to 1)", output)
         self.follow(output.replace("--data", "--data --yes"), "earlier data back")
-        self.assertEqual(self.users(), ["ada"])
+        self.assertEqual(self.users(), ["demo", "ada"])
+
+    def test_setup_that_has_failed_halfway_is_not_taken_for_complete(self) -> None:
+        self.init(
+            plain_site(**{"db:setup": f"{CREATE}; {SEED}; false"}),
+            "--database",
+            "postgres",
+            status=3,
+        )
+        self.write(plain_site(**{"db:setup": CREATE}))
+        output = self.update().replace(" && ", " --yes && ")
+        self.assertIn("created 1 table", self.follow(output, "with an empty one"))
 
     def test_failed_schema_file_is_named_and_tried_again(self) -> None:
         own = "CREATE DATABASE shop\n  WITH OWNER = me;\n\\c shop\nCREATE TABLE users (name {});\n"

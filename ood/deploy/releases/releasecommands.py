@@ -24,7 +24,7 @@ from ood.detect.core.migrations import (
 from ood.detect.core.passwords import file_variables
 from ood.detect.core.plan import Plan
 from ood.detect.core.project import Files, Project
-from ood.detect.core.scripts import needs_tools
+from ood.detect.core.scripts import expanded, needs_tools
 from ood.detect.core.sqlschema import Schema
 from ood.errors import ReleaseError
 from ood.system.command import OWN_PROGRAMS
@@ -115,7 +115,7 @@ class ReleaseCommands:
             before = self._current and drizzle.schema_of(Project(self._current, owner.directory))
             tables.give_up(step, output, is_changed=before != drizzle.schema_of(owner))
         elif await tables.confirm(step):
-            self._offer_seed(plan, owner, step.command)
+            self._offer_seed(plan, owner, expanded(owner, step.command))
 
     def _offer_setup(self, project: Project) -> None:
         if not self._steps.context.is_first or not SiteDatabases(project).is_in_files():

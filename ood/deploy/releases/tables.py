@@ -107,6 +107,14 @@ class SiteTables:
                     "could drop data. If this version needs other tables, change them by hand: "
                     f"ood database shell {quote(self._name)}"
                 )
+            elif self._earlier and self._earlier.failure and self._before:
+                database = f"{quote(self._name)} {quote(self.engine)}"
+                self.notes.append(
+                    f"warning: ood doesn't try {step.title or step.command} again, because the "
+                    "database has rows. If the failed attempt has left them, tables may be "
+                    f"missing. To start with an empty one: ood database remove {database} && "
+                    f"ood database add {database}"
+                )
             return False
         why = "ood can't look into its database"
         if self._is_bypassed:
@@ -120,21 +128,22 @@ class SiteTables:
 
     @asynccontextmanager
     async def watched(self) -> AsyncIterator[None]:
-        """Tell the user of the tables that lose all their rows in the block."""
+        """Tell the user of the tables that lose rows in the block."""
         before = await self._counts() if self._before is None else self._before
         yield
         if not before or not any(before.values()) or (after := await self._counts()) is None:
             return
         lost = [
-            f"{name} ({rows} row{'s' * (rows > 1)})"
+            f"{name} (from {rows} to {after.get(name, 0)})"
             for name, rows in before.items()
-            if rows and not after.get(name) and not is_journal(name)
+            if after.get(name, 0) < rows and not is_journal(name)
         ]
         if lost:
             self.notes.append(
-                "warning: the release command has emptied, removed or renamed "
+                "warning: while the release command ran, the number of rows has fallen in "
                 f"{', '.join(lost[:TABLES_SHOWN])}{' and others' * (len(lost) > TABLES_SHOWN)}. "
-                f"To get the earlier data back: ood rollback {quote(self._name)} --data"
+                "If neither it nor the site was meant to delete them, get the earlier data back: "
+                f"ood rollback {quote(self._name)} --data"
             )
 
     def give_up(self, step: SchemaStep, output: Sequence[str], *, is_changed: bool) -> None:

@@ -14,12 +14,22 @@ FILES_MAX = 20
 """SQL files to examine; a script that names more applies migrations one by one."""
 
 _FORCED = re.compile(r"\bpush\b[^&;]*--(?:force|accept-data-loss)")
-_WIPING_COMMAND = re.compile(r"\b(?:(?:schema|db):drop|dropdb|db:wipe|:(?:fresh|refresh))\b")
+_WIPING_COMMAND = re.compile(
+    r"\b(?:(?:schema|db):drop|dropdb|db:wipe|:(?:fresh|refresh)"
+    r"|migrat\w+[: ](?:rollback|reset|undo|revert|down))\b"
+)
 _WIPING_CODE = re.compile(
     r"\bDROP\s+(?:SCHEMA|DATABASE)\b|\.sync\(\s*\{[^}]{0,100}\bforce\s*:\s*true"
     r"|\.synchronize\(\s*true|\.dropDatabase\(",
     re.IGNORECASE,
 )
+_EMPTYING = re.compile(
+    r"\bDELETE\s+FROM\s+[\w.\"`\\${}]{1,200}(?![\w.\"`\\${}]|\s+\w)|\bTRUNCATE\s+[\w\"`$]"
+    r"|\.(?:deleteMany|truncate)\(\s*(?:\{\s*\})?\)|\(['\"]\w+['\"]\)\s*\.del(?:ete)?\(\)"
+    r"|\btruncate\s*:\s*true|\.destroy\(\s*\{\s*where\s*:\s*\{\s*\}",
+    re.IGNORECASE,
+)
+"""Code that deletes all rows of a table."""
 _DROPPED = re.compile(r"\bDROP\s+TABLE\s+(?:IF\s+EXISTS\s+)?([^;]{1,500})", re.IGNORECASE)
 _CREATED = re.compile(
     r"\bCREATE\s+TABLE\s+(?:IF\s+NOT\s+EXISTS\s+)?(?:\W?\w+\W?\.)?\W{0,2}(\w+)", re.IGNORECASE
@@ -48,16 +58,20 @@ def has_own_login(project: Project, command: str) -> bool:
 
 
 def erases(sources: Sources, command: str) -> bool:
-    """Whether a command drops tables in order to create them again, without keeping a journal."""
+    """Whether a command drops or empties tables each time that it runs."""
     project = sources.project
     line = expanded(project, command)
-    code = "\n".join((line, *map(project.text, own_files(project, line))))
+    scripts = [*own_files(project, line)]
+    code = "\n".join((line, *map(project.text, scripts)))
     names = {posixpath.basename(name) for name in _SQL_FILE.findall(code)}
     files = [path for path in sources.paths if posixpath.basename(path) in names] if names else []
-    text = _COMMENT.sub("", "\n".join((code, *map(project.text, files[:FILES_MAX]))))
-    if _WIPING_COMMAND.search(line):
-        return True
-    return not _KEEPS_JOURNAL.search(text) and bool(_WIPING_CODE.search(text) or _recreates(text))
+    texts = {path: project.text(path) for path in (*scripts, *files[:FILES_MAX])}
+    text = "\n".join((line, *texts.values()))
+    if _KEEPS_JOURNAL.search(_COMMENT.sub("", text)):  # it records migrations, but not seeds
+        text = "\n".join(texts[path] for path in texts if "seed" in path.lower())
+    text = _COMMENT.sub("", text)
+    found = _WIPING_COMMAND.search(line) or _WIPING_CODE.search(text) or _EMPTYING.search(text)
+    return bool(found) or _recreates(text)
 
 
 def _recreates(text: str) -> bool:

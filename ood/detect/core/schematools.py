@@ -38,6 +38,7 @@ CONDITION_CHARACTERS_MAX = 300
 """Distance within which an ``if`` is taken to guard a call."""
 
 DRIZZLE_JOURNALS = tuple(f"{'*/' * depth}meta/_journal.json" for depth in (1, 2, 3))
+MIKRO_ORM_SQLITE = ("@mikro-orm/sqlite", "@mikro-orm/better-sqlite", "@mikro-orm/libsql")
 TYPEORM_ENTITIES = (
     "const { DataSource } = require('typeorm'), url = process.env.OOD_DATABASE_URL;"
     "new DataSource({ type: url.startsWith('postgres') ? 'postgres' : 'mysql', url,"
@@ -330,6 +331,8 @@ def _mikro_orm(sources: Sources) -> Tool | None:
         any(sources.named(_MIGRATION)),
         "mikro-orm migration:up" if has_program else "",
         "mikro-orm schema:update --run --safe" if has_program else "",
+        # Even --safe changes the types of columns, for which a server cuts or rounds the values.
+        push_keeps_data=project.uses(*MIKRO_ORM_SQLITE),
         files=tuple(sources.named(r"mikro-orm\.config\.")),
         is_automatic=not all(map(sources.is_script, sources.containing(automatic))),
     )
