@@ -135,6 +135,13 @@ class IMeasuringEngine(Interface):
         """Return the bytes that a database takes in its server, with its indexes."""
 
 
+class IDescribingEngine(Interface):
+    """An engine that can tell the types of a database's columns."""
+
+    def column_types(login: Login) -> Awaitable[Mapping[tuple[str, str], str]]:
+        """Return them by table and column; tables have the same names as in ``counts``."""
+
+
 class IRenewingEngine(Interface):
     """An engine that can change the passwords of the databases that it has created."""
 

@@ -151,6 +151,14 @@ class TablesTests(SiteCase):
         self.follow(output.replace("--data", "--data --yes"), "earlier data back")
         self.assertEqual(self.users(), ["demo", "ada"])
 
+    def test_column_that_a_push_converts_is_named(self) -> None:
+        files = plain_site() | {"Procfile": f"release: echo drizzle-kit push; {CREATE}"}
+        self.init(files, "--database", "postgres")
+        self.ood("start", HOST)
+        self.users("ada")
+        self.write({"tables.txt": "ALTER TABLE users ALTER name TYPE char USING name::char"})
+        self.assertIn("converted users.name (from text to character(1))", self.update())
+
     def test_setup_that_has_failed_halfway_is_not_taken_for_complete(self) -> None:
         self.init(
             plain_site(**{"db:setup": f"{CREATE}; {SEED}; false"}),

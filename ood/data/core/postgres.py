@@ -162,6 +162,15 @@ WHERE relkind = 'r' AND relpersistence <> 't'
 ORDER BY nspname, relname \\gexec
 """
 """Prints ``[table, rows]`` on each line, without tables of extensions."""
+COLUMN_TYPES = """\
+SELECT json_build_array(CASE nspname WHEN 'public' THEN relname ELSE nspname || '.' || relname END,
+    attname, format_type(atttypid, atttypmod))
+FROM pg_attribute JOIN pg_class ON pg_class.oid = attrelid
+    JOIN pg_namespace ON pg_namespace.oid = relnamespace
+WHERE relkind = 'r' AND attnum > 0 AND NOT attisdropped
+    AND nspname NOT LIKE 'pg\\_%' AND nspname <> 'information_schema';
+"""
+"""Prints ``[table, column, type]`` on each line."""
 ITERATIONS = 4096
 """PostgreSQL's default; more would not protect random passwords any better."""
 

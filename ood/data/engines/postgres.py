@@ -48,7 +48,13 @@ from ood.data.engines.postgresstaging import Staging
 from ood.data.engines.shared import SharedServerEngine
 from ood.data.logins import database_name, new_login
 from ood.errors import OodError
-from ood.interfaces.data import ILimitingEngine, IMeasuringEngine, IRenewingEngine, IStagingEngine
+from ood.interfaces.data import (
+    IDescribingEngine,
+    ILimitingEngine,
+    IMeasuringEngine,
+    IRenewingEngine,
+    IStagingEngine,
+)
 from ood.model.logins import SECRET_FILE, ClientProgram, LayoutQuery, Login
 from ood.text.jsontext import parse_json
 
@@ -70,6 +76,7 @@ DIFFERENCES_MAX = 5
 
 
 @implementer(
+    IDescribingEngine,
     IEmptyingEngine,
     IInspectingEngine,
     ILimitingEngine,
@@ -270,6 +277,11 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
     async def counts(self, login: Login) -> Mapping[str, int]:
         lines = await self._query(self._for_ood(login), sql.counts(LOCK_SECONDS), COUNT_SECONDS)
         return dict(parse_json(line.encode()) for line in lines)
+
+    async def column_types(self, login: Login) -> Mapping[tuple[str, str], str]:
+        lines = await self._query(self._for_ood(login), sql.COLUMN_TYPES)
+        rows = (parse_json(line.encode()) for line in lines)
+        return {(table, column): kind for table, column, kind in rows}
 
     async def _query(
         self, login: Login, text: str, seconds: float = QUERY_SECONDS

@@ -23,6 +23,10 @@ async def skip_confirmation(steps: Steps, project: Project) -> None:
             await steps.replace(project.path(name), _STRICT.sub(r"\1false", text))
 
 
+def pushes(project: Project, commands: Iterable[str]) -> bool:
+    return any("drizzle-kit push" in expanded(project, command) for command in commands)
+
+
 def has_given_up(project: Project, command: str, output: Iterable[str]) -> bool:
     """Whether a command is a push whose output doesn't confirm that the tables match."""
     is_push = _ENDS_WITH_PUSH.search(expanded(project, command)) is not None

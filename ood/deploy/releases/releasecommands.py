@@ -155,8 +155,9 @@ class ReleaseCommands:
         login = self._tables.login if step and step.title else {}
         env = {**self._env, **login, "HOME": steps.context.home}
         output: Sequence[str] = ()
+        is_push = drizzle.pushes(project, commands.values())
         try:
-            async with data, self._tables.watched():
+            async with data, self._tables.watched(is_push=is_push):
                 for title, command in commands.items():
                     steps.begin(f"running the release command ({title})")
                     with _input(step.schema if step else None) as stdin:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from shlex import quote
 
 from msgspec import structs
@@ -12,7 +12,7 @@ from ood.detect.core.databases import SQL
 from ood.detect.core.migrations import Effect, SchemaStep, is_journal
 from ood.detect.core.pitfalls import no_schema
 from ood.errors import OodError, ReleaseError
-from ood.interfaces.data import IDatabases
+from ood.interfaces.data import IDatabases, IDescribingEngine
 from ood.model.placeholders import DATABASE
 from ood.model.release import Release, Tables
 from ood.text.encoding import without_colours
@@ -108,12 +108,12 @@ class SiteTables:
                     f"ood database shell {quote(self._name)}"
                 )
             elif self._earlier and self._earlier.failure and self._before:
-                database = f"{quote(self._name)} {quote(self.engine)}"
+                name, engine = self._name, self.engine
                 self.notes.append(
                     f"warning: ood doesn't try {step.title or step.command} again, because the "
                     "database has rows. If the failed attempt has left them, tables may be "
-                    f"missing. To start with an empty one: ood database remove {database} && "
-                    f"ood database add {database}"
+                    f"missing. To start with an empty one: ood database remove {quote(name)} "
+                    f"{quote(engine)} && ood database add {quote(name)} {quote(engine)}"
                 )
             return False
         why = "ood can't look into its database"
@@ -127,23 +127,41 @@ class SiteTables:
         return bool(offer)
 
     @asynccontextmanager
-    async def watched(self) -> AsyncIterator[None]:
-        """Tell the user of the tables that lose rows in the block."""
+    async def watched(self, *, is_push: bool) -> AsyncIterator[None]:
+        """Tell the user of the tables that lose rows in the block.
+
+        :param is_push: whether to name converted columns, too. In PostgreSQL, Drizzle's push rounds
+            and cuts their values without asking.
+        """
         before = await self._counts() if self._before is None else self._before
+        filled = {name: rows for name, rows in (before or {}).items() if rows}
+        types = await self._types() if filled and is_push else {}
         yield
-        if not before or not any(before.values()) or (after := await self._counts()) is None:
+        if not filled or (after := await self._counts()) is None:
             return
-        lost = [
-            f"{name} (from {rows} to {after.get(name, 0)})"
-            for name, rows in before.items()
-            if after.get(name, 0) < rows and not is_journal(name)
-        ]
-        if lost:
+        self._warn(
+            "while the release command ran, the number of rows has fallen in",
+            [
+                f"{name} (from {rows} to {after.get(name, 0)})"
+                for name, rows in filled.items()
+                if after.get(name, 0) < rows and not is_journal(name)
+            ],
+        )
+        self._warn(
+            "the push may have rounded or cut values, because it has converted",
+            [
+                f"{table}.{column} (from {types[table, column]} to {kind})"
+                for (table, column), kind in (await self._types() if types else {}).items()
+                if table in filled and types.get((table, column), kind) != kind
+            ],
+        )
+
+    def _warn(self, loss: str, places: Sequence[str]) -> None:
+        if places:
+            others = " and others" * (len(places) > TABLES_SHOWN)
             self.notes.append(
-                "warning: while the release command ran, the number of rows has fallen in "
-                f"{', '.join(lost[:TABLES_SHOWN])}{' and others' * (len(lost) > TABLES_SHOWN)}. "
-                "If neither it nor the site was meant to delete them, get the earlier data back: "
-                f"ood rollback {quote(self._name)} --data"
+                f"warning: {loss} {', '.join(places[:TABLES_SHOWN])}{others}. If that wasn't "
+                f"intended, get the earlier data back: ood rollback {quote(self._name)} --data"
             )
 
     def give_up(self, step: SchemaStep, output: Sequence[str], *, is_changed: bool) -> None:
@@ -226,6 +244,16 @@ class SiteTables:
                 except OodError:
                     return None
         return None
+
+    async def _types(self) -> Mapping[tuple[str, str], str]:
+        """Return the types by table and column, as far as they can be known."""
+        assert self._databases is not None, "its rows have been counted"
+        server = self._databases.engine(self.engine)
+        for login in self._databases.of(self._name):
+            if login.engine == self.engine and IDescribingEngine.providedBy(server):
+                with suppress(OodError):
+                    return await IDescribingEngine(server).column_types(login)
+        return {}
 
 
 def _leads_elsewhere(env: Mapping[str, str], wanted: Mapping[str, str], engine: str) -> bool:
