@@ -6,22 +6,84 @@ import json
 import os
 import re
 import shlex
+import shutil
 import subprocess
 from pathlib import Path
 from typing import Any
 
-from twisted.trial.unittest import SynchronousTestCase
+from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from tests.support.apps import nodes
+from tests.support.hints import PROMISED, follows, written
 from tests.support.http import get
 from tests.support.nodewheel import only_wheels, real_wheel
 from tests.support.ood import RunningOod, wait_until
 from tests.support.registry import Registry
 
 SERVER = "require('http').createServer((q, r) => r.end('ok')).listen(process.env.PORT);"
+CONFIGURED = "if (!require('fs').existsSync('config.yml')) throw new Error('no config file');"
 COMMAND = re.compile(r"(?:^|: )((?:ood|cd|sed|chown|chmod|npm) .*)$")
 """The command to run comes at the end of a hint."""
 FOLLOW_SECONDS = 180
+PROGRAMS = ("ood", "sed", "chown", "chmod", "install", "openssl")
+"""All that a hint may use: a server has neither npm nor Node in its PATH."""
+NOT_FOLLOWED = {
+    "it only shows something": (
+        "check which user it runs as",
+        "{}: getent hosts",
+        "if the app calls listen() twice",
+        "check with df -h",
+        "look for a leak",
+    ),
+    "the user must supply a name, or change the code": (
+        "start that service first",
+        "this is probably {}: start it, or install it",
+        "choose them from its usage message",
+        "its README may name a command",
+        "one on this machine doesn't need it",
+        "{}, then: ood update",
+        "put a line such as",
+    ),
+    "it needs a server that chooses its own port": (
+        "ood config -a {app} -s {} '{port}'",
+        "give it a port to itself",
+    ),
+    "it installs a package of the system": (
+        "apt install {}",
+        "install one, then repeat",
+        "install it, then repeat",
+    ),
+    "it needs a database server": (
+        "if it has one elsewhere",
+        "this is probably {}: start it. If",
+        "ood database add {app}",
+        "give that user the password",
+        "create it: sudo -u postgres",
+        "sudo -u postgres psql",
+        "check the password",
+        "create it: sudo mysql",
+    ),
+    "it needs a machine that is out of memory, or other releases of Node": (
+        "give the machine, the service or the app",
+        "it may not support the version of Node",
+        "update the app's native modules",
+        "for an older one",
+        "for a matching one",
+    ),
+}
+"""The beginnings of the hints that no test here follows, by the reason."""
+
+
+class CoverageTests(SynchronousTestCase):
+    def test_every_hint_with_a_command_is_followed_by_a_test(self) -> None:
+        """A new hint needs a test with ``@follows``, or a reason in ``NOT_FOLLOWED``."""
+        hints = {*written()}
+        excused = (beginning for group in NOT_FOLLOWED.values() for beginning in group)
+        for beginning in (*PROMISED, *excused):
+            found = [hint for hint in hints if hint.startswith(beginning)]
+            self.assertEqual(len(found), 1, (beginning, found))
+            hints.remove(found[0])
+        self.assertEqual(hints, set())
 
 
 class HintCase(SynchronousTestCase):
@@ -38,14 +100,21 @@ class HintCase(SynchronousTestCase):
         self.index.mkdir()
         self.service.environment.update(only_wheels(self.index))
         self.service.start()
+        self.followed: list[str] = []
+        self.programs = self.service.directory / "programs"
+        self.programs.mkdir()
+        for name in PROGRAMS:
+            if found := shutil.which(name, path=self.service.environment["PATH"]):
+                (self.programs / name).symlink_to(found)
 
     def follow(self, hint: str) -> None:
         """Run the command in a hint."""
         command = COMMAND.search(hint)
         assert command is not None, hint
+        self.followed.append(hint)
         done = subprocess.run(
             ["/bin/sh", "-c", command[1]],
-            env=self.service.environment,
+            env={**self.service.environment, "PATH": str(self.programs)},
             capture_output=True,
             text=True,
             timeout=FOLLOW_SECONDS,
@@ -86,6 +155,7 @@ class HintTests(HintCase):
         answer = get(self.service.http_port, f"{name}.localhost")
         self.assertEqual((answer.status, answer.body), (200, b"ok"), name)
 
+    @follows("ood config -a {app} -s nodeArgs", " && ood restart")
     def test_suggested_node_options_take_effect_under_npm(self) -> None:
         """Suggested Node options take effect under npm and keep the existing options."""
         package = json.dumps({"scripts": {"prestart": "true", "start": "node server.js"}})
@@ -109,6 +179,7 @@ class HintTests(HintCase):
         self.assertNotEqual(done.returncode, 0)
         self.assertIn("-s interpreter node -s script", done.stderr)
 
+    @follows("ood config -a {app} -s interpreter", "as root: sed")
     def test_hints_fix_typescript_and_crlf_start_scripts(self) -> None:
         """Hints fix a TypeScript entry point (with the site's tsx) and a script with CRLFs."""
         tsx = f'#!/bin/sh\nexec node -e "{SERVER}"\n'
@@ -125,6 +196,7 @@ class HintTests(HintCase):
         self.add("program", files, "--script", "bin/start.sh", "--interpreter", "none")
         self.cure("program", "line-ends")
 
+    @follows("ood config -a {app} -s node {}")
     def test_hint_fixes_an_app_that_needs_a_newer_node(self) -> None:
         self.offer_newest()
         newer = f"const {{promise}} = Promise.withResolvers();{SERVER}"
@@ -135,6 +207,7 @@ class HintTests(HintCase):
         self.cure("esm", "module-kind")
         self.assertIn("esm", self.service.json("node")["versions"][1]["apps"])
 
+    @follows("{}: ood run {app} -- npm")
     def test_hints_fix_the_wrong_module_type(self) -> None:
         """Hints fix a package.json with the wrong module ``type``."""
         package = json.dumps({"type": "commonjs"})
@@ -144,6 +217,7 @@ class HintTests(HintCase):
         self.add("cjs", {"package.json": json.dumps({"type": "module"}), "server.js": SERVER})
         self.cure("cjs", "module-kind")
 
+    @follows("install the dependencies", "reinstall it")
     def test_hints_install_and_rebuild_packages(self) -> None:
         """Hints install missing packages and rebuild native ones for the Node in use."""
         dep = json.dumps({"name": "dep", "version": "1.0.0"})
@@ -167,21 +241,97 @@ class HintTests(HintCase):
         self.add("native", {**files, "server.js": f"require('dep');{SERVER}"})
         self.cure("native", "native-module")
 
-    def test_hints_fix_variables_ownership_and_directories(self) -> None:
-        """Hints fix an unset variable, a file owned by another user, and a missing directory."""
+    @follows("ood config -a {app} -s {} VALUE", "variables that it may need")
+    def test_hints_set_variables(self) -> None:
         wants = "if (!process.env.API_KEY) throw new Error('API_KEY is not set');"
         self.add("variable", {"server.js": wants + SERVER})
         self.cure("variable", "variable")
-        if os.geteuid() == 0:
-            self.offer_newest()
-            write = "require('fs').appendFileSync(__dirname + '/data/visits', 'x');"
-            files = {"server.js": write + SERVER, "data/visits": ""}
-            self.add("barred", files, "--user", "nobody")
-            self.service.ood("config", "-a", "barred", "-s", "node", "lts")  # a Node it can read
-            self.cure("barred", "not-allowed")
-            write = "require('fs').appendFileSync(__dirname + '/var/visits', 'x');"
-            self.add("absent", {"server.js": write + SERVER})
-            self.cure("absent", "no-file")
+        self.add("unnamed", {"server.js": f"process.env.API_KEY.trim();{SERVER}"})
+        self.cure("unnamed", "exception")
+
+    @follows("it runs as {}; as root", "its directory doesn't exist. If", "cd {cwd}")
+    def test_hints_give_an_app_its_own_files_and_no_others(self) -> None:
+        if os.geteuid() != 0:
+            raise SkipTest("only root can run an app as another user")
+        self.offer_newest()
+        other = ("--user", "nobody", "--node", "lts")  # a Node it can read
+        write = "require('fs').appendFileSync(__dirname + '/data/visits', 'x');"
+        self.add("barred", {"server.js": write + SERVER, "data/visits": ""}, *other)
+        self.cure("barred", "not-allowed")
+        self.add("absent", {"server.js": write + SERVER})
+        self.cure("absent", "no-file")
+
+        common = self.service.directory / "common"
+        common.mkdir()
+        create = f"require('fs').mkdirSync('{common}/uploads', {{recursive: true}});"
+        self.add("outside", {"server.js": create + SERVER}, *other)
+        self.cure("outside", "not-allowed")
+        self.assertEqual(common.stat().st_uid, 0)
+        log = f"require('fs').appendFileSync('{common}/app.log', 'x');"
+        self.add("logging", {"server.js": log + SERVER}, *other)
+        self.assertNotIn("chown", self.hint("logging", "not-allowed"))
+
+    @follows("if its name is right", "it must be compiled first")
+    def test_hints_build_an_app(self) -> None:
+        scripts = {"build": "cp page.txt page.js"}
+        package = {"package.json": json.dumps({"scripts": scripts}), "page.txt": SERVER}
+        self.add("unbuilt", {**package, "server.js": "require('./page')"})
+        self.cure("unbuilt", "module-not-found")
+        self.add("typed", {**package, "main.ts": "enum A {b}"}, "--script", "main.ts")
+        self.follow(self.hint("typed", "syntax").replace("FILE", "page.js"))
+        self.assertEqual(get(self.service.http_port, "typed.localhost").body, b"ok")
+
+    @follows("see its last lines")
+    def test_hints_fix_new_syntax_and_an_abort(self) -> None:
+        self.offer_newest()
+        self.add("modern", {"server.js": f"/(?i:a)b/;{SERVER}"})
+        self.cure("modern", "syntax")
+        package = json.dumps({"scripts": {"postinstall": "touch built"}})
+        aborts = "if (!require('fs').existsSync('built')) process.abort();"
+        self.add("aborts", {"package.json": package, "server.js": aborts + SERVER})
+        self.cure("aborts", "abort")
+
+    @follows("ood config -a {app} -s args", "make it listen on 127.0.0.1", "only one worker")
+    def test_hints_fix_arguments_the_address_and_the_number_of_workers(self) -> None:
+        usage = "console.log('Usage: wiki COMMAND\\n  serve  start it'); process.exit(1)"
+        self.add("usage", {"server.js": f"if (process.argv[2] !== 'serve') {{{usage}}};{SERVER}"})
+        self.cure("usage", "usage")
+        bind = "require('dgram').createSocket('udp4').bind(0, process.env.HOST)"
+        bind += ".on('error', e => { throw new Error('listen ' + e.code) })"
+        bind += f".on('listening', () => {{{SERVER}}})"
+        self.add("address", {"server.js": bind}, "--env", "HOST=192.0.2.1")
+        self.cure("address", "no-address")
+        lock = "require('net').createServer().listen('\\0' + __dirname)"
+        lock += ".on('error', () => { throw new Error('database is locked') })"
+        lock += f".on('listening', () => {{{SERVER}}})"
+        self.add("locked", {"server.js": lock}, "--instances", "2")
+        self.service.run("start", "locked")
+        wait_until(lambda: self.deaths("locked"), "a worker dies")
+        self.follow(self.deaths("locked")[0]["advice"])
+        self.service.ood("start", "locked")
+        self.assertEqual(get(self.service.http_port, "locked.localhost").body, b"ok")
+
+    @follows("ood config -a {app} -s type worker", "a server runs as long as it listens")
+    def test_hints_fix_the_type_of_an_app(self) -> None:
+        directory = self.add("queue", {"server.js": SERVER}, "-s", "listenTimeout", "1s")
+        (directory / "server.js").write_text("setInterval(() => {}, 1000)")
+        self.follow(self.hint("queue", "silent"))
+        directory = self.add("report", {"server.js": SERVER})
+        (directory / "server.js").write_text("")
+        self.follow(self.hint("report", "ended"))
+        self.service.ood("start", "report")
+        types = [
+            self.service.json("config", "-a", app, "-g", "type") for app in ("queue", "report")
+        ]
+        self.assertEqual(types, ["worker", "job"])
+
+    @follows("{} in {cwd}, then: ood restart")
+    def test_hint_for_a_missing_configuration_file_names_the_directory(self) -> None:
+        directory = self.add("wiki", {"server.js": CONFIGURED + SERVER})
+        hint = self.hint("wiki", "configuration")
+        self.assertIn(str(directory), hint)
+        (directory / "config.yml").touch()
+        self.follow(hint)
 
     def test_half_created_database_does_not_hide_the_first_cause(self) -> None:
         """Errors from a half-created database don't hide the first start's cause of death."""
@@ -201,6 +351,9 @@ process.exit(3);
         found: list[dict[str, Any]] = self.service.json("why", name)["deaths"]
         return found
 
+    @follows(
+        "ood config -a {app} -s listenTimeout", "unless its code is changed", "remove the options"
+    )
     def test_hints_fix_settings_that_prevent_the_start(self) -> None:
         """Hints fix settings that keep an app from starting."""
         late = f"setTimeout(() => {{ {SERVER} }}, 2500);"
@@ -262,6 +415,7 @@ class SourceHintTests(HintCase):
         self.assertEqual(done.returncode, 1, done.stdout + done.stderr)
         self.follow(done.stderr.strip().splitlines()[-1].removesuffix(")").replace(" (", ": "))
 
+    @follows("ood config -a {app} -s extraPackages", " && ood deploy")
     def test_undeclared_package_is_installed_and_outlasts_an_update(self) -> None:
         registry = Registry()
         self.addCleanup(registry.close)
@@ -277,6 +431,7 @@ class SourceHintTests(HintCase):
         self.service.ood("update", "form")
         self.assertEqual(get(self.service.http_port, "form.localhost").body, b"new")
 
+    @follows("<env.NAME VALUE>")
     def test_hint_of_a_failed_build_fits_a_new_app_and_an_existing_one(self) -> None:
         """It doesn't refer to npm's log either, which is removed with the build."""
         self.addCleanup(self.service.run, "delete", "keys", "--purge")
@@ -291,6 +446,44 @@ class SourceHintTests(HintCase):
         self.write("keys", check_js=check.format("SHOP_ID"))
         self.refused("update", "keys")
         self.service.ood("update", "keys")
+
+    def failed_update(self, name: str, **files: str) -> str:
+        """Update an app with sources that don't start; return the advice."""
+        self.write(name, **files)
+        self.assertEqual(self.service.run("update", name).returncode, 1)
+        return str(self.service.json("why", name)["deaths"][0]["advice"])
+
+    @follows("{} in its sources, then", "ood config -a {app} -s shared")
+    def test_hints_for_a_failed_update_leave_the_running_release_alone(self) -> None:
+        """They neither change a release that is gone, nor roll back the one that works."""
+        self.addCleanup(self.service.run, "delete", "blog", "--purge")
+        self.service.ood("init", "blog", self.write("blog", server_js=SERVER))
+        self.service.ood("start", "blog")
+        self.assertNotIn("rollback", self.failed_update("blog", server_js="let let"))
+        hint = self.failed_update("blog", server_js=CONFIGURED + SERVER)
+        self.write("blog", config_yml="")
+        self.follow(hint)
+        count = "const fs = require('fs'), file = [__dirname, 'var', 'starts'].join('/');"
+        count += "fs.appendFileSync(file, 'x');" + SERVER.replace("'ok'", "fs.readFileSync(file)")
+        self.follow(self.failed_update("blog", server_js=count))
+        before = get(self.service.http_port, "blog.localhost").body
+        self.service.ood("deploy", "blog")
+        self.assertIn(before + b"x", get(self.service.http_port, "blog.localhost").body)
+
+    def test_hints_lead_a_variable_to_the_install_script_of_a_dependency(self) -> None:
+        registry = Registry()
+        self.addCleanup(registry.close)
+        self.addCleanup(self.service.run, "delete", "maps", "--purge")
+        check = "if (!process.env.MAP_KEY) throw new Error('MAP_KEY is not set')"
+        tiles = {"name": "tiles", "version": "1.0.0", "scripts": {"postinstall": "node check.js"}}
+        registry.publish(tiles, {"check.js": check})
+        files = {"package_json": '{"dependencies": {"tiles": "1"}}', "server_js": SERVER}
+        source = self.write("maps", _npmrc=f"registry={registry.url}", **files)
+        command = ("init", "maps", source, "--env", "MAP_KEY=1")
+        done = self.service.run(*command)
+        if done.returncode:  # only a confined site's secrets are withheld
+            options = done.stderr.strip().removesuffix(")").rpartition("the command with: ")[2]
+            self.service.ood(*command, *shlex.split(options))
 
     def test_hint_replaces_a_password_that_anybody_could_guess(self) -> None:
         self.addCleanup(self.service.run, "delete", "panel", "--purge")

@@ -112,6 +112,12 @@ class CauseTests(SynchronousTestCase):
         told = cause(code=1, err=unset, refused=True).advice
         self.assertTrue(told.endswith("VALUE; then repeat the deployment"), told)
 
+    def test_line_endings_of_a_release_are_changed_in_its_sources(self) -> None:
+        site = SiteFacts(released=True, windows_file="/srv/shop/releases/1/start.sh")
+        told = cause(code=127, site=site, refused=True).advice
+        self.assertIn("start.sh with Unix line endings (LF) in its sources", told)
+        self.assertNotIn("/releases/", told)
+
     def test_missing_package_is_installed_in_place_or_with_each_release(self) -> None:
         missing = ["Error: Cannot find module 'left-pad'"]
         self.assertIn("ood run shop -- npm install left-pad", cause(code=1, err=missing).advice)

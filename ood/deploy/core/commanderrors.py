@@ -15,6 +15,7 @@ LINES_KEPT = 20
 DISK_FULL = ("the disk is full", "free some space, then deploy again")
 """The reason, and what to do about it."""
 NO_COMPILER = "it contains native code to be compiled, and this machine has no compiler"
+UNSET = "it requires an environment variable that is not set"
 NPM_GAVE_UP = "npm gave up without a reason, as it does if downloads keep failing"
 _REASONS = (
     (r"ENOSPC|No space left on device", *DISK_FULL),
@@ -23,7 +24,7 @@ _REASONS = (
      r"|[Mm]issing (?:required )?env|[Ee]nvironment variables? (?:is|are) (?:not|missing|required)"
      r"|environment variables are not defined|[Ii]nvalid environment variables"
      rf"|{UNSET_VARIABLE}",
-     "it requires an environment variable that is not set: NAME",
+     f"{UNSET}: NAME",
      "<env.NAME VALUE>"),
     (r"npm (error|ERR!) code E40[13]|ERR_PNPM_FETCH_40[13]|YN0041"
      r"|Request failed \\?\"40[13]|: authentication required",

@@ -13,7 +13,13 @@ from pathlib import Path
 
 from ood.common.cgroups import builds_group
 from ood.common.system import SYSTEM_ENVIRONMENT, SYSTEM_PATH
-from ood.deploy.core.commanderrors import DISK_FULL, NO_COMPILER, CommandErrors, names_log_file
+from ood.deploy.core.commanderrors import (
+    DISK_FULL,
+    NO_COMPILER,
+    UNSET,
+    CommandErrors,
+    names_log_file,
+)
 from ood.deploy.core.installvariables import SETTINGS_FILES, install_variables, referenced
 from ood.deploy.core.reuse import is_refused_write
 from ood.deploy.releases.reuse import Reuse
@@ -222,7 +228,7 @@ class Steps:
             if seconds is None and outcome.fault.startswith(TOO_SLOW):
                 minutes = math.ceil(2 * context.build_seconds / 60)
                 reason, hint = "", f"to give it more time: ood config -s buildTimeout {minutes:d}m"
-            if not reason and not outcome.fault.startswith(TOO_SLOW):
+            if (not reason or reason.startswith(UNSET)) and not outcome.fault.startswith(TOO_SLOW):
                 reason, hint = self._refusal(errors.lines, installing) or (reason, hint)
             why = reason or f"it {outcome.fault}"
             message, path = f"{self._step} failed: {why}", base.get("PATH", SYSTEM_PATH)

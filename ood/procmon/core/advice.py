@@ -10,6 +10,7 @@ import re
 import shlex
 from collections.abc import Callable
 from dataclasses import dataclass
+from pathlib import PurePath
 
 from ood.detect.core.databases import TITLES
 from ood.model.appvalues import PACKAGE_NAME
@@ -26,7 +27,9 @@ class SiteFacts:
     :ivar scripts: the scripts of its package.json.
     :ivar commands: programs in its own node_modules that can run TypeScript.
     :ivar windows_file: a start script with Windows line endings; empty if there is none.
-    :ivar denied_path: nearest existing parent of a path that the app can't access.
+    :ivar denied_path: nearest existing parent of a path that the app can't access, if that is
+        among its own files.
+    :ivar shared: the app's setting ``shared``.
     :ivar missing_directory: missing directory that the app wanted to write to, relative to its own.
     :ivar silent: whether the program certainly opens no port; only checked while it runs.
     :ivar serves: whether it depends on a framework for servers.
@@ -55,6 +58,7 @@ class SiteFacts:
     commands: tuple[str, ...] = ()
     windows_file: str = ""
     denied_path: str = ""
+    shared: tuple[str, ...] = ()
     missing_directory: str = ""
     silent: bool = False
     handed: bool = True
@@ -189,7 +193,7 @@ def missing_module(site: SiteFacts, name: str) -> str:
         return typescript(site, name)
     if name.startswith((".", "/")):
         if "build" in site.scripts:
-            return "it must be built first: ood deploy {app} --build"
+            return "if its name is right (case matters), it must be built: ood deploy {app} --build"
         return "it was not deployed: check its name (case matters) and its location in {cwd}"
     package = "/".join(name.split("/")[: 2 if name.startswith("@") else 1])
     if not package or package in site.packages:
@@ -210,8 +214,25 @@ def change_package(site: SiteFacts, change: str, *arguments: str) -> str:
     A release would lose it with the next update, so there it belongs into the sources.
     """
     if site.released:
-        return f"{change} in its sources, then: ood deploy {{app}}"
+        return in_sources(change)
     return f"{change}: ood run {{app}} -- npm {shlex.join(arguments)}{RESTART}"
+
+
+def in_sources(change: str) -> str:
+    return f"{change} in its sources, then: ood deploy {{app}}"
+
+
+def line_ends(site: SiteFacts) -> str:
+    """Suggest converting a start script, where the next update doesn't undo that."""
+    if site.released:
+        return in_sources(f"save {PurePath(site.windows_file).name} with Unix line endings (LF)")
+    return f"as root: sed -i 's/\\r$//' {shlex.quote(site.windows_file)}{RESTART}"
+
+
+def configuration(site: SiteFacts, _: str) -> str:
+    """Suggest creating a configuration file, where the next update doesn't remove it."""
+    copy = "it usually comes with an example: copy that to the right name and edit it"
+    return in_sources(copy) if site.released else f"{copy} in {{cwd}}, then: ood restart {{app}}"
 
 
 def package_type(kind: str) -> Callable[[SiteFacts, str], str]:
@@ -226,7 +247,10 @@ def typescript(site: SiteFacts, _: str) -> str:
         command = f"ood config -a {{app}} -s interpreter {shlex.quote(site.commands[0])}{RESTART}"
         return f"run it with the {site.commands[0]} that it includes: {command}"
     if "build" in site.scripts:
-        return "it must be compiled first: ood deploy {app} --build"
+        return (
+            "it must be compiled first, and run from the FILE that its build writes, often in "
+            "dist: ood deploy {app} --build --script FILE"
+        )
     return f"newer versions of Node can run simple TypeScript: {newer_node(site)}"
 
 
@@ -235,13 +259,15 @@ def syntax(site: SiteFacts, subject: str) -> str:
     if site.script.endswith(TYPESCRIPT):
         return typescript(site, subject)
     return (
-        "if the code is right, it needs a newer version of Node; otherwise return to an earlier "
-        f"release (ood rollback {{app}}). To try a newer Node: {newer_node(site)}"
+        "if the code is wrong, it must be corrected in its sources; otherwise try a newer version "
+        f"of Node: {newer_node(site)}"
     )
 
 
 def permission_denied(site: SiteFacts, subject: str) -> str:
     """Suggest how to give the app's user access."""
+    if site.missing_directory and not site.denied_path:
+        return no_file(site, subject)
     if subject.startswith("listen") or not site.denied_path:
         return (
             "check which user it runs as, and that user's permissions: ood config -a {app} -g user"
@@ -254,9 +280,17 @@ def no_file(site: SiteFacts, _: str) -> str:
     """Suggest creating a directory that is missing from the sources."""
     if not site.missing_directory:
         return "paths are relative to {cwd}; is the file part of the release?"
+    path = PurePath(site.missing_directory)
+    is_inside = not path.is_absolute() and ".." not in path.parts
+    if site.released and is_inside and not any(map(path.is_relative_to, site.shared)):
+        quoted = shlex.quote(",".join((*site.shared, f"{path}/")))
+        command = f"ood config -a {{app}} -s shared {quoted}{REBUILD}"
+        return (
+            f"its directory doesn't exist either. To give it one that outlasts updates: {command}"
+        )
     quoted = shlex.join((site.user, site.missing_directory))
     return (
-        "its directory doesn't exist either. If the app keeps data there, create it, as root: "
+        "its directory doesn't exist. If the app keeps data there, create it, as root: "
         f"{CD_TO_APP}install -d -o {quoted}{RESTART}"
     )
 

@@ -19,6 +19,7 @@ from ood.procmon.core.advice import (
     SiteFacts,
     elsewhere,
     larger_heap,
+    line_ends,
     missing_database,
     other_node,
     silent,
@@ -264,7 +265,7 @@ def _line_ends(facts: ExitFacts) -> Cause | None:
     return Cause(
         "line-ends",
         f"{file} has Windows line endings, which don't work on Linux",
-        f"as root: sed -i 's/\\r$//' {shlex.quote(file)}{RESTART}",
+        line_ends(facts.site),
     )
 
 

@@ -10,6 +10,7 @@ from ood.procmon.core.advice import (
     RESTART,
     Advise,
     SiteFacts,
+    configuration,
     missing_module,
     mysql_database,
     mysql_login,
@@ -142,8 +143,7 @@ ERRORS: tuple[KnownError, ...] = (
         r"(?i)(?:missing|no|(?:unable to|can(?:no|')t|could(?: not|n't)) (?:read|find|load|open))"
         r" (?:the |a |your )?config(?:uration)? file\b",
         "its configuration file is missing",
-        "the sources usually have an example of it: copy that to the right name in {cwd}, edit it, "
-        "and: ood restart {app}",
+        configuration,
         anywhere=True,
     ),
     _error(

@@ -55,6 +55,7 @@ _REFUSED_LOGIN = re.compile(
     r"|ECONNREFUSED (?!\S+:(?:3306|5432)\b)"  # on these ports, the server itself is down
 )
 _WRITES = re.compile(r"ENOENT[^'\n]*, (?:open|mkdir|mkdtemp|copyfile) '(/[^'\n]+)'")
+_CREATES = re.compile(r"EACCES[^'\n]*, mkdir '(/[^'\n]+)'")
 _DENIED = re.compile(r"(?:EACCES|EPERM)[^'\n]*'(/[^'\n]+)'")
 
 
@@ -86,6 +87,7 @@ def site_facts(
         commands=tuple(name for name in TYPESCRIPT_RUNNERS if userfiles.is_file(programs / name)),
         windows_file=next(_windows_files(app, scripts), ""),
         denied_path=_denied_path("\n".join(output), app),
+        shared=app.shared,
         missing_directory=_missing_directory("\n".join(output), app),
         silent=running and is_worker(files, to_plain(app)),
         serves=running and is_server(files),
@@ -176,21 +178,32 @@ def _rights(app: App) -> AbstractContextManager[None]:
 
 
 def _denied_path(output: str, app: App) -> str:
-    """Return the nearest existing parent of a path that the app can't access."""
+    """Return the nearest existing parent of a path that the app can't access.
+
+    The advice gives that to the app's user, so it must be in the app's directory, or in one that
+    the user already owns.
+    """
     denied = _DENIED.search(output)
     if denied is None:
         return ""
-    path = Path(denied[1])
-    with _rights(app):
-        return str(next((parent for parent in (path, *path.parents) if os.path.exists(parent)), ""))
+    with suppress(OodError, OSError, ValueError), _rights(app):
+        path, uid = Path(os.path.realpath(denied[1])), find(app.user, app.group).identity.uid
+        existing = [parent for parent in (path, *path.parents) if os.path.exists(parent)]
+        is_owned = uid != 0 and any(parent.stat().st_uid == uid for parent in existing)
+        if is_owned or existing[0].is_relative_to(os.path.realpath(app.cwd)):
+            return str(existing[0])
+    return ""
 
 
 def _missing_directory(output: str, app: App) -> str:
     """Return the missing directory of a file that an app wanted to write, relative to its own."""
-    match = _WRITES.search(output)
-    if match is None or match[1].endswith(CODE):
+    if created := _CREATES.search(output):
+        directory = created[1]
+    elif (written := _WRITES.search(output)) and not written[1].endswith(CODE):
+        directory = os.path.dirname(written[1])
+    else:
         return ""
-    directory, cwd = os.path.dirname(match[1]), Path(app.cwd)
+    cwd = Path(app.cwd)
     with _rights(app):
         if os.path.lexists(directory):
             return ""
