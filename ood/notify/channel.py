@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from dataclasses import replace
 from datetime import datetime, timedelta
 from pathlib import Path
 
@@ -157,15 +158,21 @@ class TargetQueue:
         try:
             await self._send(self.target, batch)
         except SendError as error:
-            self.note(str(error))
+            if not error.retryable and self.target.email and batch.logs:
+                return await self._attempt(replace(batch, logs={}))  # logs can look like spam
+            # No second attempt would show that nobody has heard of the problem.
+            self.note(str(error), is_final=not error.retryable and batch.event.kind == "problem")
             return not error.retryable
         self.note("")
         return True
 
-    def note(self, error: str) -> None:
-        """Record the result of an attempt to reach the target; after a success, retry at once."""
-        failures = min(self.outbox.failures + 1, FAILURES_COUNTED) if error else 0
-        self._save(error=error, failures=failures)
+    def note(self, error: str, *, is_final: bool = False) -> None:
+        """Record the result of an attempt to reach the target; after a success, retry at once.
+
+        :param is_final: whether this error alone makes it a failing target.
+        """
+        failures = FAILURES_COUNTED if is_final else min(self.outbox.failures + 1, FAILURES_COUNTED)
+        self._save(error=error, failures=failures if error else 0)
         if not error:
             self.retry()
         elif self._logging.allows():

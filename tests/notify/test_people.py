@@ -166,6 +166,19 @@ class HeartbeatTests(NotifierCase):
         (trouble,) = self.notifier.troubles()
         self.assertIn("status 503", trouble.cause)
 
+    def test_heartbeat_stops_when_the_only_message_about_a_problem_is_refused(self) -> None:
+        self.use(HEARTBEAT, PERSON)
+        self.status = 404
+        self.events.publish("deploy", "done", "shop", outcome="succeeded")
+        self.assertEqual(list(self.notifier.troubles()), [])
+        self.status = 200
+        self.notifier.test()
+        self.status = 404
+        self.announce("began", "database")
+        self.assertFalse(self.beats())
+        (trouble,) = self.notifier.troubles()
+        self.assertIn("status 404", trouble.cause)
+
     def test_heartbeat_stops_for_a_problem_that_no_target_asks_for(self) -> None:
         of_blog = msgspec.structs.replace(PERSON, apps=("blog",))
         self.use(HEARTBEAT, of_blog, NotifyTarget(webhook="http://team/", events=("deploy",)))

@@ -103,21 +103,6 @@ class FailureTests(SynchronousTestCase):
         self.assertNotIn(False, [verdict(home_works=False) for _ in range(HOUR)][5:])
         self.assertFalse([verdict(home_works=True) for _ in range(3)][-1])
 
-    def test_monitor_does_not_hide_a_home_page_that_fails_for_one_visitor(self) -> None:
-        self.assertTrue(self.verdicts([ERROR, *[SUCCESS] * 5], home_works=False)[-1])
-
-    def test_visitors_who_are_served_outweigh_a_home_page_that_fails_for_ood(self) -> None:
-        periods = [ERROR, *[Responses(served=5)] * 40]
-        self.assertNotIn(True, self.verdicts(periods, home_works=False))
-
-    def test_files_that_are_served_do_not_hide_a_home_page_that_hangs(self) -> None:
-        def verdict(*, home_works: bool) -> bool:
-            self.failures.doubt()
-            return self.verdicts([Responses(served=50, refused=10)], home_works=home_works)[0]
-
-        self.assertNotIn(False, [verdict(home_works=False) for _ in range(HOUR)][5:])
-        self.assertFalse([verdict(home_works=True) for _ in range(3)][-1])
-
     def test_visitors_who_give_up_are_a_problem_only_if_the_home_page_fails(self) -> None:
         self.failures.doubt()
         self.assertNotIn(True, self.verdicts([Responses(refused=1)] * 10))
@@ -133,7 +118,19 @@ class FailureTests(SynchronousTestCase):
         self.failures = Failures(self.now, failing=True)
         self.assertNotIn(False, self.verdicts([NONE] * HOUR))
         self.failures = Failures(self.now, failing=True, home_fails=True)
-        self.assertFalse(self.verdicts([NONE] * 2)[-1])
+        self.assertFalse(self.verdicts([NONE] * 3)[-1])
+
+    def test_hiccup_of_the_home_page_does_not_end_the_errors_of_another_page(self) -> None:
+        self.verdicts([ERROR] * 5)
+        self.verdicts([ERROR], home_works=False)
+        self.assertNotIn(False, self.verdicts([NONE] * HOUR))
+
+    def test_home_page_that_works_now_and_then_does_not_end_the_problem(self) -> None:
+        self.verdicts([ERROR] * 5, home_works=False)
+        for successes in (1, 2, 5, 20):
+            self.verdicts([NONE] * 3, home_works=False)
+            self.assertNotIn(False, self.verdicts([NONE] * successes))
+        self.assertFalse(self.verdicts([NONE] * 20)[-1])
 
 
 class PageTests(SynchronousTestCase):

@@ -17,7 +17,7 @@ from ood.model.problems import Relation, Trouble
 from ood.problems.probe import Probe
 from ood.problems.service import Problems
 from ood.problems.sources.asking import LIMITED, Asker, verdict
-from ood.problems.sources.core.failures import SHARE_MIN, Failures, Responses
+from ood.problems.sources.core.failures import SERVED_MIN, SHARE_MIN, Failures, Responses
 from ood.problems.sources.core.pages import Findings, Pages
 from ood.problems.sources.core.words import listed
 from ood.problems.sources.fatalities import Fatal, Fatalities
@@ -37,6 +37,11 @@ ACQUAINT_SECONDS = 120.0
 """Time after its first visitor at which a site's home page is requested, if it has never worked."""
 HOME_FAILS = " Its home page fails."
 """Part of a cause. After a restart of ood, only then does a working home page show a repair."""
+MAYBE_A_BOT = (
+    " Its home page works for ood. If the log shows that only a bot got errors, "
+    f"load a page {SERVED_MIN} times to end this problem."
+)
+"""Part of a cause: a bot's errors look like those of visitors who sign in or send a form."""
 OF_WORKERS = (HANDED, PIPE, TCP)
 """Only their responses show that a program works: redirects, files and the cache don't."""
 
@@ -245,6 +250,8 @@ class Errors(Probe):
                 cause = f"{name} fails on {which}. {suspect.death}"
             elif failed and suspect.hanging:
                 cause = f"{name} fails on {which}. Visitors give up waiting for {suspect.hanging}."
+            elif failed and not served and suspect.failures.home_works:
+                cause += MAYBE_A_BOT
             cause += HOME_FAILS if home_fails else ""
             cause += f" The reason may also be in the log of {listed(behind)}." if behind else ""
             yield Trouble(

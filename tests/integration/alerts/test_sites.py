@@ -37,21 +37,6 @@ require('http').createServer((request, response) => {
   response.writeHead(exists('limited') ? 429 : exists('broken-') ? 500 : 200).end();
 }).listen(process.env.PORT);
 """
-REDIRECTING = """
-require('http').createServer(({ headers, url }, response) => {
-  const redirect = (location) => response.writeHead(301, { location }).end();
-  if (headers['x-forwarded-proto'] !== 'https') return redirect(`https://${headers.host}${url}`);
-  if (url === '/') return redirect('en');
-  response.writeHead(require('fs').existsSync('broken-') ? 500 : 200).end();
-}).listen(process.env.PORT);
-"""
-LIMITED = """
-const { existsSync: exists } = require('fs');
-require('http').createServer((request, response) => {
-  console.log(request.url);
-  response.writeHead(exists('limited') ? 429 : exists('broken-') ? 500 : 200).end();
-}).listen(process.env.PORT);
-"""
 
 
 class SiteTests(WatchedTests):
@@ -85,7 +70,7 @@ class SiteTests(WatchedTests):
     def test_errors_outlast_restarts_and_their_end_says_that_the_site_is_stopped(self) -> None:
         self.service.add_script("shop", SITE)
         self.break_path("shop", "cart")
-        self.told("shop answers", meanwhile=lambda: self.visit("shop", "/cart"))
+        self.told("shop answers", "works for ood", meanwhile=lambda: self.visit("shop", "/cart"))
         self.service.ood("restart", "shop")
         self.service.stop()
         self.service.start()
@@ -161,37 +146,11 @@ class SiteTests(WatchedTests):
         self.break_path("shop")
         self.assertNotIn("Zq81hhT0", self.told("not healthy", "/up?key=").text)
 
-    def test_errors_behind_redirects_are_told_until_they_are_fixed(self) -> None:
-        port = self.service.add_script("shop", REDIRECTING)
-        self.service.add_script("api", REDIRECTING, "-s", "healthPath", "/up")
-        broken = [self.break_path(site) for site in ("shop", "api")]
-        self.assertEqual(get(port, "shop.localhost", "/en", X_Forwarded_Proto="https").status, 500)
-        self.told("shop answers", "Its home page fails")
-        self.told("api runs, but is not healthy: GET /up returned 500")
-        for marker in broken:
-            marker.unlink()
-        self.told(OVER, "shop answers")
-        self.told(OVER, "not healthy")
-
-    def test_rate_limit_for_own_requests_neither_raises_nor_ends_a_problem(self) -> None:
-        self.service.add_script("shop", LIMITED)
-        self.service.add_script("api", LIMITED, "-s", "healthPath", "/up")
-        self.service.add_script("blog", SITE)  # its problem shows that enough time has passed
+    def test_mail_that_is_refused_as_spam_comes_without_the_log(self) -> None:
+        self.service.add_script("shop", LIMITED, "-s", "healthPath", "/up")
+        self.mail.refusals.append("554 5.7.1 This looks like spam")
         self.break_path("shop")
-        self.visit("shop")
-        self.told("shop answers")
-        for site in ("shop", "api"):
-            (self.service.directory / site / "limited").touch()
-        broken = self.break_path("blog")
-        self.told("blog answers", meanwhile=lambda: self.visit("blog"))
-        broken.unlink()
-        self.told(OVER, "blog answers")
-        self.assertEqual([found["subject"] for found in self.problems()], ["shop"])
-
-    def test_query_of_the_health_path_is_not_mailed_with_the_log(self) -> None:
-        self.service.add_script("shop", LIMITED, "-s", "healthPath", "/up?key=Zq81hhT0")
-        self.break_path("shop")
-        self.assertNotIn("Zq81hhT0", self.told("not healthy", "/up?key=").text)
+        self.assertNotIn("last lines", self.told("not healthy", "ood log shop").text)
 
     def test_sites_that_drop_every_connection_are_told(self) -> None:
         for site in ("handed", "proxied"):

@@ -74,11 +74,19 @@ class Failures:
         self._is_home_known = False
         self._is_doubted = False
         self._home_fails_since = now if home_fails else None
+        self._home_works_since: float | None = None
+        self._has_relapsed = False
+        self._was_home_spared = failing and not home_fails
         self._home_has_worked = home_fails
 
     @property
     def home_fails(self) -> bool:
         return self._home_fails_since is not None
+
+    @property
+    def home_works(self) -> bool:
+        """Whether it has worked for ood since the errors began, and hasn't failed since."""
+        return self._was_home_spared and not self.home_fails
 
     @property
     def is_over(self) -> bool:
@@ -125,18 +133,32 @@ class Failures:
         self._home_has_worked = has_worked
         since, self._is_home_known, self._is_doubted = self._home_fails_since, True, False
         is_outweighed = self._served_since >= SERVED_MIN or not has_worked
-        if works and since is not None and self.failing:
-            if now - self._failed_at >= CALM_SECONDS:
-                self.forget()
+        if since is not None and self.failing:
+            self._follow_repair(now, since, works=works)
         elif works or (is_outweighed and not self.failing):
-            self._home_fails_since = None
+            self._home_fails_since, self._was_home_spared = None, works
         elif since is None:
             self._home_fails_since = now
-        elif now - since >= LASTING_SECONDS and not self.failing:
+        elif now - since >= LASTING_SECONDS:
             self.failing, self.counted = True, _total([period for _, period in self._periods])
+
+    def _follow_repair(self, now: float, since: float, *, works: bool) -> None:
+        """End the problem when a home page that has failed ``since`` keeps working."""
+        if not works:
+            self._has_relapsed |= self._home_works_since is not None
+            self._home_works_since = None
+        elif self._was_home_spared and now - since < LASTING_SECONDS:
+            self._home_fails_since = None  # a hiccup, which says nothing about the other pages
+        elif self._home_works_since is None:
+            self._home_works_since = now
+        else:
+            needed = WINDOW_SECONDS if self._has_relapsed else CALM_SECONDS
+            if now - max(self._home_works_since, self._failed_at) >= needed:
+                self.forget()
 
     def forget(self) -> None:
         self.failing, self.counted, self._home_fails_since = False, Responses(), None
+        self._home_works_since, self._has_relapsed, self._was_home_spared = None, False, False
         self._periods.clear()
 
     def _is_proven(self, now: float) -> bool:
