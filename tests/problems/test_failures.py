@@ -123,7 +123,9 @@ class FailureTests(SynchronousTestCase):
     def test_hiccup_of_the_home_page_does_not_end_the_errors_of_another_page(self) -> None:
         self.verdicts([ERROR] * 5)
         self.verdicts([ERROR], home_works=False)
+        self.assertFalse(self.failures.home_works)
         self.assertNotIn(False, self.verdicts([NONE] * HOUR))
+        self.assertTrue(self.failures.home_works)
 
     def test_home_page_that_works_now_and_then_does_not_end_the_problem(self) -> None:
         self.verdicts([ERROR] * 5, home_works=False)

@@ -38,7 +38,7 @@ ACQUAINT_SECONDS = 120.0
 HOME_FAILS = " Its home page fails."
 """Part of a cause. After a restart of ood, only then does a working home page show a repair."""
 MAYBE_A_BOT = (
-    " Its home page works for ood. If the log shows that only a bot got errors, "
+    " Its home page worked when ood tried it. If the log shows that only a bot got errors, "
     f"load a page {SERVED_MIN} times to end this problem."
 )
 """Part of a cause: a bot's errors look like those of visitors who sign in or send a form."""

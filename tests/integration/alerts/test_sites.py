@@ -70,7 +70,7 @@ class SiteTests(WatchedTests):
     def test_errors_outlast_restarts_and_their_end_says_that_the_site_is_stopped(self) -> None:
         self.service.add_script("shop", SITE)
         self.break_path("shop", "cart")
-        self.told("shop answers", "works for ood", meanwhile=lambda: self.visit("shop", "/cart"))
+        self.told("shop answers", meanwhile=lambda: self.visit("shop", "/cart"))
         self.service.ood("restart", "shop")
         self.service.stop()
         self.service.start()
