@@ -59,11 +59,11 @@ async def _prepare(order: RestoreOrder, context: BackupContext) -> _Restore:
         # Meanwhile, this machine may have saved the sites that did come back.
         order = msgspec.structs.replace(order, machine=earlier.machine)
     found = context.select(await restic.snapshots(), order)
-    return _Restore(context, restic, order, found, earlier.done if earlier else ())
+    return _Restore(context, restic, order, found, earlier)
 
 
 class _Restore:
-    """:param done: the snapshots that earlier attempts have restored."""
+    """:param earlier: what earlier attempts have restored."""
 
     def __init__(
         self,
@@ -71,8 +71,10 @@ class _Restore:
         restic: Restic,
         order: RestoreOrder,
         found: Selection,
-        done: Sequence[str],
+        earlier: UnfinishedRestore | None,
     ) -> None:
+        done = earlier.done if earlier else ()
+        self._attempts = earlier.attempts if earlier else ()
         self._context = context
         self._restic = restic
         self._order = order
@@ -172,7 +174,12 @@ class _Restore:
 
     async def _restore_sites(self, progress: Progress) -> None:
         names = tuple(saved.site for saved in self._found.sites)
-        occasion = self._context.data.occasion("the restore", apps=names)
+        occasion = msgspec.structs.replace(
+            self._context.data.occasion("the restore", apps=names),
+            attempts=self._attempts,
+            done=tuple(saved.site for saved in self._back),
+        )
+        self._attempts += (occasion.name,)
         errors, waiting = self._failures.errors, await self._ordered()
         while waiting:
             for saved in waiting:
@@ -267,6 +274,7 @@ class _Restore:
             sites=self._order.sites,
             machine=self._found.machine.origin.host,
             done=tuple(self._done),
+            attempts=self._attempts,
         )
         self._context.record.change(restore=unfinished)
 

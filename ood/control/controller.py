@@ -337,7 +337,7 @@ class Controller:
         names = (name, *self._store.document.parts(name))
         if purge:
             await self._check_databases_unshared(names)
-            self._check_directories_unshared(names)
+            await self._check_directories_unshared(names)
             self._check_parts_have_moved(name)
         for app in names:
             await self._delete(app, purge=purge)
@@ -354,7 +354,7 @@ class Controller:
                 f"{quote(part)} --unset partOf), or remove it (ood delete {quote(part)} --purge)",
             )
 
-    def _check_directories_unshared(self, names: Sequence[str]) -> None:
+    async def _check_directories_unshared(self, names: Sequence[str]) -> None:
         sites = self._parts.sites
         if sites is None:
             return
@@ -365,6 +365,12 @@ class Controller:
                     f"move that elsewhere (ood config -a {quote(other)} -s cwd DIRECTORY), delete "
                     f"{other} first, or leave out --purge",
                 )
+            for other, path in (await sites.users(name)).items():
+                if other not in names:
+                    raise ConflictError(
+                        f"the files of {name} include {path}, which {other} uses",
+                        f"move that elsewhere, delete {other} first, or leave out --purge",
+                    )
 
     async def _check_databases_unshared(self, names: Sequence[str]) -> None:
         databases, sites = self._parts.databases, self._parts.sites

@@ -7,9 +7,11 @@ from __future__ import annotations
 
 import os
 import stat
+from collections import deque
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from itertools import islice
 from pathlib import Path
 from shlex import quote
 
@@ -25,11 +27,14 @@ from ood.model.copies import Gap
 from ood.model.document import App, Settings
 from ood.model.logins import Login
 from ood.model.release import data_directory, placed, release_directory
+from ood.model.written import UNWATCHED
 
 RELEASE, CWD, DATA = "release", "cwd", "data"
 """Names of a site's directory trees. A deployment moves files from the first to the last, so they
 are copied in this order.
 """
+LINK_SEARCH_ENTRIES_MAX = 500
+"""Entries of a tree to search for links to other apps: a restore searches those of all apps."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -100,16 +105,10 @@ def take_inventory(
                 title = f"{login.database} in {TITLES.get(login.engine, login.engine)}"
                 borrowed[title] = (*borrowed.get(title, ()), other)
                 lenders += [other] if has_login(env, login) else []
-        words = {f"the variable {variable}": value for variable, value in env.items()}
-        words |= {f"argument {number}": word for number, word in enumerate(running.args, 1)}
-        words |= {"the setting script": running.script or ""}
-        words |= {
-            f"entry {number} of allowWrite": path for number, path in enumerate(app.allow_write, 1)
-        }
         gaps += [
             path_gap(name, f"{where} names", path, trees[DATA])
-            for where, path in zip(words, map(path_in, words.values()), strict=True)
-            if path and path not in files and is_outside(path) and _may_be_data(path)
+            for where, path in _named_paths(running, env).items()
+            if path not in files and is_outside(path) and _may_be_data(path)
         ]
     return Inventory(
         trees=trees,
@@ -119,6 +118,42 @@ def take_inventory(
         borrowed=borrowed,
         lenders=tuple(lenders),
     )
+
+
+def _named_paths(running: App, env: Mapping[str, str]) -> dict[str, str]:
+    """Return the paths in a program's variables and settings, by where they are."""
+    words = {f"the variable {variable}": value for variable, value in env.items()}
+    words |= {f"argument {number}": word for number, word in enumerate(running.args, 1)}
+    words |= {"the setting script": running.script or ""}
+    words |= {
+        f"entry {number} of allowWrite": path for number, path in enumerate(running.allow_write, 1)
+    }
+    cwd = os.path.realpath(running.cwd)
+    return {where: path for where, word in words.items() if (path := path_in(word, cwd))}
+
+
+def used_paths(apps: Path, name: str, app: App) -> set[str]:
+    """Return the real paths that a program's variables, settings and links lead to.
+
+    Blocks on the disk.
+    """
+    running = placed(str(apps), name, app)
+    named = _named_paths(running, variables(apps, name, app)).values()
+    links = (*_links(running.cwd), *_links(data_directory(str(apps), name)))
+    return {os.path.realpath(path) for path in (*named, *links) if os.path.exists(path)}
+
+
+def _links(top: str) -> Iterator[str]:
+    """Yield the links among a directory's uppermost entries."""
+    directories, left = deque([top]), LINK_SEARCH_ENTRIES_MAX
+    while directories and left:
+        with suppress(OSError), os.scandir(directories.popleft()) as entries:
+            for entry in islice(entries, left):
+                left -= 1
+                if entry.is_symlink():
+                    yield entry.path
+                elif entry.is_dir() and entry.name not in UNWATCHED:
+                    directories.append(entry.path)
 
 
 def has_login(env: Mapping[str, str], login: Login) -> bool:

@@ -404,5 +404,8 @@ class ISiteCopies(IOccasions):
     def tenants(name: str) -> list[str]:
         """Return the other apps whose ``cwd`` is in the data directory or a release of a site."""
 
+    def users(name: str) -> Awaitable[Mapping[str, str]]:
+        """Return the other programs that name or link to such files, each with one of the paths."""
+
     def purge(app: str) -> Awaitable[None]:
         """Remove all copies of a deleted site, and the user that was created for it."""

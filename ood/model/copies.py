@@ -65,12 +65,20 @@ class Occasion(msgspec.Struct, frozen=True, kw_only=True):
     :ivar reason: the command, as in "before the restore".
     :ivar kind: the kind of its copies.
     :ivar apps: all apps whose data it replaces.
+    :ivar attempts: the names of the command's earlier attempts.
+    :ivar done: those of ``apps`` that these have restored, and that it has to leave alone.
     """
 
     name: str
     reason: str
     kind: str = REPLACED
     apps: tuple[str, ...] = ()
+    attempts: tuple[str, ...] = ()
+    done: tuple[str, ...] = ()
+
+    def includes(self, name: str) -> bool:
+        """Whether an occasion is this one, or an earlier attempt of it."""
+        return name == self.name or name in self.attempts
 
 
 class KeptCopy(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

@@ -257,6 +257,12 @@ class MoveTests(SynchronousTestCase):
             told = self.failureResultOf(refused, ConflictError).value.message
             self.assertIn(f"shares a directory with {name}", told)
 
+    def test_file_does_not_move_away_from_a_program_that_names_it(self) -> None:
+        self.old.make("stock", port=3002, env={"NOTES": f"{self.old.apps}/shop/data/notes.db"})
+        refused = self.old.moves.begin("shop", MoveOrder(), lambda _: None)
+        told = self.failureResultOf(refused, ConflictError).value.message
+        self.assertRegex(told, "stock shares .*notes.db with shop")
+
     def test_move_does_not_take_a_part_from_the_guards_of_its_site(self) -> None:
         self.old.make("stock", port=3002, part_of="shop")
         self.old.make(release=NEW, deny=("192.0.2.0/24",))

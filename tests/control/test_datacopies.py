@@ -78,6 +78,9 @@ class MemoryCopies:
     def tenants(self, name: str) -> list[str]:
         return self.inside
 
+    def users(self, name: str) -> Deferred[dict[str, str]]:
+        return succeed({})
+
     def remember(self, name: str, app: App) -> None:
         """Do nothing: no site is restored here."""
 

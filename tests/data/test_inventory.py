@@ -100,6 +100,16 @@ class GapTests(SiteDataCase):
         (gap,) = self.gaps(allow_write=(str(uploads), "{data}/x", "/tmp"))
         self.assertIn(f"allowWrite names {uploads}", gap)
 
+    def test_relative_path_that_leaves_its_directories_is_named(self) -> None:
+        self.patch(gaps_module, "SYSTEM_DIRECTORIES", ())
+        for name in ("app", "uploads"):
+            (self.top / name).mkdir()
+        own = {"release": None, "cwd": f"{self.top}/app"}
+        for value in ("../uploads", "./../uploads/", "file:../uploads?mode=rw"):
+            (gap,) = self.gaps(env={"STORE": value}, **own)
+            self.assertIn(f"STORE names {self.top}/uploads,", gap)
+        self.assertEqual(self.gaps(env={"A": "../app", "B": "../", "C": "../none"}, **own), [])
+
     def test_target_of_a_link_is_named_by_each_backup(self) -> None:
         self.machine.write(self.top / "disk/1.png", "")
         (self.machine.apps / "shop/data/uploads").symlink_to(self.top / "disk")

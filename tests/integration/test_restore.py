@@ -167,6 +167,68 @@ class SameMachineTests(RestoreCase):
         self.old.ood(*undo[1].split(), "--yes", "--overwrite")
         self.assertEqual((inner / "state").read_text(), "new")
 
+    def test_files_that_another_program_uses_are_not_replaced_or_purged_unasked(self) -> None:
+        shop, data = self.site("shop"), self.old.home / "apps/shop/data"
+        data.mkdir(parents=True, exist_ok=True)
+        self.site("worker", "--env", f"ORDERS={shop}/state")
+        (self.site("gallery") / "uploads").symlink_to(data)
+        self.old.run("backup", "--to", str(self.place), "--key-file", str(self.key))
+        refused = self.old.run("restore", "shop", "--yes").stderr
+        for name in ("worker", "gallery"):
+            self.assertIn(f"{name} uses ", refused)
+        self.assertIn("which gallery uses", self.old.run("delete", "shop", "--purge").stderr)
+
+        def processes() -> set[int]:
+            pids = (process.pid for process in self.old.processes())
+            links = {pid: os.path.realpath(f"/proc/{pid}/cwd") for pid in pids}
+            return {pid for pid, cwd in links.items() if cwd == f"{self.old.directory}/worker"}
+
+        before = processes()
+        self.old.ood("restore", "shop", "--yes", "--overwrite")
+        self.assertTrue(before and before.isdisjoint(processes()), "it has the old files open")
+
+    @unittest.skipUnless(os.geteuid() == 0, "only root can create a device")
+    def test_repeated_restore_leaves_a_shared_directory_that_came_back(self) -> None:
+        directory = self.site("shop")
+        self.site("till", below="shop")
+        self.back_up()
+        device = self.old.home / "apps/till/data/device"
+        device.parent.mkdir(parents=True, exist_ok=True)
+        os.mknod(device, stat.S_IFCHR, os.makedev(1, 3))
+        self.assertIn("till could not", self.old.run("restore", "shop", "till", "--yes").stderr)
+        device.unlink()
+        (directory / "state").write_text("new")
+        self.assertIn("Left as they are", self.old.ood("restore", "shop", "till", "--yes"))
+        self.assertEqual((directory / "state").read_text(), "new")
+
+    def test_undo_gives_a_part_inside_its_site_its_own_files(self) -> None:
+        directories = self.site("shop"), self.site("api", below="shop/api")
+        self.old.ood("config", "-a", "api", "-s", "partOf", "shop")
+        self.back_up()
+        for directory in directories:
+            (directory / "state").write_text("new")
+        self.old.ood("delete", "shop", "--yes")
+        told = self.old.ood("restore", "shop", "--yes")
+        for state in ("new", "old"):
+            undo = re.search("To undo that: ood (.*)", told)
+            assert undo is not None, "no undo was printed"
+            told = self.old.ood(*undo[1].split(), "--yes")
+            self.assertEqual({(path / "state").read_text() for path in directories}, {state})
+
+    def test_inner_site_does_not_excuse_replacing_a_strangers_files(self) -> None:
+        outer = self.site("outer")
+        self.site("inner", below="outer/blog")
+        self.back_up()
+        for name in ("inner", "outer"):
+            self.old.ood("delete", name, "--purge", "--yes")
+        shutil.rmtree(outer)
+        outer.mkdir()
+        (outer / "letter").touch()
+        refused = self.old.run("restore", "outer", "inner", "--yes").stderr
+        self.assertIn("don't belong to outer", refused)
+        (outer / "letter").unlink()
+        self.old.ood("restore", "outer", "inner", "--yes")
+
     def test_restore_fails_if_the_site_does_not_run(self) -> None:
         needed = self.old.directory / "needed"
         needed.touch()

@@ -31,6 +31,7 @@ class UnfinishedRestore(msgspec.Struct, frozen=True, kw_only=True):
     :ivar sites: the sites that were requested; empty for all.
     :ivar machine: the machine whose backups it used.
     :ivar done: the snapshots that it has restored.
+    :ivar attempts: the occasions on which it has restored them.
     """
 
     time: datetime
@@ -38,6 +39,7 @@ class UnfinishedRestore(msgspec.Struct, frozen=True, kw_only=True):
     sites: tuple[str, ...]
     machine: str
     done: tuple[str, ...] = ()
+    attempts: tuple[str, ...] = ()
 
     def is_continued_by(self, place: str, sites: tuple[str, ...], now: datetime) -> bool:
         same = (place, set(sites)) == (self.place, set(self.sites))

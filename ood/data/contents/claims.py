@@ -13,6 +13,7 @@ from ood.data import namedfiles
 from ood.data.contents.copies import Copies
 from ood.data.contents.journal import Journals
 from ood.data.core.gaps import is_within
+from ood.data.inventory import used_paths
 from ood.errors import ConflictError
 from ood.interfaces import IStore
 from ood.model.backups import is_elsewhere
@@ -75,6 +76,22 @@ class Claims:
             if other != name and app.cwd and is_within(os.path.realpath(app.cwd), home)
         )
 
+    def users(self, name: str, directory: str = "") -> dict[str, str]:
+        """Return the other programs that name or link to a site's files, each with such a path.
+
+        Blocks on the disk.
+
+        :param directory: its own directory, if that counts besides its data and releases.
+        """
+        trees = [os.path.realpath(tree) for tree in (self._files / name, directory) if tree]
+        return {
+            other: path
+            for other, app in self._store.document.apps.items()
+            if app.is_program and other != name
+            for path in sorted(used_paths(self._files, other, app))
+            if any(is_within(path, tree) for tree in trees)
+        }
+
     def risks(self, name: str, path: str, replaced: Collection[str]) -> list[str]:
         """Return why replacing a directory would affect more than the apps in ``replaced``.
 
@@ -102,14 +119,16 @@ class Claims:
         is_own = any(
             app is not None and app.cwd and os.path.realpath(app.cwd) == real for app in own
         )
-        if is_own or neighbours or not has_content(path):
+        inner = self.spared(path, neighbours)
+        is_shared = any(not self.spared(path, [other]) for other in neighbours)
+        if is_own or is_shared or not has_content(path, inner):
             return []
         return [f"{path} has files that don't belong to {name}, and they would be replaced"]
 
     def is_replaced(self, path: str, occasion: Occasion, others: Iterable[str]) -> bool:
         """Whether a command replaces a directory with another app's, or has done so.
 
-        One inside a directory that it has replaced earlier was :meth:`spared` then.
+        One inside such a directory is :meth:`spared`, and gets its own saved files.
 
         :param others: directories that it is about to replace.
         """
@@ -117,13 +136,10 @@ class Claims:
         done = [
             found
             for work in earlier
-            if work.occasion == occasion.name
+            if occasion.includes(work.occasion)
             for found in work.directories
         ]
-        real = os.path.realpath(path)
-        return real in map(os.path.realpath, done) or any(
-            is_within(real, os.path.realpath(other)) for other in others
-        )
+        return os.path.realpath(path) in map(os.path.realpath, (*done, *others))
 
     def spared(self, path: str, apps: Iterable[str]) -> tuple[str, ...]:
         """Return the directories inside ``path`` of apps that get their own saved files.

@@ -142,7 +142,7 @@ class ReplaceableDirectory:
             _inner(staging, NEW) as new,
             _inner(staging, OLD) as old,
         ):
-            for path in sorted(spared):
+            for path in sorted({*spared}):
                 if path.startswith(f"{top}/"):
                     with suppress(FileNotFoundError):  # it has been moved already
                         _carry(path.removeprefix(f"{top}/").split("/"), self._fd, new, old)

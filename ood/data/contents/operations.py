@@ -187,7 +187,7 @@ class DataService(TaskService):
     ) -> Replaced:
         """:param targets: called again once nothing else works on them."""
         planned = Restoration(self._tools, first := targets(), occasion, overwrite=overwrite)
-        await planned.claim_databases()
+        await planned.claim()
         names = {*(target.name for target in first), *planned.neighbours}
         for name in names:
             self._interrupt_backup(name)

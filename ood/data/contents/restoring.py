@@ -10,6 +10,7 @@ Until the commit a failure has nothing to undo, except for a database that can o
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -42,6 +43,7 @@ from ood.data.contents.recovery import Recovery
 from ood.data.contents.replacing import Replacer
 from ood.data.contents.saved import Owners, SavedDirectory
 from ood.data.contents.saving import Saver
+from ood.data.core.gaps import is_within
 from ood.data.inventory import CWD, DATA, RELEASE, Inventory, borrowed_gaps
 from ood.data.logins import includes
 from ood.errors import OodError, UnavailableError, UnsafeError
@@ -107,6 +109,8 @@ class Restoration:
         self._occasion = occasion
         self._overwrite = overwrite
         self._risks: list[str] = []
+        self._names = {target.name for target in targets}
+        self._replaced = self._names | ({*occasion.apps} - {*occasion.done})
         self.neighbours: set[str] = set()
         for target in targets:
             self._claim_directory(target)
@@ -123,13 +127,30 @@ class Restoration:
         self.neighbours |= programs
         self._risks += (
             f"{name} runs in the data directory of {target.name}, so its files would be replaced"
-            for name in sorted(programs - {*self._occasion.apps})
+            for name in sorted(programs - self._replaced)
         )
 
-    async def claim_databases(self) -> None:
-        """Add the neighbours whose writes between the copy and the switch would be lost."""
+    async def claim(self) -> None:
+        """Add the neighbours whose writes after the copy would be lost."""
         for target in self._targets:
+            await self._claim_files(target)
             await self._claim_databases(target)
+
+    async def _claim_files(self, target: Target) -> None:
+        """Find the programs that run elsewhere, and would go on writing to replaced files."""
+        if target.saved is None or target.saved.site().partial:
+            return
+        claims = self._tools.claims
+        users = await self._saver.in_thread(claims.users, target.name, target.directory)
+        spared = claims.spared(target.directory, self._occasion.done) if target.directory else ()
+        for name, path in users.items():
+            if name in self._names or any(is_within(path, inner) for inner in spared):
+                continue
+            if name not in self._replaced | self.neighbours:
+                self._risks.append(
+                    f"{name} uses {path}, which would be replaced with {target.name}"
+                )
+            self.neighbours.add(name)
 
     async def _claim_databases(self, target: Target) -> None:
         saved = () if target.saved is None else target.saved.site().databases
@@ -154,13 +175,13 @@ class Restoration:
         return {
             login: app
             for app in others
-            if (work := self._tools.loaded.read(app)) and work.occasion == self._occasion.name
+            if (work := self._tools.loaded.read(app)) and self._occasion.includes(work.occasion)
             for login in self._replacer.databases.of(app)
             if login.engine in work.staged and takes_dumps(login)
         }
 
     def _claim_directory(self, target: Target) -> None:
-        tools, names = self._tools, {target.name for target in self._targets}
+        tools = self._tools
         path = "" if target.saved is None else tools.planner.directory(target.name, target.saved)
         if not path:
             return
@@ -169,16 +190,16 @@ class Restoration:
             return
         target.directory = path
         neighbours = tools.claims.neighbours(target.name, path)
-        self.neighbours |= {*neighbours} - names
-        self._risks += tools.claims.risks(target.name, path, {*names, *self._occasion.apps})
+        self.neighbours |= {*neighbours} - self._names
+        inner = {name for name in self._occasion.done if tools.claims.spared(path, [name])}
+        self._risks += tools.claims.risks(target.name, path, self._replaced | inner)
 
     async def survey(self) -> None:
         """Decide where each dump goes, without changing anything.
 
         :raises OodError: it can't be done, or needs a confirmation.
         """
-        names = {target.name for target in self._targets}
-        await self.claim_databases()
+        await self.claim()
         for target in self._targets:
             if target.saved is not None:
                 if target.spent and (directory := _lacking_directory(target.saved)):
@@ -192,7 +213,7 @@ class Restoration:
             await target.loads.prove()
             for login in target.loads.replaced():  # also one that the site gets only now
                 await self._sharers(target, login)
-            shared = target.loads.sharing_risks({*names, *self._occasion.apps})
+            shared = target.loads.sharing_risks(self._replaced)
             self._risks += (*target.loads.risks, *shared)
         if self._risks and not self._overwrite:
             raise UnsafeError("; ".join(self._risks))
@@ -252,7 +273,7 @@ class Restoration:
         target.plan, loads = plan, target.loads.loads
         own = [target.directory] if target.directory else []
         spared = tools.claims.spared(target.directory, self._occasion.apps) if own else ()
-        spared += tools.claims.backup_location()
+        spared += self._inner_directories(target) + tools.claims.backup_location()
         target.work = Replacement(
             state=PREPARING,
             before=None if before is None else to_plain(before),
@@ -282,6 +303,14 @@ class Restoration:
                 name, app, inventory.trees, draft, earlier=earlier, interrupt=tools.interrupt
             )
             target.draft = draft
+
+    def _inner_directories(self, outer: Target) -> tuple[str, ...]:
+        """Return the real paths of the other targets' directories inside a target's."""
+        if not outer.directory:
+            return ()
+        top = os.path.realpath(outer.directory)
+        paths = (os.path.realpath(target.directory) for target in self._targets if target.directory)
+        return tuple(path for path in paths if path != top and is_within(path, top))
 
     async def _rescue(self, target: Target, saved: SavedDirectory, plan: Planned) -> None:
         """Keep what only the restored release has; the copy contains just the current one."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -179,6 +179,10 @@ class SiteCopies(DataService):
 
     def tenants(self, name: str) -> list[str]:
         return self._tools.claims.tenants(name)
+
+    async def users(self, name: str) -> Mapping[str, str]:
+        found: Mapping[str, str] = await self._in_thread(self._tools.claims.users, name)
+        return found
 
     async def sharing(self, app: str, login: Login) -> Sequence[str]:
         return await self._saver.sharing(app, login)

@@ -74,8 +74,10 @@ class SiteData(SiteCopies):
 
     async def cohabitants(self, app: str) -> Mapping[str, str]:
         site, claims = self._store.document.app(app), self._tools.claims
-        neighbours = claims.neighbours(app, site.cwd) if site.cwd and not site.release else ()
-        shared = dict.fromkeys((*neighbours, *claims.tenants(app)), "a directory")
+        directory = "" if site.release else site.cwd
+        neighbours = claims.neighbours(app, directory) if directory else ()
+        shared = {**await self._in_thread(claims.users, app, directory)}
+        shared |= dict.fromkeys((*neighbours, *claims.tenants(app)), "a directory")
         for login in self._databases.of(app):
             if not is_remote(login):
                 shared |= dict.fromkeys(await self.sharing(app, login), "a database")

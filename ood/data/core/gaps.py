@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
@@ -45,7 +46,10 @@ _URL = re.compile(
 _HOST = re.compile(
     rf"((?:.*_)?({'|'.join(WORDS)})_?(?:_CONNECTION__)?)(?:HOST|HOSTNAME|SERVER)", re.I
 )
-_PATH = re.compile(r"(?:--[\w-]+=)?(?:(?:file|sqlite3?):(?://)?)?(/[^?\0\n]*)(?:\?.*)?")
+_PATH = re.compile(
+    r"(?:--[\w-]+=)?(?:(?:file|sqlite3?):(?://)?)?"
+    r"(/[^?\0\n]*|(?:\./)?\.\./(?=[./]*[^./?])[^?\0\n]*)(?:\?.*)?"
+)
 
 
 class Reference(NamedTuple):
@@ -130,10 +134,16 @@ def _beside(env: Mapping[str, str], prefix: str, *endings: str) -> str:
     return "" if {"{", "$"} & {*value} else value
 
 
-def path_in(value: str) -> str:
-    """Return the absolute path that a variable or an argument names; empty if there is none."""
+def path_in(value: str, cwd: str = "") -> str:
+    """Return the absolute path that a variable or an argument names; empty if there is none.
+
+    :param cwd: a real path; with it, relative paths that lead out of it count, too.
+    """
     found = _PATH.fullmatch(value)
-    return "" if found is None else found[1].rstrip("/")
+    path = "" if found is None else found[1].rstrip("/")
+    if path.startswith("."):
+        return cwd and posixpath.normpath(f"{cwd}/{path}")
+    return path
 
 
 def is_within(path: str, directory: str) -> bool:
