@@ -25,7 +25,7 @@ DURABLY = {"writeConcern": {"w": "majority"}}
 CAPS = {"size": "cappedSize", "max": "cappedMax"}
 """The limits of a capped collection, by their names in ``create`` and in ``collMod``."""
 OPLOG = ("", "oplog")
-PROBE = "ood_probe"
+PROBE = "oodProbe"
 OBSOLETE = frozenset({"v", "ns", "background", "autoIndexId", "flags"})
 """Options in older servers' dumps that mean nothing for the content."""
 
