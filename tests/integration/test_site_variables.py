@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 from typing import Any
 
@@ -15,6 +14,7 @@ from tests.support.apps import UNREACHABLE
 from tests.support.databases import NO_POSTGRES
 from tests.support.http import get
 from tests.support.ood import RunningOod
+from tests.support.sources import write_sources
 
 NAME = "site.example"
 INIT_SECONDS = 600
@@ -49,10 +49,7 @@ class SiteVariableTests(SynchronousTestCase):
         self.source = self.service.directory / "source"
 
     def write(self, files: dict[str, Any]) -> None:
-        for name, content in files.items():
-            path = self.source / name
-            path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_text(content if isinstance(content, str) else json.dumps(content))
+        write_sources(self.source, files)
 
     def said(self, *arguments: str, status: int = 0) -> str:
         """Run a command, and return its output on one line."""

@@ -6,7 +6,6 @@ Real ORMs are installed from the npm registry: ``OOD_TEST_ORMS=all`` runs every 
 
 from __future__ import annotations
 
-import json
 import os
 import re
 import shlex
@@ -22,6 +21,7 @@ from tests.support.apps import UNREACHABLE
 from tests.support.databases import NO_MARIADB, NO_POSTGRES
 from tests.support.http import get
 from tests.support.ood import RunningOod
+from tests.support.sources import write_sources
 
 HOST = f"tables-{os.getpid()}.test"
 BUILD_SECONDS = 1800
@@ -62,10 +62,7 @@ class SiteCase(SynchronousTestCase):
         self.addCleanup(self.service.run, "delete", HOST, "--purge", "--yes")
 
     def write(self, files: Mapping[str, Any]) -> None:
-        for name, content in files.items():
-            path = self.source / name
-            path.parent.mkdir(parents=True, exist_ok=True)
-            path.write_text(content if isinstance(content, str) else json.dumps(content))
+        write_sources(self.source, files)
 
     def ood(self, *arguments: str, status: int = 0) -> str:
         done = self.service.run(*arguments, seconds=BUILD_SECONDS)
