@@ -56,6 +56,11 @@ class FormatTests(SynchronousTestCase):
         self.assertEqual(json.loads(changed), json.loads(lock))
         self.assertEqual(mirrors_in("package-lock.json", "{"), {})
 
+    def test_yarn_1_is_bound_to_the_public_registry_in_its_lock_file(self) -> None:
+        registry = "https://registry.npmjs.org"
+        lock = f'cart@1:\n  resolved "{registry}{FILE}"\n  integrity {SUM}\n'
+        self.assertEqual(list(mirrors_in("yarn.lock", lock)), [registry])
+
 
 class InstallTests(ReleasesCase):
     def setUp(self) -> None:

@@ -17,11 +17,14 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from ood.audit.service import MANUAL
 from ood.common.paths import AUDITS_DIRECTORY
+from ood.deploy.core.mirrors import YARN_REGISTRY
+from ood.detect.core.managers import CLASSIC_YARN
 from tests import FOR_REGISTRY
 from tests.support import holes
 from tests.support.holes import POLLUTION, REACT2SHELL, publish, write_site
 from tests.support.http import get
 from tests.support.ood import RunningOod, wait_until
+from tests.support.ports import free_ports
 from tests.support.registry import Registry
 
 BEFORE = {"web": "15.1.0", "parser": "1.2.0", "other": "2.0.0", "page": "first"}
@@ -325,7 +328,8 @@ class UpdateTests(AuditTestCase):
 class ManagerTests(AuditTestCase):
     """The smallest update of a direct and an indirect dependency leaves other versions alone."""
 
-    def closes_holes(self, spec: str) -> None:
+    def use_manager(self, spec: str) -> str:
+        """Lock the site's packages with a manager, which stays in PATH; return its name."""
         prefix = Path(f"/tmp/ood-test-managers-{os.geteuid()}", re.sub(r"\W", "-", spec))
         name = "yarn" if "yarn" in spec else spec.partition("@")[0]
         programs = prefix / "node_modules" / ".bin"
@@ -347,7 +351,12 @@ class ManagerTests(AuditTestCase):
             (self.source / file).write_text(f"{text}\n")
         self.run_in_source(name, "install")
         self.run_in_source("rm", "-rf", "node_modules", ".yarn")
-        if name == "bun":  # ood doesn't download it, and a confined site runs nothing from /tmp
+        return name
+
+    def closes_holes(self, spec: str) -> None:
+        if (
+            self.use_manager(spec) == "bun"
+        ):  # ood doesn't download it, and a confined site runs nothing from /tmp
             self.deploy("", "--set", "confine", "false")
         else:
             self.programs.unlink()
@@ -356,6 +365,25 @@ class ManagerTests(AuditTestCase):
         self.assertEqual(self.served(), BEFORE)
         self.secure()
         self.assertEqual(self.served(), FIXED)
+
+    def installs_without_yarns_registry(self, spec: str) -> None:
+        self.use_manager(spec)
+        self.registry.publish({"name": "yarn", "version": CLASSIC_YARN}, {})
+        lock = self.source / "yarn.lock"
+        lock.write_text(lock.read_text().replace(self.registry.url, YARN_REGISTRY))
+        (self.source / ".yarnrc").unlink(missing_ok=True)
+        if "cli-dist" in spec:
+            (self.source / ".yarnrc.yml").write_text("nodeLinker: node-modules\n")
+        closed = f"https-proxy=http://127.0.0.1:{free_ports(1)[0]}\nnoproxy=127.0.0.1"
+        (self.source / ".npmrc").write_text(f"registry={self.registry.url}\n{closed}\n")
+        self.deploy("", "--set", "confine", "false")
+        self.assertEqual(self.served(), BEFORE)
+
+    def test_yarn_1_uses_npms_registry_if_its_own_is_unreachable(self) -> None:
+        self.installs_without_yarns_registry(MANAGERS["yarn_1"])
+
+    def test_yarn_4_uses_npms_registry_if_its_own_is_unreachable(self) -> None:
+        self.installs_without_yarns_registry(MANAGERS["yarn_4"])
 
 
 def _add_tests() -> None:

@@ -16,7 +16,10 @@ import msgspec
 from ood.deploy.core.lockfiles import NPM, PNPM
 
 YARN = "yarn.lock"
-PUBLIC = re.compile(r"https?://registry\.(?:npmjs\.(?:org|com)|yarnpkg\.com)")
+YARN_REGISTRY = "https://registry.yarnpkg.com"
+"""Yarn's default, which is a mirror of npm's registry."""
+NPM_REGISTRY = re.compile(r"https?://registry\.npmjs\.(?:org|com)")
+"""All managers but Yarn 1 take this in a lock file for the configured registry."""
 URL_LENGTH_MAX = 2000
 """Longest URL to examine, in characters; those of registries have about a hundred."""
 
@@ -37,7 +40,14 @@ def mirrors_in(file: str, text: str) -> dict[str, str]:
         urls = [entry["resolved"] for entry in _npm_entries(_decoded(text))]
     else:
         urls = [_checked_url(entry) for entry in _text_entries(file, text)]
-    return {mirror: url for url in reversed(urls) if (mirror := _mirror_of(url))}
+    found = {mirror: url for url in reversed(urls) if (mirror := _mirror_of(url))}
+    if file == YARN and "\n__metadata:" not in text:
+        return found
+    return {mirror: url for mirror, url in found.items() if not NPM_REGISTRY.fullmatch(mirror)}
+
+
+def is_public(mirror: str) -> bool:
+    return mirror == YARN_REGISTRY or NPM_REGISTRY.fullmatch(mirror) is not None
 
 
 def without_mirrors(file: str, text: str, mirrors: Collection[str], registry: str) -> str:
@@ -67,14 +77,9 @@ def without_mirrors(file: str, text: str, mirrors: Collection[str], registry: st
     return "".join(map(moved, _text_entries(file, text)))
 
 
-def needs_registry(file: str, text: str) -> bool:
-    """Whether a lock file is Yarn 1's, in which each package must have a URL."""
-    return file == YARN and "\n__metadata:" not in text
-
-
 def _mirror_of(url: str) -> str:
     found = _TARBALL.fullmatch(unquote(url)) if len(url) <= URL_LENGTH_MAX else None
-    return "" if found is None or PUBLIC.fullmatch(found["mirror"]) else found["mirror"]
+    return "" if found is None else found["mirror"]
 
 
 def _text_entries(file: str, text: str) -> list[str]:

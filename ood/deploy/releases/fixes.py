@@ -199,8 +199,8 @@ class Fixing:
         use_node(self._steps, self._runtime)
         command = await command_of(manager, self._base, self._steps, self._runtime)
         kind = f"{manager.name} {manager.version.partition('.')[0]}"
-        if kind in _LOCK_ONLY and not self._own_lock:  # it downloads packages
-            await Mirrors(self._steps, self._runtime, self._base, manager.because).bypass(command)
+        if manager.name == "yarn":  # it downloads packages, and has a registry of its own
+            await Mirrors(self._steps, self._runtime, self._base, manager).bypass(command)
         arguments = arguments or _LOCK_ONLY.get(kind, _LOCK_ONLY[manager.name])
         try:
             await install(self._steps, (*command, *arguments), step, directory=self._base)

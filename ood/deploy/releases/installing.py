@@ -148,7 +148,7 @@ class Installation:
         command = (*manager, *(plan.everything if whole else plan.production))
         brought = self.files.has_directory(os.path.join(plan.base, "node_modules"))
         prune = plan.prune
-        mirrors = Mirrors(self._steps, self._runtime, plan.base, plan.manager.because)
+        mirrors = Mirrors(self._steps, self._runtime, plan.base, plan.manager)
         if warning := await mirrors.bypass(manager):
             self._warn(warning)
         try:

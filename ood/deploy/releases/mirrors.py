@@ -4,18 +4,20 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager, suppress
 from itertools import islice
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from ood.common import userfiles
 from ood.deploy.core.commanderrors import NPM_GAVE_UP
 from ood.deploy.core.installvariables import SETTINGS_FILES
-from ood.deploy.core.mirrors import mirrors_in, needs_registry, without_mirrors
+from ood.deploy.core.mirrors import YARN_REGISTRY, is_public, mirrors_in, without_mirrors
 from ood.deploy.core.pinning import LOCK_BYTES_MAX
 from ood.deploy.releases.steps import Steps
-from ood.detect.core.managers import LOCK_FILES
+from ood.detect.core.managers import CLASSIC_YARN, LOCK_FILES
+from ood.detect.core.plan import PackageManager
 from ood.detect.directory import Directory
 from ood.errors import ReleaseError
 from ood.system.command import NodeRuntime
@@ -26,47 +28,79 @@ SILENCE_MS_MAX = 20_000
 """How long a mirror may be silent. An installation would wait for minutes, for each package."""
 COMMAND_SECONDS_MAX = 120.0
 """Timeout for downloading one package."""
+YARN_SAMPLE = f"{YARN_REGISTRY}/yarn/-/yarn-{CLASSIC_YARN}.tgz"
+"""The package to try if no lock file names one."""
 
 _ABSENT = re.compile(r"\bE404\b|FETCH_404|404 Not Found| - 404$")
 
 
 class Mirrors:
-    """The mirrors in one lock file.
+    """The mirrors that an installation would use: those in its lock file, and Yarn's own.
 
     :param base: its directory, relative to the release.
-    :param file: its name; any other file has no mirrors.
     """
 
-    def __init__(self, steps: Steps, runtime: NodeRuntime, base: str, file: str) -> None:
-        self._steps, self._runtime, self._base, self._file = steps, runtime, base, file
-        self._path = os.path.normpath(os.path.join(base, file))
+    def __init__(
+        self, steps: Steps, runtime: NodeRuntime, base: str, manager: PackageManager
+    ) -> None:
+        self._steps, self._runtime, self._base = steps, runtime, base
+        self._manager, self._file = manager, manager.because
+        self._path = os.path.normpath(os.path.join(base, self._file))
         self._failures: dict[str, ReleaseError] = {}
         self._configured: dict[str, str] = {}
 
-    async def bypass(self, manager: tuple[str, ...]) -> str:
-        """Take those that don't work out of the release's lock file; return a warning if any.
+    async def bypass(self, command: tuple[str, ...]) -> str:
+        """Replace those that don't work by the configured registry; return a warning if any.
 
-        :param manager: the command of the package manager.
+        :param command: that of the package manager.
         """
-        steps = self._steps
+        steps, is_yarn = self._steps, self._manager.name == "yarn"
         text, mirrors = await steps.reuse.attempt(self._read) or ("", {})
-        settings = self._settings() if mirrors else ""
-        for mirror, url in islice(mirrors.items(), MIRRORS_MAX):
-            if f"//{_host(mirror)}" in settings:  # there is no other place for its packages
-                self._configured[mirror] = url
-            elif error := await self._try(mirror, url):
-                self._failures[mirror] = error
+        if not mirrors and not is_yarn:
+            return ""
+        registry = await self._registry(command, self._key) if is_yarn else YARN_REGISTRY
+        uses_default = is_yarn and registry == YARN_REGISTRY
+        if registry == YARN_REGISTRY:
+            registry = await self._registry(self._runtime.npm(), "registry")
+        await self._try_all(
+            {YARN_REGISTRY: YARN_SAMPLE, **mirrors} if uses_default else mirrors, registry
+        )
         if not self._failures:
             return ""
-        registry = await self._registry(manager) if needs_registry(self._file, text) else ""
-        moved = await steps.reuse.attempt(
-            lambda: without_mirrors(self._file, text, self._failures, registry)
-        )
-        await steps.replace(self._path, moved or text)
+        if uses_default and YARN_REGISTRY in self._failures:
+            steps.context = steps.context.with_variables(self._choosing(registry))
+        if mirrors:
+            moved = await steps.reuse.attempt(
+                lambda: without_mirrors(self._file, text, self._failures, registry)
+            )
+            await steps.replace(self._path, moved or text)
         return (
-            f"{self._path} names {self._hosts()}, which can't be used from here: installing the "
-            "same packages from the configured registry"
+            f"{self._path if mirrors else 'Yarn'} names {self._hosts()}, which can't be used from "
+            "here: installing the same packages from the configured registry"
         )
+
+    async def _try_all(self, mirrors: Mapping[str, str], registry: str) -> None:
+        settings = self._settings()
+        for mirror, url in islice(mirrors.items(), MIRRORS_MAX):
+            if mirror == registry or (not is_public(mirror) and f"//{_host(mirror)}" in settings):
+                self._configured[mirror] = url  # there is no other place for its packages
+            elif error := await self._try(mirror, url):
+                # Without any network, an unchanged lock file can still reuse its packages.
+                there = url.replace(mirror, registry)
+                if not is_public(mirror) or await self._try(registry, there) is None:
+                    self._failures[mirror] = error
+
+    @property
+    def _key(self) -> str:
+        """Yarn's setting for its registry."""
+        return "registry" if self._manager.version.startswith("1") else "npmRegistryServer"
+
+    def _choosing(self, registry: str) -> dict[str, str]:
+        """Return the variables that lead Yarn to a registry."""
+        if self._key == "registry":  # later versions refuse YARN_REGISTRY
+            return {"npm_config_registry": registry}
+        plain = {"YARN_UNSAFE_HTTP_WHITELIST": urlsplit(registry).hostname or ""}
+        return {"YARN_NPM_REGISTRY_SERVER": registry, **(plain if "http://" in registry else {})}
 
     @asynccontextmanager
     async def blamed(self) -> AsyncIterator[None]:
@@ -74,8 +108,8 @@ class Mirrors:
         try:
             yield
         except ReleaseError as error:
-            if self._failures and any(map(_ABSENT.search, error.log)):
-                first = next(iter(self._failures.values()))
+            private = (each for mirror, each in self._failures.items() if not is_public(mirror))
+            if (first := next(private, None)) and any(map(_ABSENT.search, error.log)):
                 lacks = f"the configured registry lacks a package of {self._path}"
                 log = (*first.log, *error.log)
                 raise ReleaseError(f"{lacks}, and {first.message}", first.hint, log) from None
@@ -118,13 +152,15 @@ class Mirrors:
         await steps.run(("rm", "-rf", "--", cache), COMMAND_SECONDS_MAX)
         return failure
 
-    async def _registry(self, manager: tuple[str, ...]) -> str:
-        command = (*manager, "config", "get", "registry")
-        lines = await self._steps.run(
-            command, COMMAND_SECONDS_MAX, directory=self._base, installing=True
-        )
+    async def _registry(self, manager: tuple[str, ...], key: str) -> str:
+        """Return a manager's registry; Yarn's default if it doesn't tell."""
+        command, lines = (*manager, "config", "get", key), tuple[str, ...]()
+        with suppress(ReleaseError):  # npm hides a URL with a login, and fails in a workspace
+            lines = await self._steps.run(
+                command, COMMAND_SECONDS_MAX, directory=self._base, installing=True
+            )
         urls = (line for line in lines if line.startswith(("http://", "https://")))
-        return next(urls, "https://registry.yarnpkg.com")
+        return next(urls, YARN_REGISTRY).rstrip("/")
 
     def _hosts(self) -> str:
         return ", ".join(dict.fromkeys(map(_host, self._failures)))
