@@ -39,6 +39,26 @@ class WarningTests(SynchronousTestCase):
             warnings = "".join(pitfalls.erasing_start(Sources(project({path: code})), "shop"))
             self.assertEqual(f"({path}, line 2)" in warnings, is_erasing, code)
 
+    def test_database_in_memory_is_named_unless_production_has_another(self) -> None:
+        memory = "{ filename:\n':memory:' }"
+        for code, is_lost in (
+            ("\nconst db = new sqlite3.Database(':memory:')", True),
+            ('\nnew Sequelize("sqlite::memory:")', True),
+            (f"module.exports = {{ development: {memory} /* production: {{}} */ }}", True),
+            (f"module.exports = {{ development: {{}}, production: {memory} }}", True),
+            (f"module.exports = {{ development: {memory}, production: {{}} }}", False),
+            (f"module.exports = {{ development: {{}}, test: {memory} }}", False),
+            ("\nnew Database(isTest ? ':memory:' : 'site.db')", False),
+        ):
+            warnings = "".join(pitfalls.erasing_start(Sources(project({"db.js": code})), "shop"))
+            self.assertEqual("(db.js, line 2)" in warnings, is_lost, code)
+
+    def test_start_that_runs_emptying_seeds_is_named(self) -> None:
+        for seed, is_lost in (("knex('users').del()", True), ("knex('users').insert(a)", False)):
+            site = project({"app.js": "await db.seed.run()", "seeds/users.js": seed})
+            warnings = "".join(pitfalls.erasing_start(Sources(site), "shop"))
+            self.assertEqual("(app.js, line 1)" in warnings, is_lost)
+
     def test_demand_for_a_certificate_gets_a_remedy(self) -> None:
         for engine, option, remedy in (
             ("postgres", "true", "env.DB '{postgres.url}?sslmode=disable'"),

@@ -74,6 +74,11 @@ def erases(sources: Sources, command: str) -> bool:
     return bool(found) or _recreates(text)
 
 
+def has_emptying_seeds(sources: Sources) -> bool:
+    seeds = (text for path, text in sources.code.items() if "seed" in path.lower())
+    return any(map(_EMPTYING.search, seeds))
+
+
 def _recreates(text: str) -> bool:
     last_created = {match[1].lower(): match.start() for match in _CREATED.finditer(text)}
     return any(

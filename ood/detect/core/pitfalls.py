@@ -5,10 +5,13 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Container, Iterable, Iterator, Mapping
+from itertools import islice
 from shlex import join, quote
+from typing import NamedTuple
 
 from ood.detect.core.connections import MARIADB, POSTGRES
 from ood.detect.core.databases import SiteDatabases
+from ood.detect.core.erasing import has_emptying_seeds
 from ood.detect.core.schematools import (
     Sources,
     is_for_development,
@@ -22,6 +25,12 @@ VARIABLES_SHOWN = 8
 """Names that fit into a note."""
 
 _ERASES = re.compile(r"(?:\.sync\(\s*\{[^{}]{0,100}\b(force)|\b(dropSchema))\s*:\s*true\b")
+_SEEDS = re.compile(r"\.seed\s*\.run\(")
+_IN_MEMORY = re.compile(
+    r"""(?:\b(?:filename|storage|database|dbName|url)["']?\s*:|\b(?:Database(?:Sync)?|Sequelize)\()"""
+    r"""\s*["'`](?:sqlite:|file:)?(:memory:)"""
+)
+_SECTION = re.compile(r"""\b(development|test(?:ing)?|staging|production)["']?\s*:\s*\{""")
 _TLS = re.compile(
     r"""\bssl["']?\s*:\s*(?:[^,?\n]{0,60}[pP]roduction["']?\s*\?\s*)?(true\b|\{[^{}]{0,300}\})"""
 )
@@ -29,21 +38,51 @@ _IS_LOGIN = re.compile(r"\b(?:connectionString|dialect|database|DATABASE_URL)\b"
 _UNVERIFIED = re.compile(r"""rejectUnauthorized["']?\s*:(?!\s*true)""")
 
 
+class _Loss(NamedTuple):
+    what: str
+    path: str
+    line: int
+    remedy: str
+
+
 def line_of(match: re.Match[str], group: int = 0) -> int:
     return match.string.count("\n", 0, match.start(group)) + 1
 
 
 def erasing_start(sources: Sources, app: str) -> Iterator[str]:
-    """Yield a warning if the server drops its tables whenever it starts."""
-    for path in server_files(sources, _ERASES):
-        for match in unconditional(_ERASES, sources.code[path]):
-            option, line = match[match.lastindex or 0], line_of(match, match.lastindex or 0)
+    """Yield a warning for each way in which the server loses its data whenever it starts."""
+    for losses in (_dropping(sources), _seeding(sources), _in_memory(sources)):
+        for loss, path, line, remedy in islice(losses, 1):
             yield (
-                f"warning: it deletes all its data each time it starts ({path}, line {line}); in "
-                f"its sources, change {option}: true to {option}: false there, then: "
-                f"ood update {quote(app)}"
+                f"warning: it {loss} each time it starts ({path}, line {line}); in its sources, "
+                f"{remedy} there, then: ood update {quote(app)}"
             )
-            return
+
+
+def _in_server(sources: Sources, pattern: re.Pattern[str]) -> Iterator[tuple[str, re.Match[str]]]:
+    for path in server_files(sources, pattern):
+        yield from ((path, match) for match in unconditional(pattern, sources.code[path]))
+
+
+def _dropping(sources: Sources) -> Iterator[_Loss]:
+    for path, match in _in_server(sources, _ERASES):
+        option, line = match[match.lastindex or 0], line_of(match, match.lastindex or 0)
+        yield _Loss("deletes all its data", path, line, f"change {option}: true to {option}: false")
+
+
+def _seeding(sources: Sources) -> Iterator[_Loss]:
+    for path, match in _in_server(sources, _SEEDS) if has_emptying_seeds(sources) else ():
+        loss = "replaces its data with examples"
+        yield _Loss(loss, path, line_of(match), "remove the call of seed.run")
+
+
+def _in_memory(sources: Sources) -> Iterator[_Loss]:
+    for path, match in _in_server(sources, _IN_MEMORY):
+        sections = _SECTION.findall(match.string, 0, match.start())
+        used = "development" if is_for_development(sources.project, path) else "production"
+        if sections[-1:] in ([], [used]):
+            loss = "has a database only in memory, which is empty"
+            yield _Loss(loss, path, line_of(match, 1), "change :memory: to site.db")
 
 
 def development_settings(sources: Sources, app: str, known: Container[str]) -> Iterator[str]:
