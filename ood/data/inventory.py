@@ -33,6 +33,8 @@ RELEASE, CWD, DATA = "release", "cwd", "data"
 """Names of a site's directory trees. A deployment moves files from the first to the last, so they
 are copied in this order.
 """
+TOP_DIRECTORIES = ("/boot", "/etc", "/home", "/media", "/mnt", "/opt", "/root", "/usr", "/var")
+"""Directories that every system has. A variable that names one holds the path of a URL."""
 LINK_SEARCH_ENTRIES_MAX = 500
 """Entries of a tree to search for links to other apps: a restore searches those of all apps."""
 
@@ -221,14 +223,13 @@ def _named(app: App) -> Iterator[str]:
 
 
 def _may_be_data(path: str) -> bool:
-    """Whether a path has content that may matter. ``/home`` or ``/media`` is the path of a URL."""
+    """Whether a path has content that may matter."""
     try:
         status = userfiles.status(path)
     except OSError:
         return False
     is_content = stat.S_ISREG(status.st_mode) or stat.S_ISDIR(status.st_mode)
-    is_top = path.count("/") == 1 and status.st_uid == 0
-    return is_content and not is_top and not is_system_path(os.path.realpath(path))
+    return is_content and path not in TOP_DIRECTORIES and not is_system_path(os.path.realpath(path))
 
 
 def _database_gaps(

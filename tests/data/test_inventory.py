@@ -97,8 +97,13 @@ class GapTests(SiteDataCase):
         env = {"UPLOADS": str(uploads), "OWN": "{data}", "SHELL": "/usr/bin/env", "NO": "/no/such"}
         (gap,) = self.gaps(env=env)
         self.assertIn(f"UPLOADS names {uploads}", gap)
-        (gap,) = self.gaps(allow_write=(str(uploads), "{data}/x", "/tmp"))
+        (gap,) = self.gaps(allow_write=(str(uploads), "{data}/x", "/usr/bin"))
         self.assertIn(f"allowWrite names {uploads}", gap)
+
+    def test_directory_of_root_at_the_top_is_named_unless_every_system_has_it(self) -> None:
+        self.patch(gaps_module, "SYSTEM_DIRECTORIES", ())  # /tmp stands for /data
+        (gap,) = self.gaps(env={"DATA_DIR": "/tmp", "START_PAGE": "/home"})
+        self.assertIn("DATA_DIR names /tmp,", gap)
 
     def test_relative_path_that_leaves_its_directories_is_named(self) -> None:
         self.patch(gaps_module, "SYSTEM_DIRECTORIES", ())
