@@ -100,8 +100,8 @@ def _server(one: Mapping[str, Any]) -> str:
 
 
 def _note(one: Mapping[str, Any]) -> str:
-    remarks = {"external": "not ood's", "deleted": "the app is deleted"}
-    return ", ".join(text for key, text in remarks.items() if one[key])
+    remarks = {"external": "not ood's", "deleted": "the app is deleted", "moved": "left behind"}
+    return ", ".join(text for key, text in remarks.items() if one.get(key))
 
 
 @subcommand(
@@ -244,7 +244,7 @@ def dump(invocation: Invocation, app: str, file: str | None, engine: str | None)
         raise click.UsageError("specify a FILE: a dump can't be written to a terminal")
     program = _program(invocation, app, engine, dumps=True)
     doubts, gaps = write_dump(program, file), program.get("gaps", ())
-    invocation.is_incomplete = bool(doubts or gaps)
+    invocation.is_incomplete |= bool(doubts or gaps)
     for doubt in doubts:
         invocation.output.remark(f"Caution: {doubt}")
     for gap in gaps:
@@ -259,12 +259,24 @@ def _program(
     found: list[Mapping[str, Any]] = []
 
     async def work(session: CommandContext) -> None:
-        kind = (await _find(session, app, engine))["engine"]
+        kind = await _engine_in_use(session, app, engine)
         query = "?dumps=true" if dumps else ""
         found.append(await session.client.ask("GET", _path(app, kind, "program") + query))
 
     invocation.run(work)
     return found[0]
+
+
+async def _engine_in_use(session: CommandContext, app: str, engine: str | None) -> str:
+    """Return the engine of an app's database; warn if the app no longer uses that database."""
+    found = await _find(session, app, engine)
+    if found.get("moved"):
+        session.invocation.is_incomplete = True
+        session.output.remark(
+            f"Caution: {app} runs on another machine, and this is the database that it left "
+            "behind. For its present data, run the command there."
+        )
+    return str(found["engine"])
 
 
 async def _find(session: CommandContext, app: str, engine: str | None) -> Mapping[str, Any]:
@@ -314,7 +326,7 @@ def load(
     with _on_disk(file, invocation) as path:
 
         async def work(session: CommandContext) -> None:
-            route = _path(app, (await _find(session, app, engine))["engine"], "content")
+            route = _path(app, await _engine_in_use(session, app, engine), "content")
 
             async def attempt(anyway: bool) -> Any:
                 with session.unstoppable("The load", app), session.waiting(f"loading {file}"):

@@ -31,6 +31,7 @@ from ood.detect.directory import Directory
 from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, OodError, UnsafeError
 from ood.interfaces import IReleases, IStore
 from ood.interfaces.data import IDatabaseAdmin, ILimitingEngine, IMeasuringEngine, ISiteCopies
+from ood.model.apptypes import PROXY
 from ood.model.copies import Replaced, split_remarks
 from ood.model.document import App
 from ood.model.logins import ClientProgram, Connections, Database, DumpFile, Login
@@ -111,6 +112,7 @@ class DatabaseAdmin:
             user=login.user,
             external=login.external,
             deleted=app is None,
+            moved=app is not None and app.type == PROXY and not login.external,
             variables=() if app is None else tuple(_login_variables(app, login.engine)),
             machine=machine,
         )

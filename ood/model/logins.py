@@ -89,6 +89,7 @@ class Database(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar title: the same for people, such as ``PostgreSQL``.
     :ivar external: whether it is managed outside ood, which never removes it.
     :ivar deleted: whether its site no longer exists.
+    :ivar moved: whether its site runs on another machine now, and has left it behind.
     :ivar variables: the variables that pass its login to the site.
     :ivar machine: the machine of the cluster that has it; empty for this one.
     :ivar notes: what the user has to know about a new database, as sentences.
@@ -105,6 +106,7 @@ class Database(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     user: str
     external: bool = False
     deleted: bool = False
+    moved: bool = False
     variables: tuple[str, ...] = ()
     machine: str = ""
     notes: tuple[str, ...] = ()

@@ -176,6 +176,20 @@ class MoveTests(MoveCase):
         self.assertIn("client certificates", told)
 
 
+class LeftBehindTests(MoveCase):
+    database = True
+    if not HAS_DATABASE:
+        skip = "there is no PostgreSQL of the test's own"
+
+    def test_commands_for_the_old_database_say_that_the_site_has_left_it(self) -> None:
+        self.old.ood("move", HOST, f"other:{self.new.home}")
+        dump = str(self.old.directory / "stale.dump")
+        for command in (("shell", HOST), ("dump", HOST, dump), ("load", HOST, dump, "--yes")):
+            stale = self.old.run("database", *command)
+            self.assertEqual((stale.returncode, "left behind" in stale.stderr), (3, True), command)
+        self.new.ood("database", "dump", HOST, dump)
+
+
 class SealedTests(MoveCase):
     user = ()
     if os.geteuid() != 0:
