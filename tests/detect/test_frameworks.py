@@ -96,7 +96,8 @@ ROWS = (
         "build": "ng build", "serve:ssr:shop": "node dist/shop/server/server.mjs"}), "run build",
         {"dist/shop/browser/x": "", "dist/shop/server/server.mjs": ""},
         "NG_ALLOWED_HOSTS='{hosts},localhost,127.0.0.1' NG_TRUST_PROXY_HEADERS=forwarded,"
-        "x-forwarded-for,x-forwarded-host,x-forwarded-port,x-forwarded-prefix,x-forwarded-proto "
+        "x-forwarded-for,x-forwarded-host,x-forwarded-port,x-forwarded-prefix,x-forwarded-proto,"
+        "x-forwarded-protocol,x-forwarded-scheme,x-forwarded-server,x-forwarded-ssl "
         "node dist/shop/server/server.mjs"),
     Row("Gatsby", project("gatsby", scripts={"start": "npm run develop",
         "develop": "gatsby develop", "build": "gatsby build", "serve": "gatsby serve"}),

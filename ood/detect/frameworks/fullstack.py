@@ -7,9 +7,11 @@ STANDALONE = "{out}/standalone/{here}"
 BUILT = "build/server/index.js"
 ANGULAR_PROXY = {
     "NG_ALLOWED_HOSTS": f"{HOSTS},localhost,127.0.0.1",
-    # With a proxy header that isn't listed, Angular leaves the rendering to the browser.
+    # With a proxy header that isn't listed, Angular leaves the rendering to the browser. It
+    # ignores the values of the last four, which Apache, Traefik and nginx add in front of ood.
     "NG_TRUST_PROXY_HEADERS": "forwarded,x-forwarded-for,x-forwarded-host,x-forwarded-port,"
-    "x-forwarded-prefix,x-forwarded-proto",
+    "x-forwarded-prefix,x-forwarded-proto,"
+    "x-forwarded-protocol,x-forwarded-scheme,x-forwarded-server,x-forwarded-ssl",
 }
 
 angular = Framework(
