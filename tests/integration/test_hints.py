@@ -8,6 +8,7 @@ import re
 import shlex
 import shutil
 import subprocess
+from importlib import import_module
 from pathlib import Path
 from typing import Any
 
@@ -22,25 +23,13 @@ from tests.support.registry import Registry
 
 SERVER = "require('http').createServer((q, r) => r.end('ok')).listen(process.env.PORT);"
 CONFIGURED = "if (!require('fs').existsSync('config.yml')) throw new Error('no config file');"
-COMMAND = re.compile(r"(?:^|: )((?:ood|cd|sed|chown|chmod|npm) .*)$")
+COMMAND = re.compile(r"(?:^|: )((?:ood|cd|sed|chown|chmod|npm|sudo|getent|ss|sysctl|ulimit) .*)$")
 """The command to run comes at the end of a hint."""
 FOLLOW_SECONDS = 180
-PROGRAMS = ("ood", "sed", "chown", "chmod", "install", "openssl")
+PROGRAMS = ("ood", "sed", "chown", "chmod", "install", "openssl", "getent", "ss", "sysctl")
 """All that a hint may use: a server has neither npm nor Node in its PATH."""
 NOT_FOLLOWED = {
-    "it only shows something": (
-        "check which user it runs as",
-        "{}: getent hosts",
-        "if the app calls listen() twice",
-        "check with df -h",
-        "look for a leak",
-    ),
     "the user must supply a name, or change the code": (
-        "start that service first",
-        "this is probably {}: start it, or install it",
-        "choose them from its usage message",
-        "its README may name a command",
-        "one on this machine doesn't need it",
         "{}, then: ood update",
         "put a line such as",
     ),
@@ -52,16 +41,6 @@ NOT_FOLLOWED = {
         "apt install {}",
         "install one, then repeat",
         "install it, then repeat",
-    ),
-    "it needs a database server": (
-        "if it has one elsewhere",
-        "this is probably {}: start it. If",
-        "ood database add {app}",
-        "give that user the password",
-        "create it: sudo -u postgres",
-        "sudo -u postgres psql",
-        "check the password",
-        "create it: sudo mysql",
     ),
     "it needs a machine that is out of memory, or other releases of Node": (
         "give the machine, the service or the app",
@@ -77,6 +56,7 @@ NOT_FOLLOWED = {
 class CoverageTests(SynchronousTestCase):
     def test_every_hint_with_a_command_is_followed_by_a_test(self) -> None:
         """A new hint needs a test with ``@follows``, or a reason in ``NOT_FOLLOWED``."""
+        import_module("tests.integration.test_database_hints")
         hints = {*written()}
         excused = (beginning for group in NOT_FOLLOWED.values() for beginning in group)
         for beginning in (*PROMISED, *excused):
@@ -107,9 +87,9 @@ class HintCase(SynchronousTestCase):
             if found := shutil.which(name, path=self.service.environment["PATH"]):
                 (self.programs / name).symlink_to(found)
 
-    def follow(self, hint: str) -> None:
-        """Run the command in a hint."""
-        command = COMMAND.search(hint)
+    def follow(self, hint: str, after: str = "") -> str:
+        """Run a hint's command, or the one that comes ``after`` some words; return its output."""
+        command = COMMAND.search(hint, hint.index(after))
         assert command is not None, hint
         self.followed.append(hint)
         done = subprocess.run(
@@ -121,16 +101,7 @@ class HintCase(SynchronousTestCase):
             check=False,
         )
         self.assertEqual(done.returncode, 0, f"{command[1]}\n{done.stdout}{done.stderr}")
-
-
-class HintTests(HintCase):
-    """Apps that can't start."""
-
-    def offer_newest(self) -> None:
-        """Make the newest Node of the tests available for download."""
-        *_, newest = nodes().values()
-        version = subprocess.run([newest, "--version"], capture_output=True, text=True, check=True)
-        real_wheel(self.index, version.stdout.strip().removeprefix("v"), Path(newest))
+        return done.stdout
 
     def add(self, name: str, files: dict[str, str], *options: str) -> Path:
         """Write an app and add it without starting it."""
@@ -154,6 +125,16 @@ class HintTests(HintCase):
         self.follow(self.hint(name, cause))
         answer = get(self.service.http_port, f"{name}.localhost")
         self.assertEqual((answer.status, answer.body), (200, b"ok"), name)
+
+
+class HintTests(HintCase):
+    """Apps that can't start."""
+
+    def offer_newest(self) -> None:
+        """Make the newest Node of the tests available for download."""
+        *_, newest = nodes().values()
+        version = subprocess.run([newest, "--version"], capture_output=True, text=True, check=True)
+        real_wheel(self.index, version.stdout.strip().removeprefix("v"), Path(newest))
 
     @follows("ood config -a {app} -s nodeArgs", " && ood restart")
     def test_suggested_node_options_take_effect_under_npm(self) -> None:
@@ -388,6 +369,49 @@ process.exit(3);
             self.mend("user", "runs as root")
             self.service.ood("delete", "mended", "--purge")
 
+    def throwing(self, name: str, error: str, unless: str = "false") -> None:
+        self.add(name, {"server.js": f"if (!({unless})) throw new Error({error!r});{SERVER}"})
+
+    @follows(
+        "check which user it runs as",
+        "{}: getent hosts",
+        "if the app calls listen() twice",
+        "check with df -h",
+        "look for a leak",
+    )
+    def test_hints_show_what_they_promise(self) -> None:
+        taken = self.service.api_port
+        for cause, error, shown in (
+            ("not-allowed", "listen EACCES: permission denied", r"\S"),
+            ("no-host", "getaddrinfo EAI_AGAIN localhost", "localhost"),
+            ("address-in-use", f"address already in use :::{taken}", f"pid={self.service.pid},"),
+            ("disk-full", "ENOSPC", r"max_user_watches = \d+"),
+            ("too-many-files", "EMFILE", r"^\d+$"),
+        ):
+            self.throwing(cause, error)
+            self.assertRegex(self.follow(self.hint(cause, cause)), shown)
+            self.service.ood("delete", cause)
+
+    @follows(
+        "start that service first",
+        "this is probably {}: start it, or install it",
+        "choose them from its usage message",
+    )
+    def test_hints_work_with_a_value_filled_in(self) -> None:
+        self.throwing("queue", "connect ECONNREFUSED 127.0.0.1:5672", "process.env.AMQP")
+        self.follow(self.hint("queue", "refused").replace("NAME ADDRESS", "AMQP mq.example"))
+        usage = "if (process.argv[2] !== 'web') { console.log('Usage: x MODE'); process.exit(1) }"
+        self.add("modes", {"server.js": usage + SERVER})
+        self.follow(self.hint("modes", "usage").replace("ARGUMENTS", "web"))
+        up = self.service.directory / "up"
+        self.add("api", {"server.js": f"require('fs').writeFileSync('{up}', '');{SERVER}"})
+        self.throwing("front", "ECONNREFUSED 127.0.0.1:81", f"require('fs').existsSync('{up}')")
+        self.follow(self.hint("front", "refused").replace("NAME", "api"))
+        self.service.ood("start", "api")
+        self.service.ood("start", "front")
+        for name in ("queue", "modes", "front"):
+            self.assertEqual(get(self.service.http_port, f"{name}.localhost").body, b"ok", name)
+
     def test_hint_says_to_remove_a_second_listen_call(self) -> None:
         """If an app listens twice on its port, the hint says to remove one of the calls."""
         server = f"const s = {SERVER}"
@@ -430,6 +454,17 @@ class SourceHintTests(HintCase):
         self.write("form", server_js=loads + SERVER.replace("ok", "new"))
         self.service.ood("update", "form")
         self.assertEqual(get(self.service.http_port, "form.localhost").body, b"new")
+
+    @follows("one on this machine doesn't need it")
+    def test_hint_about_a_database_without_encryption_deploys_the_change(self) -> None:
+        self.addCleanup(self.service.run, "delete", "strict", "--purge")
+        demands = "throw new Error('The server does not support SSL connections');"
+        self.service.ood("init", "strict", self.write("strict", server_js=SERVER))
+        self.service.ood("start", "strict")
+        hint = self.failed_update("strict", server_js=demands + SERVER)
+        self.write("strict", server_js=SERVER.replace("ok", "plain"))
+        self.follow(hint)
+        self.assertEqual(get(self.service.http_port, "strict.localhost").body, b"plain")
 
     @follows("<env.NAME VALUE>")
     def test_hint_of_a_failed_build_fits_a_new_app_and_an_existing_one(self) -> None:

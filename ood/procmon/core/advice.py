@@ -394,13 +394,16 @@ def postgres_database(site: SiteFacts, database: str) -> str:
     return f"create it: sudo -u postgres createdb -O {quoted}{RESTART}"
 
 
-def postgres_rights(site: SiteFacts, _: str) -> str:
-    """Suggest making the app's user the owner of its PostgreSQL database."""
+def postgres_rights(site: SiteFacts, subject: str) -> str:
+    """Suggest making the app's user the owner of its PostgreSQL database, or of one table."""
     if not (site.database_user and site.database_name):
         return "make that user the owner of the database and its tables"
-    change = f'ALTER DATABASE "{site.database_name}" OWNER TO "{site.database_user}"'
-    command = f"sudo -u postgres psql -c {shlex.quote(change)}{RESTART}"
-    return f"let that user own the database: {command}"
+    kind, _, name = subject.partition(" ")
+    if kind != "table":
+        kind, name = "database", site.database_name
+    change = f'ALTER {kind.upper()} "{name}" OWNER TO "{site.database_user}"'
+    quoted = shlex.join(("-d", site.database_name, "-c", change))
+    return f"let that user own the {kind}: sudo -u postgres psql {quoted}{RESTART}"
 
 
 def mysql_login(site: SiteFacts, user: str) -> str:
