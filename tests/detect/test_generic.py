@@ -123,6 +123,9 @@ class StartTests(SynchronousTestCase):
             ("FROM node\nCMD node dist/gone.js", "node server.js"),
             ("FROM node\nCMD [1, {", "node server.js"),
             ("FROM node\nCMD npx x migrate && node a.js", "npx x migrate && node a.js"),
+            ("FROM node\nCMD npm ci --omit=dev && node a.js", "node a.js"),
+            ("FROM node\nCMD yarn && npx x migrate && npx nest start --watch", "node server.js"),
+            ("FROM node\nCMD sh -c 'npx x migrate && npx next dev'", "node server.js"),
             ("FROM node\nCMD node x.js && node /app/a.js", "node server.js"),
         ):  # fmt: skip
             files = {"package.json": package("express"), "Dockerfile": text, "server.js": ""}

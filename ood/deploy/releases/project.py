@@ -409,7 +409,7 @@ def copy_example_modules(project: Project, steps: Steps) -> list[str]:
     for example, real in copies:
         steps.write(project.path(real), project.text(example))
     return [
-        f"{real} is a copy of {example}; to change it, add that file to its sources"
+        f"{real} is a copy of {example}; to change it, edit {example} in its sources"
         for example, real in copies
     ]
 

@@ -55,6 +55,9 @@ _OTHER_RUNTIME = re.compile(r"\b(bun|deno)(?:\s+run)?(?:\s+-\S+)*\s+\S+\.[cm]?[j
 _DENO_FILES = ("deno.json", "deno.jsonc")
 _AS_WRITTEN = re.compile(r"(?!.*(?:^|[\s'\"=])/)(?:sh -c ['\"])?(?:node|npm|npx|pnpm|yarn)\s.*")
 """Container commands that also work outside a container, because their paths are relative."""
+_INSTALLS = re.compile(r"(?:npm|pnpm|yarn)(?: +(?:install|i|ci))?(?: +--\S+)*")
+"""Installs the project's packages, which a release has already."""
+_WATCHES = re.compile(r"\b(?:dev|develop|debug|watch)\b")
 _PROCESS = re.compile(r"^([\w-]+):[ \t]*(\S.*)$", re.M)
 WEB, RELEASE = "web", "release"
 """Entries of a Procfile: the server, and a command for each deployment."""
@@ -173,11 +176,7 @@ def _starts(project: Project, *, development: bool = True) -> Iterator[Start]:
         command = processes(project)[main]
         yield start_of_command(project, command) or by_shell(command)
     container = image(project.text("Dockerfile"))
-    command = container.start()
-    start = start_of_command(project, command)
-    if start is None:
-        start = by_shell(command) if _AS_WRITTEN.fullmatch(command) else NOTHING
-    yield with_env(start, container.env)
+    yield with_env(_start_of_container(project, container.start()), container.env)
     for name in STARTS:
         yield start_of_script(project, name)
     if development and (start := start_of_script(project, DEVELOPMENT[0])).plain:
@@ -186,6 +185,17 @@ def _starts(project: Project, *, development: bool = True) -> Iterator[Start]:
         tasks = (texts(project.settings(one).get("tasks")) for one in _DENO_FILES)
         named = next((name for task in tasks for name in STARTS if name in task), None)
         yield by_shell(f"exec deno task {named}" if named else "exec deno run -A main.ts")
+
+
+def _start_of_container(project: Project, line: str) -> Start:
+    """Return what a Dockerfile starts; many are made for a developer's mounted sources."""
+    parts = [part for part in line.split("&&") if not _INSTALLS.fullmatch(part.strip())]
+    command = "&&".join(parts).strip()
+    if (start := start_of_command(project, command)) is not None:
+        return start
+    watching = (part.strip(" \t'\"") for part in parts if _WATCHES.search(part))
+    is_for_developers = any(start_of_command(project, part) == NOTHING for part in watching)
+    return NOTHING if is_for_developers or not _AS_WRITTEN.fullmatch(command) else by_shell(command)
 
 
 def server_framework(project: Project) -> str:
