@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from contextlib import suppress
 from pathlib import Path
 from shlex import quote
 
 from ood.control.parts import Parts
+from ood.deploy.releases.databases import has_usual_mongodb
+from ood.detect.core.connections import MONGODB
 from ood.detect.core.databases import SQL, SiteDatabases, advice
+from ood.detect.core.loginadvice import login_warnings, old_mongodb_driver
 from ood.detect.core.migrations import is_journal
 from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.directory import Directory
 from ood.errors import OodError
 from ood.interfaces.data import IDatabases
 from ood.model.document import App
+from ood.model.release import Release
 from ood.model.remarks import NOT_READY
 
 
@@ -31,6 +36,7 @@ async def unreadiness(parts: Parts, name: str) -> list[str]:
     found = [advice(name, engine) for engine in sorted(missing)]
     if record.tables and record.tables.failure and not await _has_tables(databases, name):
         found.append(f"its database has no tables. To try again: ood update {quote(name)}")
+    found += await _mongodb_faults(parts, name, record)
     return [f"{NOT_READY}: {text}" for text in found]
 
 
@@ -47,12 +53,47 @@ async def unusable_databases(parts: Parts, name: str) -> list[str]:
     return found
 
 
+def _site(placed: App) -> SiteDatabases:
+    return SiteDatabases(Project(Directory(Path(placed.cwd), confined=True)))
+
+
 def _needed(placed: App) -> Collection[str]:
     try:
-        project = Project(Directory(Path(placed.cwd), confined=True))
-        return SiteDatabases(project).needs(placed.env).engines
+        return _site(placed).needs(placed.env, has_usual_mongodb=has_usual_mongodb()).engines
     except BrokenPackageError:
         return ()
+
+
+async def _mongodb_faults(parts: Parts, name: str, record: Release) -> list[str]:
+    """Return why a site can't save anything in the MongoDB that ood runs for it.
+
+    Such a site usually starts and shows its pages nevertheless.
+    """
+    assert parts.databases is not None, "the caller has checked it"
+    placed = parts.releases.placed(name, parts.store.document.app(name))
+    is_suspect = MONGODB in {*record.unused_databases, *record.missing_databases}
+    for login in parts.databases.of(name):
+        if login.engine == MONGODB and not login.external:
+            with suppress(OodError, BrokenPackageError):
+                faults: list[str] = await parts.in_thread(_in_sources, name, placed, is_suspect)
+                if faults and not await parts.databases.engine(MONGODB).counts(login):
+                    return faults
+    return []
+
+
+def _in_sources(name: str, placed: App, is_suspect: bool) -> list[str]:
+    site = _site(placed)
+    faults = [*old_mongodb_driver(site.project, name)]
+    given = {key for key, value in placed.env.items() if f"{{{MONGODB}." in value}
+    if (
+        is_suspect and given <= site.variables(MONGODB).keys()
+    ):  # else the user has set the right one
+        faults += [
+            f"{text.removeprefix('warning: ')}. If it is meant to use another database: "
+            f"ood database remove {quote(name)} mongodb"
+            for text in login_warnings(site, name, MONGODB)
+        ]
+    return faults
 
 
 async def _has_tables(databases: IDatabases, name: str) -> bool:

@@ -29,8 +29,8 @@ from ood.net.listen import port_is_free
 LOG = "log"
 LOG_BYTES_MAX = 10 << 20
 """Size after which the log is truncated."""
-LAST_BYTES = 4096
-"""Bytes at the end of the log to search for the cause of an exit."""
+LAST_BYTES = 1 << 17
+"""Bytes at the end of the log to search for the cause of an exit, which a backtrace may follow."""
 LOG_SECONDS = 600.0
 """Interval between checks of the log's size."""
 FIRST_PAUSE_SECONDS = 0.5
@@ -48,12 +48,18 @@ Command = Callable[[], Sequence[str]]
 DATA = "data"
 
 
+def last_line(lines: Sequence[str]) -> str:
+    return lines[-1] if lines else "it has ended"
+
+
 class ServerProcess:
     """Keeps a server running.
 
     The server survives an upgrade or a crash of ood; the next run adopts it.
 
     :param directory: existing working directory.
+    :param title: the server's name in errors.
+    :param cause: finds the cause of an exit in the last lines of that run.
     :param command: returns the program and its arguments.
     :param user: returns its user; None means the service's.
     :param stop: signal that ends it without waiting for clients.
@@ -68,6 +74,8 @@ class ServerProcess:
         directory: Path,
         command: Command,
         *,
+        title: str,
+        cause: Callable[[Sequence[str]], str] = last_line,
         user: Callable[[], struct_passwd | None] = lambda: None,
         stop: signal.Signals = signal.SIGTERM,
     ) -> None:
@@ -75,6 +83,7 @@ class ServerProcess:
         self._clock = clock
         self._directory = directory
         self._command = command
+        self._title, self._cause = title, cause
         self._user = user
         self._stop = stop
         self._process: RunningProcess | None = None
@@ -86,17 +95,19 @@ class ServerProcess:
         if not len(self._background):
             self._background.run(f"running {self._directory.name}", self._run())
 
-    async def ready(self, responds: Callable[[], Awaitable[bool]]) -> None:
+    async def ready(self, responds: Callable[[], Awaitable[bool]], *, stays: bool = True) -> None:
         """Start the server, and wait until ``responds`` returns true.
 
+        :param stays: False if a failure removes its directory, and with it the log.
         :raises UnavailableError: it doesn't respond.
         """
         self.start()
         until = self._clock.seconds() + READY_SECONDS_MAX
         while not await responds():
             if self._problem or self._clock.seconds() > until:
-                why = self._problem or f"it doesn't answer; see {self._directory / LOG}"
-                raise UnavailableError(f"{self._directory.name} does not run: {why}")
+                why = self._problem or "it doesn't answer"
+                where = f" (see {self._directory / LOG})" if stays else ""
+                raise UnavailableError(f"{self._title} does not run: {why}{where}")
             await deferLater(self._clock, POLL_SECONDS)
 
     def leave(self) -> Deferred[None]:
@@ -121,12 +132,16 @@ class ServerProcess:
         while True:
             began = self._clock.seconds()
             try:
+                earlier, lines = self._log_bytes(), list[str]()
                 self._process = running_in(self._reactor, self._directory) or self._spawn()
                 while self._process.running:
                     with suppress(TimeoutError):
                         await self._process.ended().addTimeout(LOG_SECONDS, self._clock)
-                    self._truncate_log()
-                self._problem = self._exit_reason()
+                    lines = self._lines_after(earlier)
+                    if self._log_bytes() > LOG_BYTES_MAX:
+                        os.truncate(self._directory / LOG, 0)  # the server opens it in append mode
+                        earlier = 0
+                self._problem = self._cause(lines)
             except (OSError, OodError) as error:
                 self._problem = str(error)
             if self._clock.seconds() - began >= STEADY_SECONDS:
@@ -141,21 +156,19 @@ class ServerProcess:
             self._problem = ""
             pause = min(2 * pause, LONGEST_PAUSE_SECONDS)
 
-    def _truncate_log(self) -> None:
+    def _log_bytes(self) -> int:
         log = self._directory / LOG
-        if log.exists() and log.stat().st_size > LOG_BYTES_MAX:
-            os.truncate(log, 0)  # the server opens it in append mode
+        return log.stat().st_size if log.exists() else 0
 
-    def _exit_reason(self) -> str:
-        """Return the cause of the server's exit, if the log contains it."""
-        log = self._directory / LOG
-        lines: list[str] = []
-        if log.exists():
-            with log.open("rb") as file:
-                file.seek(max(log.stat().st_size - LAST_BYTES, 0))
-                lines = file.read().decode("utf-8", "replace").split("\n")
-        last = next((one.strip() for one in reversed(lines) if one.strip()), "it has ended")
-        return f"{last} (see {log})"
+    def _lines_after(self, offset: int) -> list[str]:
+        """Return the last lines of the log, without those before ``offset``."""
+        size = self._log_bytes()
+        if size <= offset:
+            return []
+        with (self._directory / LOG).open("rb") as file:
+            file.seek(max(size - LAST_BYTES, offset))
+            lines = file.read().decode("utf-8", "replace").split("\n")
+        return [line.strip() for line in lines if line.strip()]
 
     def _spawn(self) -> RunningProcess:
         log = self._directory / LOG

@@ -148,6 +148,7 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar fixes: security fixes that its sources lack, and that the next release inherits.
     :ivar tables: absent in releases of older versions.
     :ivar missing_databases: engines that a new app needed, and didn't have.
+    :ivar unused_databases: engines of the app's databases that its sources don't lead to.
     """
 
     name: str
@@ -167,6 +168,7 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     fixes: tuple[Fix, ...] = ()
     tables: Tables | None = None
     missing_databases: tuple[str, ...] = ()
+    unused_databases: tuple[str, ...] = ()
 
     def is_prepared_for(self, engine: str) -> bool:
         """Whether the app had this database when the release was built, and got its tables."""

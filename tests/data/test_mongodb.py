@@ -22,14 +22,14 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 from ood.data.clients import DatabaseError
 from ood.data.core.dumpfiles import DumpError, check_beginning
 from ood.data.core.gaps import uses
-from ood.data.core.mongodb import MongodbError, destinations, installation
+from ood.data.core.mongodb import MongodbError, destinations, exit_cause, installation
 from ood.data.databases import Databases
 from ood.data.engines import mongodb, mongodb_server
 from ood.data.engines.mongodb import MongodbEngine
 from ood.data.engines.mongodb_archive import Collection, Reader, Writer
 from ood.data.engines.mongodb_server import PREVIOUS, READY
 from ood.data.logins import includes, new_login, parse_url, url_of
-from ood.errors import MissingPackagesError
+from ood.errors import MissingPackagesError, UnavailableError
 from ood.model.logins import Login
 from tests.support.databases import NO_MONGODB, clock, server_directory, server_user
 from tests.support.ports import free_port
@@ -207,6 +207,13 @@ class ServerTests(TestCase):
         await self.engine.load(self.login, dump)
         self.assertEqual(await self.engine.counts(self.login), {"orders": 1})
 
+    async def test_new_server_that_dies_is_explained_without_its_removed_log(self) -> None:
+        options = (*mongodb_server.settings.SETTINGS, "--wiredTigerEngineConfigString=nonsense=1")
+        self.patch(mongodb_server.settings, "SETTINGS", options[:3] + options[4:])
+        error = await self.assertFailure(Deferred.fromCoroutine(self.create("b")), UnavailableError)
+        self.assertRegex(error.message, "^MongoDB does not run: .*unknown configuration key")
+        self.assertNotIn(str(self.directory), error.message)
+
     async def test_only_the_current_password_opens_the_server(self) -> None:
         renewed = replace(self.login, password="renewed-password")
         await self.engine.set_password(renewed)
@@ -320,6 +327,16 @@ class AddressTests(SynchronousTestCase):
 
 
 class InstallationTests(SynchronousTestCase):
+    def test_cause_of_an_exit_is_the_first_error_in_the_log(self) -> None:
+        log = (
+            '{"s":"I","msg":"Build Info"}',
+            '{"s":"F","msg":"{str}","attr":{"str":"Failed to mlock","errno":1}}',
+            '{"s":"F","msg":"Writing fatal message","attr":{"message":"\\n"}}',
+        )
+        self.assertEqual(exit_cause(log), "Failed to mlock")
+        self.assertEqual(exit_cause(("libssl.so.3: not found",)), "libssl.so.3: not found")
+        self.assertIn("without AVX", exit_cause(()))
+
     def test_steps_are_those_for_this_system(self) -> None:
         debian, mint = {"VERSION_CODENAME": "bookworm"}, {"UBUNTU_CODENAME": "noble"}
         self.assertIn("apt/debian bookworm/mongodb-org/8.0 main", installation(debian, "x86_64"))

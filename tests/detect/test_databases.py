@@ -68,6 +68,19 @@ class DatabaseDetectionTests(SynchronousTestCase):
             code = f"import {{ DataSource }} from 'typeorm'; new DataSource({{ type: '{name}' }})"
             self.needs(site(*several, source__ts=code), *engines)
 
+    def test_env_file_without_a_real_address_is_no_database(self):
+        for line in ("DATABASE_URL=", "# DATABASE_URL=a", "DATABASE_URL='pg://<user>@b/your_db'"):
+            self.needs(site("pg", __env=f"{line}\nTITLE=a"), "postgres")
+
+    def test_mongodb_of_the_developers_machine_counts_only_if_it_runs_here(self):
+        for files in (
+            {"__env": "MONGO_URI=mongodb://localhost:27017/a", "app__js": "env.MONGO_URI"},
+            {"app__js": "connect('mongodb://127.0.0.1/a')"},
+        ):
+            found = site("mongoose", **files)
+            self.assertEqual(found.needs((), has_usual_mongodb=True).engines, ())
+            self.assertEqual(found.needs((), has_usual_mongodb=False), Needs(("mongodb",)))
+
     def test_no_database_is_needed_if_its_variable_is_set(self):
         self.needs(site("pg"), known=("DATABASE_URL",))
         self.needs(site("pg"), "postgres", known=("REDIS_URL", "DB_PASSWORD"))

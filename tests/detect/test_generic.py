@@ -48,6 +48,8 @@ class StartTests(SynchronousTestCase):
             ({"start": "NODE_ENV=production node bin/www"}, "NODE_ENV=production node bin/www"),
             ({"start": "cross-env A=1 node bin/www -p 1"}, "A=1 node bin/www -p 1"),
             ({"start": "nodemon a"}, "node a.js"),
+            ({"start": "nodemon --inspect"}, "node a.js"),
+            ({"start": "DEBUG=a:* nodemon a"}, "DEBUG='a:*' node a.js"),
             ({"start": "nodemon -w src a.js --exec tsx"}, "node --import tsx a.js"),
             ({"start": "nodemon -x 'node -r ./b' -e js,json a -q"}, "node -r ./b a.js"),
             ({"start": "npm run x", "x": "node a"}, "node a.js"),

@@ -3,7 +3,7 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.core.databases import SiteDatabases
-from ood.detect.core.loginadvice import fixed_login, login_warnings
+from ood.detect.core.loginadvice import fixed_login, login_warnings, old_mongodb_driver
 from ood.detect.core.project import Project
 from tests.detect.support import Tree, package
 
@@ -193,6 +193,42 @@ class LoginWarningTests(SynchronousTestCase):
             self.assertIn(remedy, fixed_login(site(files), engine)[1])
         self.assertIsNone(fixed_login(site(MYSQL + "mysql.createPool({ port: 3306 })"), "mariadb"))
 
+    def test_url_that_cannot_lead_to_the_sites_mongodb_is_named(self):
+        connect = "require('mongoose').connect"
+        login = "${env.UNO}:${env.DOS}@${env.TRES}"
+        for code, is_fixed in (
+            (f"{connect}('YOUR_MONGO_URI')", True),
+            (f"{connect}('')", True),
+            ("db.mongoose.connect('mongodb://mongo/shop')", True),
+            (f"{connect}(`mongodb://${{env.HOST_A}}/${{env.NAME_A}}`)", True),
+            (f"{connect}(`mongodb+srv://{login}/shop`)", True),
+            (f"{connect}(`mongodb://{login}:${{env.CUATRO}}/${{env.CINCO}}`)", False),
+            (f"{connect}(env.ENLACE || 'mongodb://localhost/shop')", False),
+            (f"{connect}(env.ENLACE); {connect}('mongodb://localhost/seed')", False),
+        ):
+            warning = "".join(login_warnings(site(code), "shop", "mongodb"))
+            self.assertEqual(
+                "in place of the whole URL (app.js, line 1)" in warning, is_fixed, code
+            )
+
+    def test_url_from_a_settings_file_is_replaced_at_the_call(self):
+        for url in ("require('./keys.json').url", "require('config').get('url')"):
+            files = {"keys.json": {"url": "mongodb://a/b"}}
+            files["db.js"] = f"const url = {url}\nrequire('mongoose').connect(url, {{}})"
+            (warning,) = login_warnings(site(files), "shop", "mongodb")
+            self.assertIn("first argument of connect(...) (db.js, line 2)", warning)
+
+    def test_driver_that_is_too_old_for_mongodb_is_named(self):
+        for name, version, is_old in (
+            ("mongoose", "5.4.23", True),
+            ("mongoose", "5.13.2", False),
+            ("mongoose", "10.0.0", False),
+            ("mongodb", "2.2.36", True),
+            ("mongodb", "3.2.0", False),
+        ):
+            found = site({f"node_modules/{name}/package.json": {"version": version}}, name)
+            self.assertEqual(any(old_mongodb_driver(found.project, "shop")), is_old, version)
+
     def test_start_file_without_an_extension_is_read(self):
         files = {"bin/www": "require('mongoose').connect(process.env.ENLACE)"}
         self.assertEqual(traced(files, "mongodb"), {"ENLACE": "url"})
@@ -213,6 +249,16 @@ class LoginWarningTests(SynchronousTestCase):
 
 
 class SecretTests(SynchronousTestCase):
+    def test_cookie_that_needs_https_is_found(self):
+        for code, is_secure in (
+            ("session({ cookie: { secure: true } })", True),
+            ("res.cookie('a', b, { httpOnly: true, secure: env.NODE_ENV !== 'dev' })", True),
+            ("session({ cookie: { secure: 'auto' } })", False),
+            ("session({ cookie: { maxAge: 1, /* secure: true */ } })", False),
+            ("createTransport({ port: 465, secure: true })", False),
+        ):
+            self.assertEqual(site(code).code.secure_cookie is not None, is_secure, code)
+
     def test_variable_that_signs_is_a_secret(self):
         for code in (
             JWT + "jwt.sign({ id }, process.env.firma, { expiresIn: '1h' })",

@@ -11,7 +11,7 @@ from ood.plugins.ood_databases import SYSTEMD
 from tests import FOR_REGISTRY
 from tests.integration.test_databases import AS, THIS_MACHINES
 from tests.support.apps import UNREACHABLE
-from tests.support.databases import NO_POSTGRES
+from tests.support.databases import NO_MONGODB, NO_POSTGRES
 from tests.support.http import get
 from tests.support.ood import RunningOod
 from tests.support.sources import write_sources
@@ -116,10 +116,24 @@ class SiteVariableTests(SynchronousTestCase):
         why = self.said("why", NAME)
         self.assertIn(cause, why)
         self.assertIn("write process.env.DB_NAME there", why)
+        self.assertIn("nothing new", self.said("update", NAME))
         self.write({"server.js": ROOMS.replace("'postgres'", "process.env.DB_NAME")})
         self.said("update", NAME)
         self.said("start", NAME)
         self.assertEqual(self.page(), "rooms")
+
+    def test_site_that_ignores_its_mongodb_is_not_ready_until_it_is_changed(self) -> None:
+        if NO_MONGODB:
+            raise SkipTest(NO_MONGODB)
+        server = (
+            "const connect = () => require('mongoose').connect('YOUR_URL')\n"
+            + LISTEN % "(_, out) => out.end()"
+        )
+        self.assertIn("is not ready", self.init({"server.js": server}, "--database", "mongodb"))
+        self.assertIn("whole URL (server.js, line 1)", self.said("start", NAME, status=3))
+        self.write({"server.js": server.replace("'YOUR_URL'", "process.env.MONGODB_URI")})
+        self.said("update", NAME)
+        self.assertNotIn("not ready", self.said("start", NAME))
 
     def test_missing_front_end_is_reported_until_the_start_script_builds_it(self) -> None:
         def root(start: str) -> dict[str, Any]:

@@ -68,6 +68,23 @@ class CauseTests(SynchronousTestCase):
         for line in ("0 errors found", "no error here", '{"level":30,"msg":"started"}'):
             self.assertIn("process.exit()", cause(code=1, err=(line,)).text, line)
 
+    def test_keys_of_outside_services_can_be_done_without(self) -> None:
+        own = ("JWT_SECRET", "STRIPE_WEBHOOK_SECRET", "API_KEY")
+        site = SiteFacts(unset=(*own, "GITHUB_CLIENTID", "GOOGLE_SECRET"))
+        found = cause(
+            code=1, err=("TypeError: OAuth2Strategy requires a clientID option",), site=site
+        )
+        command = "ood config -a shop -s env.GITHUB_CLIENTID unused -s env.GOOGLE_SECRET unused &&"
+        self.assertIn(command, found.advice)
+
+    def test_wrong_url_for_mongodb_is_blamed_on_the_code_that_has_it(self) -> None:
+        site = SiteFacts(fixed_login=("it is fixed", "change it"))
+        for error in (
+            'MongoParseError: Invalid scheme, expected connection string to start with "mongodb://"',
+            "MongoServerError: Command find requires authentication",
+        ):
+            self.assertEqual(cause(code=1, err=(error,), site=site).kind, "fixed-login")
+
     def test_schema_error_is_not_blamed_on_unset_variables(self) -> None:
         site = SiteFacts(unset=("PORT_OF_SMTP",))
         for error in (

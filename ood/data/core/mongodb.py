@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from shlex import quote
 from typing import Literal
 
 import msgspec
 
 from ood.model.logins import Login
+from ood.text.cutting import cut
 
 ADMIN = "admin"
 INTERNAL = frozenset({"local", "config"})
@@ -30,6 +32,8 @@ REPLICATING = (f"--replSet={REPLICA_SET}", "--oplogSize=64")
 WITHOUT_EXPIRY = "--setParameter=ttlMonitorEnabled=false"
 """Keeps a server from deleting documents while they are compared with a dump."""
 SNAPSHOT_LOST = "the server no longer has the moment at which the dump began"
+CAUSE_LENGTH_MAX = 500
+"""Characters of a log entry to show."""
 
 SERIES = "8.0"
 KEYRING = f"/usr/share/keyrings/mongodb-server-{SERIES}.asc"
@@ -71,6 +75,33 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
 
 class MongodbError(Exception):
     """Its arguments are a problem and, optionally, a hint."""
+
+
+class _Entry(msgspec.Struct):
+    """A line of the server's log."""
+
+    severity: str = msgspec.field(name="s")
+    msg: str
+    attr: dict[str, object] = {}
+
+    def __str__(self) -> str:
+        details = (value for value in self.attr.values() if isinstance(value, str | dict))
+        texts = (text for text in (self.msg, *map(str, details)) if not text.startswith("{str}"))
+        return cut(" ".join(": ".join(texts).split()), CAUSE_LENGTH_MAX)
+
+
+def exit_cause(lines: Sequence[str]) -> str:
+    """Return why mongod has ended, by its log, in which a backtrace or a shutdown follows that."""
+    if not lines:
+        return "it has ended without a message, as it does on an x86-64 processor without AVX"
+    entries: list[_Entry] = []
+    for line in lines:
+        with suppress(msgspec.DecodeError):
+            entries.append(msgspec.json.decode(line, type=_Entry))  # noqa: TID251 - mongod's log
+    errors = (entry for entry in entries if entry.severity in {"E", "F"})
+    if error := next(errors, None):
+        return str(error)
+    return "it has ended without an error" if entries else cut(lines[0], CAUSE_LENGTH_MAX)
 
 
 def destinations(

@@ -177,7 +177,7 @@ class MongodbEngine:
             raise TakenError(f"there is already a server on port {login.port}")
         async with undoing(lambda: self.drop(login)):
             server.create()
-            await server.ready(login)
+            await server.ready(login, stays=False)
 
     async def drop(self, login: Login) -> None:
         if not login.external:

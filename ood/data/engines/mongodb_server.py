@@ -79,7 +79,9 @@ class MongodbServer:
     ) -> None:
         self.directory = directory
         self._user, self._set_up = user, set_up
-        self._run = partial(ServerProcess, reactor, clock, user=user)
+        self._run = partial(
+            ServerProcess, reactor, clock, title="MongoDB", cause=settings.exit_cause, user=user
+        )
         live = partial(self._command, int(directory.name), *settings.REPLICATING, *options)
         self._process = self._run(directory, live)
         self._trial = self._run(directory / TRIAL, tuple)  # an earlier ood may have left one
@@ -117,15 +119,16 @@ class MongodbServer:
             await self.end()
             await _remove(self.directory)
 
-    async def ready(self, login: Login, *, renew: bool = False) -> None:
+    async def ready(self, login: Login, *, renew: bool = False, stays: bool = True) -> None:
         """Wait until a site can use the server.
 
         :param renew: whether to set the login's password even if the server has been set up.
+        :param stays: False if a failure removes the server.
         """
         async with self._lock:
             key = self._key()
             self._finish_switch()
-            await self._process.ready(partial(_is_listening, login.port))
+            await self._process.ready(partial(_is_listening, login.port), stays=stays)
             if renew or not (self.directory / READY).exists():
                 await self._set_up(login, key)
                 with suppress(OSError):  # the disk is full, and setting it up again does no harm
@@ -148,7 +151,7 @@ class MongodbServer:
             make_data(directory, self._user())
             command = partial(self._command, trial.port, settings.WITHOUT_EXPIRY)
             self._trial = self._run(directory, command)
-            await self._trial.ready(partial(_is_listening, trial.port))
+            await self._trial.ready(partial(_is_listening, trial.port), stays=False)
             await self._set_up(trial, key)
             yield trial
             await self._trial.end()

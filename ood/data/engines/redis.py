@@ -167,16 +167,17 @@ class RedisEngine:
                 self._clock,
                 self._server_directory(login),
                 lambda: (find("server"), CONFIGURATION, *PROMPT_DUMPS),
+                title=self.title,
                 user=self._user,
             )
         return self._servers[login.port]
 
-    async def _ready(self, login: Login) -> None:
+    async def _ready(self, login: Login, *, stays: bool = True) -> None:
         if login.external:
             return
         if not (self._server_directory(login) / CONFIGURATION).exists():
             raise DatabaseError(f"there is no server for port {login.port}")
-        await self._server(login).ready(partial(self._responds, login))
+        await self._server(login).ready(partial(self._responds, login), stays=stays)
 
     async def _responds(self, login: Login) -> bool:
         """Whether a server is ready, and isn't one without a password that has taken its port."""
@@ -201,7 +202,7 @@ class RedisEngine:
             make_data(server_directory, user)
             self._close_directory()
             self._configure(login)
-            await self._ready(login)
+            await self._ready(login, stays=False)
 
     def _configure(self, login: Login) -> None:
         configuration, user = self._server_directory(login) / CONFIGURATION, self._user()

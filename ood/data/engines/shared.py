@@ -55,7 +55,13 @@ class ManagedServer(Server, ABC):
         self.data = directory / DATA
         self.role = user or pwd.getpwuid(os.geteuid()).pw_name
         self._server = ServerProcess(
-            reactor, clock, directory, self.command, user=lambda: self.user, stop=self.stop
+            reactor,
+            clock,
+            directory,
+            self.command,
+            title=self.title,
+            user=lambda: self.user,
+            stop=self.stop,
         )
 
     @property

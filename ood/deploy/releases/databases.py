@@ -12,7 +12,7 @@ from shlex import quote
 
 from ood.deploy.releases.steps import Steps
 from ood.detect.core import appjson
-from ood.detect.core.connections import REDIS
+from ood.detect.core.connections import MONGODB, REDIS
 from ood.detect.core.databases import SQL, SiteDatabases, advice, question
 from ood.detect.core.loginadvice import fixed_login, login_warnings, usual_mongodb
 from ood.detect.core.passwords import file_variables, is_guessable, prefers_env_file
@@ -37,6 +37,7 @@ from ood.model.document import App
 from ood.model.logins import ASK, DATABASE, NONE
 from ood.model.placeholders import DATA, URL, with_databases
 from ood.model.release import Order
+from ood.net.listen import port_is_free
 
 USUAL_REDIS = (
     "it expects Redis at 127.0.0.1:6379. To install one there, shared by all programs on this "
@@ -52,6 +53,7 @@ class Provided:
     :ivar notes: what was done, and what the user has to do.
     :ivar missing: engines of missing databases that the release needs.
     :ivar is_bypassed: whether the site's code or its ``.env`` leads to another database.
+    :ivar unused: engines of the site's databases that its sources don't lead to.
     :ivar fixed_login: what its code fixes of the login for a new database, and the remedy.
     """
 
@@ -61,9 +63,11 @@ class Provided:
     migrates: bool = False
     migrates_at_start: bool = False
     is_bypassed: bool = False
+    unused: tuple[str, ...] = ()
     fixed_login: tuple[str, str] | None = None
 
 
+USUAL_MONGODB_PORT = 27017
 DESCRIPTION_LENGTH_MAX = 120
 """Characters of a developer's description to show."""
 MKDIR_SECONDS_MAX = 60.0
@@ -136,6 +140,11 @@ async def provide_variables(
         await steps.run(("mkdir", "-p", "--", *directories), MKDIR_SECONDS_MAX)
     if is_new:
         notes += _missing_variables(project, {*env, *app.env, *site.own_variables}, steps)
+    if is_new and (cookie := site.code.secure_cookie):
+        notes.append(
+            f"its cookies need HTTPS ({cookie.path}, line {cookie.line}), so visitors may stay "
+            "logged in only at its https:// address; see: ood help https"
+        )
     if needs_actions_key(project):
         env[ACTIONS_KEY] = kept.get(ACTIONS_KEY) or _first_actions_key(current)
     steps.context = steps.context.with_variables(filled(env))
@@ -184,6 +193,10 @@ FILE = f"file:{DATA}/site.db"
 """URL of the database of Prisma or libsql when it is a file."""
 
 
+def has_usual_mongodb() -> bool:
+    return not port_is_free(USUAL_MONGODB_PORT)
+
+
 async def provide(
     name: str,
     app: App,
@@ -206,7 +219,7 @@ async def provide(
     notes: list[str] = []
     missing: tuple[str, ...] = ()
     if wanted in {"", ASK} and app.release is None:
-        needs = site.needs(app.env)
+        needs = site.needs(app.env, has_usual_mongodb=has_usual_mongodb())
         missing = tuple(engine for engine in needs.engines if engine not in existing)
         if missing and wanted == ASK:
             asked = question(missing)
@@ -241,13 +254,20 @@ async def provide(
     notes += erasing_start(sources, name)
     if app.release is None:
         notes += development_settings(sources, name, app.env)
-    if new and app.release is None:
+    if new or (app.release is None and site.is_in_files()):
         notes += unset_settings(site, name, steps.context.env)
     fixed = (fixed_login(site, engine) for engine in new if engine in SQL)
+    unused = tuple(
+        engine
+        for engine in (*existing, *new)
+        if (engine in SQL and is_bypassed)
+        or (engine == MONGODB and login_warnings(site, name, engine))
+    )
     return Provided(
         env,
         tuple(notes),
         missing,
+        unused=unused,
         migrates=bool(env),
         is_bypassed=is_bypassed,
         fixed_login=next(filter(None, fixed), None),

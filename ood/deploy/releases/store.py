@@ -355,6 +355,7 @@ class ReleaseStore(TaskService):
             commit=commit,
             tables=tables.record if migrate else None,
             missing_databases=provided.missing,
+            unused_databases=provided.unused,
         )
 
     def _engines(self, name: str, app: App) -> Sequence[str]:
@@ -408,6 +409,7 @@ class ReleaseStore(TaskService):
             migrates=migrates,
             migrates_at_start=at_start and not migrates,
             is_bypassed=found.is_bypassed,
+            unused=found.unused,
             fixed_login=found.fixed_login,
         )
 

@@ -101,7 +101,8 @@ class Successor:
             return
         if self._repeated is None:
             is_same = (current.digest, current.built_in) == (digest, built_in_digest(self._app.env))
-            is_prepared = all(map(current.is_prepared_for, {*engines} & {*SQL}))
+            used = {*engines} & {*SQL} - {*current.unused_databases}
+            is_prepared = all(map(current.is_prepared_for, used))
             if self.order.if_new and is_same and is_prepared and not self.order.fresh:
                 raise NothingNewError
         elif digest != current.digest and not isinstance(source, GitSource | NpmSource):

@@ -36,8 +36,8 @@ WITHOUT_VALUE = frozenset(
 
 _ASSIGNMENT = re.compile(r"([A-Za-z_][A-Za-z0-9_]*)=(.*)", re.DOTALL)
 _SHELL = re.compile(r"[|;<>()$`*?\\~#{}\n]|(?<!&)&(?!&)")
-_HARMLESS = re.compile(r"(?<==)\*(?=\s|$)")
-"""A ``*`` that matches no file name, as in ``--allow-fs-read=*``: a shell leaves it unchanged."""
+_HARMLESS = re.compile(r"(?<==)[\w:.,*-]+(?=\s|$)")
+"""A value whose ``*`` matches no file name, as in ``DEBUG=app:*``: a shell leaves it unchanged."""
 _PORT = re.compile(r"\$(?:PORT\b|\{PORT(?::?-\d+)?\})")
 _WRAPPERS = frozenset(
     {"cross-env", "cross-env-shell", "env", "exec", "npx", "bunx", "tini", "dumb-init"}
@@ -57,6 +57,7 @@ _NODEMON_WITH_VALUE = frozenset(
 _NODEMON_WITHOUT_VALUE = frozenset(
     {"-V", "--verbose", "-L", "--legacy-watch", "-q", "--quiet", "-I", "--no-stdin", "--exitcrash"}
     | {"-C", "--on-change-only", "--no-colours", "--no-colors", "--no-update-notifier", "--spawn"}
+    | {"--inspect", "--debug"}
 )
 _BUILDS = re.compile(
     r"(?:(?:npm|pnpm|yarn|bun)(?: run)? (?:build|compile|clean)[\w:.-]*|(?:npx )?tsc\b.*"
@@ -258,6 +259,9 @@ def _nodemon_start(project: Project, words: list[str], depth: int) -> Start | No
             next(remaining, None)
         elif word not in _NODEMON_WITHOUT_VALUE:
             rest.append(word)
+    is_configured = project.has("nodemon.json") or "nodemonConfig" in project.package
+    if not (program or rest or is_configured) and project.script_file("."):
+        rest = ["."]
     if not program:
         return plain_node(project, rest)
     return start_of_command(project, f"{program} {shlex.join(rest)}", depth)

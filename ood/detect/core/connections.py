@@ -62,6 +62,7 @@ _NAMES_DIALECT = frozenset({"dialect", "type", "client"})
 _HAS_LOGIN = frozenset({"database", "url", "connection", "dbCredentials", "use_env_variable"})
 _RELEVANT = re.compile(
     rf"""["'](?:{"|".join(map(re.escape, _ENGINES))})["']|\bdialect\b|use_env_variable"""
+    r"|\.mongoose\s*\.connect"
     rf"""|["'](?:{"|".join(_DIALECTS)})["']"""
 )
 _NOT_PRODUCTION = re.compile(r"dev(?:elopment)?|test(?:ing)?|staging|local", re.IGNORECASE)
@@ -78,11 +79,13 @@ _LOCAL = frozenset({"localhost", "127.0.0.1", "::1", "0.0.0.0", ""})  # noqa: S1
 class Connection:
     """:ivar parts: the possible values of each part of the login.
     :ivar written_url: the beginning of a URL that the code has, instead of separate options.
+    :ivar call: the name of the function that gets a URL for MongoDB as its first argument.
     """
 
     engine: str
     parts: dict[str, Values] = field(default_factory=dict)
     written_url: Text | None = None
+    call: Text | None = None
 
     def add(self, part: str, values: Values) -> None:
         if values:
@@ -95,6 +98,14 @@ class Connection:
         """Return the text of a part that no variable can change."""
         texts = [value for value in self.parts.get(part, ()) if isinstance(value, Text)]
         return texts[0] if texts and len(texts) == len(self.parts[part]) else None
+
+    @property
+    def takes_login(self) -> bool:
+        """Whether variables can lead a URL to a server with a password and a port of its own."""
+        if self.written_url is None or self.variables("url") or self.variables(SERVER):
+            return True
+        is_direct = "+srv:" not in self.written_url.text and not self.is_elsewhere
+        return is_direct and all(map(self.variables, ("user", "password", "port")))
 
     @property
     def is_elsewhere(self) -> bool:
@@ -123,6 +134,9 @@ def package_calls(flow: Flow, script: Script, call: Call) -> Iterator[tuple[Impo
     """Yield the packages that a call may reach; registering a plugin counts as calling it."""
     if call.callee[-1].text == "register" and len(call.arguments) > 1:
         call = Call(call.arguments[0], call.arguments[1:])
+    if [token.text for token in call.callee[-4:]] == [".", "mongoose", ".", "connect"]:
+        yield Imported("mongoose", "connect"), call  # the site's models pass it on
+        return
     for callee in flow.values(script, call.callee):
         if isinstance(callee, Imported):
             yield callee, call
@@ -141,9 +155,14 @@ def _of_call(flow: Flow, script: Script, written: Call) -> Iterator[Connection]:
                 connection.add(part, values)
         elif arguments and callee.member != "db":
             _add_url(connection, arguments[0])
+            is_url = not any(isinstance(value, Record) for value in arguments[0])
+            if is_url and connection.engine == MONGODB:
+                connection.call = Text(
+                    written.callee[-1].text, script.path, call.arguments[0][0].line
+                )
         for values in arguments:
             _add_options(flow, connection, values)
-        if connection.parts or callee.member in {"Pool", "Client"}:
+        if connection.parts or connection.call or callee.member in {"Pool", "Client"}:
             yield _with_dialect(connection)
 
 
@@ -185,6 +204,8 @@ def _add_url_parts(connection: Connection, pieces: tuple[Values, ...]) -> None:
     }
     url = "".join(texts[at].text if at in texts else f"\0{at}\0" for at in range(len(pieces)))
     match = _URL.fullmatch(url)
+    if match is None and connection.engine == MONGODB and len(texts) == len(pieces):
+        connection.written_url = texts[0]  # a placeholder, such as YOUR_URL
     if match is None or any("\0" in text.text for text in texts.values()):
         return
     connection.written_url = connection.written_url or texts.get(0)

@@ -73,6 +73,11 @@ _AT_USUAL_ADDRESS = {
     MONGODB: re.compile(r"mongodb://(?:localhost|127\.0\.0\.1|0\.0\.0\.0)"),
 }
 """Code that expects a server at its default address."""
+_AT_USUAL_PORT = re.compile(rf"{_AT_USUAL_ADDRESS[MONGODB].pattern}(?::27017)?(?![\w:.])")
+_NO_VALUE = re.compile(
+    r"""\s*#|[^=]*=[\s"']*(?:\Z|[^#]*?(?:<[\w -]{1,40}>|\byour[ _-]))""", re.IGNORECASE
+)
+"""A line of ``.env`` that is a comment, or has an empty value or a placeholder."""
 _ORM_TYPE = re.compile(r"\btype[\"']?[ \t]*:[ \t]*[\"']?([\w-]+)")
 KINDS: Mapping[str, str] = {
     "better-sqlite3": SQLITE,
@@ -170,22 +175,26 @@ class SiteDatabases:
     def examined(cls, project: Project) -> SiteDatabases:
         """Read and trace the sources at once, which may take a second: call it in a thread."""
         site = cls(project)
-        site.secrets()
+        _ = site.secrets(), site.code.secure_cookie
         return site
 
-    def needs(self, known: Container[str]) -> Needs:
+    def needs(self, known: Container[str], *, has_usual_mongodb: bool = True) -> Needs:
         """Return the databases that the site needs.
 
         :param known: variables that a user has set; a file ``.env`` may have others.
+        :param has_usual_mongodb: whether a server listens at MongoDB's default address.
         """
         wanted = tuple(self._wanted())
         fixed = {
             engine
             for engine, usual in _AT_USUAL_ADDRESS.items()
             if engine in wanted and not LOCATING & {*self._parts(engine).values()}
-            if any(map(usual.search, self._code))
+            if any(map(usual.search, self._code)) and (has_usual_mongodb or engine != MONGODB)
         }
-        own = {*_NAME.findall(self.project.text(".env"))}
+        lines = self.project.text(".env").splitlines()
+        if not has_usual_mongodb:
+            lines = [line for line in lines if not _AT_USUAL_PORT.search(line)]
+        own = {name for line in lines if not _NO_VALUE.match(line) for name in _NAME.findall(line)}
         missing = []
         served = {*USUAL} - fixed
         for engine in (one for one in wanted if one in served):

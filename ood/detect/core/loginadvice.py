@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import re
+from collections.abc import Iterator, Mapping
 from shlex import quote
 
 from ood.detect.core.connections import MONGODB
-from ood.detect.core.databases import TITLES, USUAL, SiteDatabases
+from ood.detect.core.databases import SERVER_DIRECTORIES, TITLES, USUAL, SiteDatabases
 from ood.detect.core.flow import Text
+from ood.detect.core.project import PACKAGE, Project, texts
 
 _NOUNS = {
     "host": "host",
@@ -18,25 +20,56 @@ _NOUNS = {
 }
 TEXT_LENGTH_MAX = 63
 """Characters of a name to show, which is PostgreSQL's limit."""
+_OLD_DRIVERS = {
+    "mongoose": (re.compile(r"[0-4]\.|5\.[0-4]\."), "^5.13.0"),
+    "mongodb": (re.compile(r"[0-2]\.|3\.[01]\."), "^3.7.0"),
+}
+"""Versions that only speak a protocol that MongoDB 5.1 has dropped, and the nearest that work."""
+_NOT_USED = "so it doesn't use the database that ood has for it"
 
 
 def fixed_login(site: SiteDatabases, engine: str) -> tuple[str, str] | None:
     """Return the parts of a login that are written in the code, and how to replace them."""
+    if engine == MONGODB:
+        return _fixed_mongodb(site)
     fixed, url = site.code.fixed(engine), site.code.written_url(engine)
     named = [
         f"{_NOUNS[part]}{'' if part == 'password' else f' {text.text[:TEXT_LENGTH_MAX]!r}'}"
         f" ({_place(text)})"
         for part, text in fixed.items()
     ]
-    if url is not None and not named and engine == MONGODB and not site.code.parts(engine):
-        named = [f"address ({_place(url)})"]
     if not named:
         return None
-    return (
-        f"its code fixes the database's {' and '.join(named)}, so it doesn't use the database "
-        "that ood has for it",
-        _remedy(site, engine, fixed, url),
+    cause = f"its code fixes the database's {' and '.join(named)}, {_NOT_USED}"
+    return cause, _remedy(site, engine, fixed, url)
+
+
+def _fixed_mongodb(site: SiteDatabases) -> tuple[str, str] | None:
+    given = [
+        each
+        for each in site.code.connections(MONGODB)
+        if each.written_url or each.call or each.variables("url")
+    ]
+    if not given or any(each.takes_login for each in given):
+        return None
+    url = given[0].written_url
+    assert url is not None, "any other takes a login"
+    is_partial = any(map(given[0].variables, given[0].parts))
+    cause = (
+        f"its code fixes {'part of ' * is_partial}the database's URL ({_place(url)}), {_NOT_USED}"
     )
+    at_call = _at_call(site) if url.path.endswith(".json") else ""
+    return cause, at_call or _remedy(site, MONGODB, {}, url)
+
+
+def _at_call(site: SiteDatabases) -> str:
+    """Return the change that makes a site use its MongoDB, wherever its URL comes from."""
+    for call in filter(None, (each.call for each in site.code.connections(MONGODB))):
+        return (
+            f"in its sources, write process.env.{USUAL[MONGODB]} in place of the first argument "
+            f"of {call.text}(...) ({_place(call)})"
+        )
+    return ""
 
 
 def _remedy(site: SiteDatabases, engine: str, fixed: Mapping[str, Text], url: Text | None) -> str:
@@ -73,6 +106,22 @@ def usual_mongodb(site: SiteDatabases, app: str) -> str:
     return f"warning: {cause}. For a database of its own: {fixed[1]}, then: {commands}"
 
 
+def old_mongodb_driver(project: Project, app: str) -> Iterator[str]:
+    """Yield the cause and the remedy if the installed driver connects, but fails at each query."""
+    for base in ("", *(f"{directory}/" for directory in SERVER_DIRECTORIES)):
+        for name, (too_old, working) in _OLD_DRIVERS.items():
+            if name not in texts(project.settings(f"{base}{PACKAGE}").get("dependencies")):
+                continue
+            version = str(project.settings(f"{base}node_modules/{name}/{PACKAGE}").get("version"))
+            if old := too_old.match(version):
+                yield (
+                    f"its package {name} {old[0]}x is too old for MongoDB 5.1 and later; in {base}"
+                    f'{PACKAGE} of its sources, change the version of "{name}" to "{working}", '
+                    f"then: ood update {quote(app)}"
+                )
+            return
+
+
 def login_warnings(site: SiteDatabases, app: str, engine: str) -> list[str]:
     """Return a warning if the site's code has a login of its own, or reads none."""
     if fixed := fixed_login(site, engine):
@@ -80,9 +129,11 @@ def login_warnings(site: SiteDatabases, app: str, engine: str) -> list[str]:
     if site.reads(engine):
         return []
     parts = ", ".join(f"{{{engine}.{part}}}" for part in ("host", "port", "database", "user"))
+    at_call = _at_call(site) if engine == MONGODB else ""
+    otherwise = at_call and f". Otherwise, {at_call}, then: ood update {quote(app)}"
     return [
         f"warning: ood found no variable from which it reads the login for "
         f"{TITLES.get(engine, engine)}. If its documentation names one, put that in place of NAME: "
         f"ood config -a {quote(app)} -s env.NAME {quote(f'{{{engine}.url}}')} (for separate "
-        f"variables: {parts} and {{{engine}.password}})"
+        f"variables: {parts} and {{{engine}.password}}){otherwise}"
     ]

@@ -21,8 +21,8 @@ from ood.detect.core.schematools import (
 )
 from ood.detect.core.variables import unset_variables
 
-VARIABLES_SHOWN = 8
-"""Names that fit into a note."""
+VARIABLES_SHOWN = 40
+"""Names that fit into a note; no other command lists the rest."""
 
 _ERASES = re.compile(r"(?:\.sync\(\s*\{[^{}]{0,100}\b(force)|\b(dropSchema))\s*:\s*true\b")
 _SEEDS = re.compile(r"\.seed\s*\.run\(")

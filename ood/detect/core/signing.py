@@ -36,6 +36,10 @@ _COMPANIONS = frozenset({"expiresIn", "signOptions", "resave", "saveUninitialize
 _KEY_PAIR = re.compile(r"(?:RS|ES|PS)\d{3}|EdDSA")
 _PACKAGES = "|".join({*_WITH_OPTIONS, *(function.package for function in _POSITIONS)})
 _RELEVANT = re.compile(rf"""["'](?:{_PACKAGES})["']|{"|".join(_COMPANIONS)}|app\.keys""")
+_COOKIE = re.compile(r"\bsecure\s*:")
+_IN_PRODUCTION = re.compile(r"true|.*(?:NODE_ENV|[pP]rod).*")
+_OF_COOKIES = frozenset({"httpOnly", "sameSite", "maxAge"})
+"""Keys that identify a cookie's options, unlike those of a mail server."""
 
 
 @dataclass
@@ -58,6 +62,18 @@ def signing(flow: Flow) -> Signing:
                 case (Variable(name, is_converted=False),):
                     found.lifetimes.append(name)
     return found
+
+
+def secure_cookie(flow: Flow) -> Text | None:
+    """Return the option with which a site restricts a cookie to HTTPS in production."""
+    for script in flow.scripts(_COOKIE):
+        for literal, above in script.objects:
+            options = dict(entries(literal))
+            value = options.get("secure", ())
+            is_cookie = above[-1] == "cookie" or options.keys() & _OF_COOKIES
+            if is_cookie and _IN_PRODUCTION.fullmatch("".join(token.text for token in value)):
+                return Text("secure", script.path, value[0].line)
+    return None
 
 
 def _secrets(flow: Flow, script: Script) -> Iterator[Values]:

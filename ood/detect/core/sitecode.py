@@ -10,14 +10,13 @@ from functools import cached_property
 from ood.detect.core.connections import (
     ANY_SERVER,
     MARIADB,
-    MONGODB,
     POSTGRES,
     Connection,
     connections,
 )
 from ood.detect.core.flow import Flow, Text, Variable
 from ood.detect.core.project import Project
-from ood.detect.core.signing import Signing, signing
+from ood.detect.core.signing import Signing, secure_cookie, signing
 
 _SOURCE = re.compile(r".*\.(?:[cm]?[jt]s|json|ya?ml)|(?:.*/)?bin/www")
 """Paths of sources; Express's generator gives the start file no extension."""
@@ -87,6 +86,10 @@ class SiteCode:
         return signing(self._flow())
 
     @cached_property
+    def secure_cookie(self) -> Text | None:
+        return secure_cookie(self._flow())
+
+    @cached_property
     def _connections(self) -> tuple[Connection, ...]:
         return tuple(connections(self._flow()))
 
@@ -123,8 +126,6 @@ class SiteCode:
             texts = (each.fixed(part) for each in given if part != "host" or each.is_elsewhere)
             if text := next(filter(None, texts), None):
                 found[part] = text
-        if engine == MONGODB:  # the site's user may use any name
-            found.pop("database", None)
         if "port" in found and found["port"].text == _PORTS.get(engine):
             del found["port"]
         return found

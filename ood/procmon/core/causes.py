@@ -162,7 +162,7 @@ def _for_sources(advice: str) -> str:
 
 OF_LOGINS = frozenset({"refused", "no-host", "database-login", "database-rights", "no-database"})
 """Kinds of errors that a wrong login causes."""
-OF_PAGES = OF_LOGINS | {"no-tables", "database-tls"}
+OF_PAGES = OF_LOGINS | {"no-tables", "database-tls", "database-driver"}
 """Kinds of errors that a running app may log when it fails to render a page."""
 
 

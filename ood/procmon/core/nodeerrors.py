@@ -29,7 +29,14 @@ from ood.procmon.core.advice import (
     typescript,
     variable,
 )
+from ood.procmon.core.servicekeys import service_keys
 from ood.text.phrases import UNSET_VARIABLE
+
+MONGODB_REFUSES = (
+    r"Invalid scheme, expected connection string|Mongo\w*Error\W.*(?:Invalid connection string"
+    r"|bad auth|Authentication failed|requires authentication)"
+)
+"""Errors for a URL that is a placeholder, or lacks the right login."""
 
 
 @dataclass(frozen=True)
@@ -101,6 +108,29 @@ ERRORS: tuple[KnownError, ...] = (
         "the database refuses the login",
         mysql_login,
         anywhere=True,
+    ),
+    _error(
+        "database-login",
+        MONGODB_REFUSES,
+        "its URL for MongoDB is wrong",
+        "check its database settings; for a new, empty database on this machine: ood database "
+        f"add {{app}} mongodb{RESTART}",
+        anywhere=True,
+    ),
+    _error(
+        "database-driver",
+        r"Unsupported OP_QUERY command",
+        "its package for MongoDB is too old for the server",
+        'in package.json of its sources, change the version of "mongoose" to "^5.13.0", or that '
+        'of "mongodb" to "^3.7.0", then: ood update {app}',
+        anywhere=True,
+    ),
+    _error(
+        "service-key",
+        r"\w*Strategy requires an? (?:client|consumer)\w+ option|Neither apiKey nor config\.auth"
+        r"|Missing API key\. Pass it",
+        "it has no key for an outside service, such as a login with Google",
+        service_keys,
     ),
     _error(
         "no-database",

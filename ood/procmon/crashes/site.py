@@ -23,6 +23,7 @@ from ood.model.nodeversions import Version, supported_lts
 from ood.model.placeholders import DATABASE
 from ood.model.written import CODE
 from ood.procmon.core.advice import SiteFacts
+from ood.procmon.core.nodeerrors import MONGODB_REFUSES
 from ood.system.accounts import find, name_of
 from ood.system.command import OWN_PROGRAMS, package
 from ood.system.machine import total_bytes
@@ -37,6 +38,7 @@ _OWN_PORT = re.compile(r"(?:APP|SERVER|HTTP|WEB|API|NODE|LISTEN|EXPRESS|BACKEND|
 _NO_LOGIN = re.compile(
     r"client password must be a string|no PostgreSQL user name|Access denied for user ''@"
     r"|(?i:no database connection string)|Dialect needs to be explicitly supplied"
+    r"|`uri` parameter to `openUri\(\)` must be a string"
 )
 """Errors of drivers that were given no login."""
 _OF_DATABASE = re.compile(rf"DB|DATABASE|SQL|PG|POSTGRES|REDIS|MONGO|_UR[IL]|{_NO_LOGIN.pattern}")
@@ -53,6 +55,7 @@ _REFUSED_LOGIN = re.compile(
     r"permission denied for|must be owner of|authentication failed|Access denied for user"
     r'|(?:role|database) "[^"]*" does not exist|Unknown database|ENOTFOUND|EAI_AGAIN'
     r"|ECONNREFUSED (?!\S+:(?:3306|5432)\b)"  # on these ports, the server itself is down
+    rf"|{MONGODB_REFUSES}"
 )
 _WRITES = re.compile(r"ENOENT[^'\n]*, (?:open|mkdir|mkdtemp|copyfile) '(/[^'\n]+)'")
 _CREATES = re.compile(r"EACCES[^'\n]*, mkdir '(/[^'\n]+)'")

@@ -1,0 +1,26 @@
+"""Advice for a site whose libraries refuse to load without a key for an outside service."""
+
+from __future__ import annotations
+
+import re
+import shlex
+
+from ood.procmon.core.advice import RESTART, SiteFacts, unset
+
+_SERVICE_KEY = re.compile(
+    r"(?!.*(?:WEBHOOK|JWT|SESSION))(?=.*(?:ID|KEY|SECRET)\Z)\w*?(?:CLIENT|CONSUMER|OAUTH|GOOGLE"
+    r"|GITHUB|FACEBOOK|FB_|TWITTER|LINKEDIN|DISCORD|STRIPE|RESEND)"
+)
+"""Variables that a site shows to a service; none that lets anybody into the site itself."""
+
+
+def service_keys(site: SiteFacts, _: str) -> str:
+    """Suggest starting without the services whose libraries insist on a key."""
+    names = [name for name in site.unset if _SERVICE_KEY.match(name)]
+    if not names:
+        return unset(site) or "its README may say where the key belongs"
+    quoted = " ".join(f"-s {shlex.quote(f'env.{name}')} unused" for name in names)
+    return (
+        "get the values from that service, and put them in place of unused. As it stands, this "
+        f"starts the site without that feature: ood config -a {{app}} {quoted}{RESTART}"
+    )
