@@ -13,7 +13,7 @@ from tests.integration.test_databases import AS, THIS_MACHINES
 from tests.support.apps import UNREACHABLE
 from tests.support.databases import NO_MONGODB, NO_POSTGRES
 from tests.support.http import get
-from tests.support.ood import RunningOod
+from tests.support.ood import RunningOod, wait_until
 from tests.support.sources import write_sources
 
 NAME = "site.example"
@@ -134,6 +134,18 @@ class SiteVariableTests(SynchronousTestCase):
         self.write({"server.js": server.replace("'YOUR_URL'", "process.env.MONGODB_URI")})
         self.said("update", NAME)
         self.assertNotIn("not ready", self.said("start", NAME))
+
+    def test_server_that_crashes_under_nodemon_is_restarted(self) -> None:
+        scripts = {"start": "cd server && nodemon index.js"}
+        package = {"scripts": scripts, "dependencies": {"nodemon": "3.1.10"}}
+        answer = (
+            "({ url }, out) => out.end(`${process.pid}`, () => url == '/end' && process.exit(1))"
+        )
+        self.init({"package.json": package, "server/index.js": LISTEN % answer})
+        self.said("start", NAME)
+        self.page("/end")
+        wait_until(lambda: self.service.json("why", NAME)["deaths"], "ood notices the crash")
+        wait_until(lambda: self.page().isdigit(), "it answers again")
 
     def test_missing_front_end_is_reported_until_the_start_script_builds_it(self) -> None:
         def root(start: str) -> dict[str, Any]:

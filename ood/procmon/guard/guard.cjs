@@ -25,6 +25,8 @@ function reportUnfit(error, env) {
 }
 
 if (process.env.OOD_JOIN) {
+  // By default, nodemon outlives a server that has crashed, and so ood wouldn't replace the worker.
+  if (/\/nodemon(\.js)?$/.test(process.argv[1])) process.argv.splice(2, 0, '--exitcrash');
   try {
     require('./start.cjs').start(process.env);
   } catch (error) {
