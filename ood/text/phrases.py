@@ -3,6 +3,7 @@
 UNSET_VARIABLE = (
     r"\b(?!ERR_)([A-Z][A-Z0-9]*_[A-Z0-9_]+) (?:is |was |must be |has to be |needs to be )?"
     r"(?:not |un)?(?:required|set|defined|missing|provided|specified|empty)\b"
-    r"|[Mm]issing (?:required )?(?!ERR_)([A-Z][A-Z0-9]*_[A-Z0-9_]+)"
+    r"|[Mm]issing (?:required )?(?:env(?:ironment)? var(?:iable)?s?:? [\"'`]?)?"
+    r"(?!ERR_)([A-Z][A-Z0-9]*_[A-Z0-9_]+)"
 )
 """Phrases with which programs report an unset environment variable."""

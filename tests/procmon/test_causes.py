@@ -49,6 +49,14 @@ class CauseTests(SynchronousTestCase):
             self.assertIn("-s node 22 && ood deploy shop", found.advice)
         self.assertIn("rebuild them: ood deploy shop", cause(signal="SIGSEGV").advice)
 
+    def test_unset_variable_on_stdout_is_the_cause(self) -> None:
+        log = ('- Missing environment variable "SMTP_HOST"', "   at anonymous start/env.js:2")
+        found = cause(code=1, log=log, site=SiteFacts(unset=("SMTP_HOST", "SMTP_PORT")))
+        self.assertEqual(found.kind, "variable")
+        self.assertIn("not set: SMTP_HOST", found.text)
+        self.assertIn("-s env.SMTP_PORT VALUE", found.advice)
+        self.assertEqual(cause(code=1, log=log).kind, "exit")  # it has been set since
+
     def test_marked_as_error(self) -> None:
         """A line logged at error level is taken as the reason for the exit, in any log format."""
         for line in (

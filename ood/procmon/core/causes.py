@@ -29,6 +29,7 @@ from ood.procmon.core.crashreport import Thrown
 from ood.procmon.core.nodeerrors import ERRORS, STATUSES, KnownError
 from ood.text.cutting import cut
 from ood.text.encoding import without_colours
+from ood.text.phrases import UNSET_VARIABLE
 
 HEAP = re.compile(r"JavaScript heap out of memory|Reached heap limit|Allocation failed - process")
 THROWN = re.compile(
@@ -336,8 +337,16 @@ def _by_exit(facts: ExitFacts) -> Cause:
         return Cause("unseen", text)
     status = STATUSES.get(facts.code)
     if status is None:
-        return Cause("exit", BY_ITSELF, unset(facts.site))
+        return _by_printed_variable(facts) or Cause("exit", BY_ITSELF, unset(facts.site))
     return Cause(status.kind, status.text, status.advice)
+
+
+def _by_printed_variable(facts: ExitFacts) -> Cause | None:
+    """Return the cause for an app that reports an unset variable on stdout, as AdonisJS does."""
+    found = re.search(UNSET_VARIABLE, "\n".join(facts.log))
+    if found is None or (found[1] or found[2]) not in facts.site.unset:
+        return None
+    return replace(_by_logged(facts, "", "", found[0]), advice=unset(facts.site))
 
 
 def _before_exit_message(lines: list[str]) -> list[str]:
