@@ -90,7 +90,7 @@ class _Restore:
         self._done = list(done)
         self._failures = Failures()
         self._results: dict[str, Replaced] = {}
-        self._notes: list[str] = []
+        self._notes = list(found.notes)
         self._gaps: list[Gap] = []
         self._unrestored: list[Gap] = []
 

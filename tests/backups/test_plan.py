@@ -65,6 +65,13 @@ class SelectionTests(SynchronousTestCase):
         later = [Snapshot("8", FRIDAY, WEB, "shop")]
         self.assertEqual(selected(WEB, later, sites=("shop",), until="20260303-020000"), ["5"])
 
+    def test_newer_backup_of_another_machine_is_named(self) -> None:
+        order = RestoreOrder(sites=("shop",), machine=WEB.host, until="20260303-020000")
+        self.assertEqual(select_snapshots(SNAPSHOTS, order, WEB, FRIDAY).notes, ())
+        later = (*SNAPSHOTS, Snapshot("8", FRIDAY, DB, "shop"))
+        (note,) = select_snapshots(later, order, WEB, FRIDAY).notes
+        self.assertIn("--machine db", note)
+
     def test_day_without_backup_suggests_the_one_before(self) -> None:
         error = self.assertRaises(NotFoundError, selected, sites=("shop",), at="yesterday")
         self.assertIn("--at 20260303-020000", error.hint)

@@ -20,12 +20,14 @@ class Selection:
     """:ivar sites: in the order in which they are to be restored.
     :ivar settings: None if only sites are requested, or if there are none.
     :ivar missing: sites that existed, but have no backup.
+    :ivar notes: for the user.
     """
 
     machine: Machine
     sites: tuple[Snapshot, ...]
     settings: Snapshot | None
     missing: tuple[str, ...]
+    notes: tuple[str, ...] = ()
 
     @property
     def time(self) -> datetime:
@@ -50,7 +52,8 @@ def select_snapshots(
     :raises NotFoundError: there is no such backup.
     :raises QuestionError: it isn't clear which machine's backups are meant.
     """
-    period = parse_period(order.at, now)
+    period, snapshots = parse_period(order.at, now), list(snapshots)
+    others = () if order.at else machines_of(snapshots)
     if order.until:
         snapshots = [snapshot for snapshot in snapshots if name_of(snapshot.time) <= order.until]
     machine = _machine(machines_of(snapshots), order, period, here, now)
@@ -65,7 +68,7 @@ def select_snapshots(
         wanted = settings.sites if settings else tuple(sorted(newest))
         sites = tuple(newest[site] for site in wanted if site in newest)
         missing = tuple(site for site in wanted if site not in newest)
-        return Selection(machine, sites, settings, missing)
+        return Selection(machine, sites, settings, missing, _newer(others, machine, sites, now))
     for site in order.sites:
         if site not in newest:
             raise _not_found(machine, site, order, period)
@@ -78,7 +81,27 @@ def select_snapshots(
         and _belonged(machine, part, newest[part.part_of].time)
     ]
     names = dict.fromkeys((*lost_parts, *order.sites))
-    return Selection(machine, tuple(newest[site] for site in names), None, ())
+    sites = tuple(newest[site] for site in names)
+    return Selection(machine, sites, None, (), _newer(others, machine, sites, now))
+
+
+def _newer(
+    machines: Sequence[Machine], chosen: Machine, sites: Sequence[Snapshot], now: datetime
+) -> tuple[str, ...]:
+    """Name other machines' newer backups of the sites, as of one that ran on after a trial move."""
+    times, notes = {saved.site: saved.time for saved in sites}, []
+    for other in (machine for machine in machines if machine.origin.id != chosen.origin.id):
+        newer = [
+            saved for saved in other.snapshots if saved.time > times.get(saved.site, saved.time)
+        ]
+        if newer:
+            notes.append(
+                f"The machine {other.label} has a newer backup, from "
+                f"{newer[0].time.astimezone(now.tzinfo):%Y-%m-%d %H:%M}, of "
+                f"{', '.join(sorted({saved.site for saved in newer}))}. To restore that instead, "
+                f"repeat the command with --machine {quote(other.label)}"
+            )
+    return tuple(notes)
 
 
 def _belonged(machine: Machine, part: Snapshot, time: datetime) -> bool:
