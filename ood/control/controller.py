@@ -365,6 +365,11 @@ class Controller:
                     f"move that elsewhere (ood config -a {quote(other)} -s cwd DIRECTORY), delete "
                     f"{other} first, or leave out --purge",
                 )
+            for point in sites.mounts(name):
+                raise ConflictError(
+                    f"the files of {name} include {point}, where a disk or directory is mounted",
+                    "unmount it first, or leave out --purge",
+                )
             for other, path in (await sites.users(name)).items():
                 if other not in names:
                     raise ConflictError(

@@ -404,6 +404,9 @@ class ISiteCopies(IOccasions):
     def tenants(name: str) -> list[str]:
         """Return the other apps whose ``cwd`` is in the data directory or a release of a site."""
 
+    def mounts(name: str) -> list[str]:
+        """Return the mount points among such files."""
+
     def users(name: str) -> Awaitable[Mapping[str, str]]:
         """Return the other programs that name or link to such files, each with one of the paths."""
 

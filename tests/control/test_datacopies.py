@@ -78,6 +78,9 @@ class MemoryCopies:
     def tenants(self, name: str) -> list[str]:
         return self.inside
 
+    def mounts(self, name: str) -> list[str]:
+        return []
+
     def users(self, name: str) -> Deferred[dict[str, str]]:
         return succeed({})
 

@@ -847,6 +847,20 @@ class KeepingTests(ReleasesCase):
         await self.releases.purge("app")
         self.assertEqual(os.listdir(self.apps), [])
 
+    @run
+    async def test_purging_leaves_a_mounted_disk_alone(self) -> None:
+        await self.made()
+        disk = self.apps / "app" / "data" / "media"
+        disk.mkdir(parents=True)
+        mounting = ["mount", "-t", "tmpfs", "none", disk]
+        if os.geteuid() != 0 or subprocess.run(mounting, check=False).returncode:
+            raise SkipTest("this user can't mount")
+        self.addCleanup(subprocess.check_call, ["umount", disk])
+        (disk / "photo").touch()
+        with self.assertRaises(ReleaseError):
+            await self.releases.purge("app")
+        self.assertEqual(os.listdir(disk), ["photo"])
+
     def test_app_runs_in_its_release_with_placeholders_filled_in(self) -> None:
         """An app runs in its release if it has one, with the placeholders in its settings filled
         in.

@@ -19,6 +19,7 @@ from ood.interfaces import IStore
 from ood.model.backups import is_elsewhere
 from ood.model.copies import Occasion
 from ood.model.written import STAGING
+from ood.system.mounts import mounts_below
 
 
 def has_content(path: str, spared: Collection[str] = ()) -> bool:
@@ -75,6 +76,10 @@ class Claims:
             for other, app in self._store.document.apps.items()
             if other != name and app.cwd and is_within(os.path.realpath(app.cwd), home)
         )
+
+    def mounts(self, name: str) -> list[str]:
+        """Return the mount points in the data directory or a release of a site."""
+        return mounts_below(self._files / name)
 
     def users(self, name: str, directory: str = "") -> dict[str, str]:
         """Return the other programs that name or link to a site's files, each with such a path.

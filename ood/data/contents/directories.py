@@ -10,14 +10,13 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from threading import Event
 
-import psutil
-
 from ood.common import userfiles
 from ood.common.userfiles import remove_tree
 from ood.data.contents.copying import Owner, TreeCopy
 from ood.errors import ConflictError
 from ood.model.written import STAGING
 from ood.system.cloning import sync_disk
+from ood.system.mounts import mounts_below
 
 COPYING, NEW, MOVING, OLD = "copying", "new", "moving", "old"
 """Staging subdirectories: the new content while incomplete, once complete, and while being moved
@@ -87,11 +86,9 @@ class ReplaceableDirectory:
         :param closed: whether to keep other users out, whatever the mode of ``copy`` is.
         :raises OodError: there isn't enough space, or something can't be replaced.
         """
-        real = os.readlink(f"/proc/self/fd/{self._fd}")
-        for disk in psutil.disk_partitions(all=True):
-            if disk.mountpoint.startswith(f"{real}/"):
-                reason = f"{disk.mountpoint} is a mount point, which can't be replaced"
-                raise ConflictError(reason, "unmount it first")
+        for point in mounts_below(f"/proc/self/fd/{self._fd}"):
+            reason = f"{point} is a mount point, which can't be replaced"
+            raise ConflictError(reason, "unmount it first")
         self.discard(interrupt)
         os.mkdir(STAGING, 0o700, dir_fd=self._fd)
         with self._staging() as staging:

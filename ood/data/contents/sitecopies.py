@@ -180,6 +180,9 @@ class SiteCopies(DataService):
     def tenants(self, name: str) -> list[str]:
         return self._tools.claims.tenants(name)
 
+    def mounts(self, name: str) -> list[str]:
+        return self._tools.claims.mounts(name)
+
     async def users(self, name: str) -> Mapping[str, str]:
         found: Mapping[str, str] = await self._in_thread(self._tools.claims.users, name)
         return found

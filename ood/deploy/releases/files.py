@@ -29,6 +29,7 @@ from ood.model.written import PACKAGES
 from ood.system import sealing
 from ood.system.accounts import SystemUser, describe, find, obstacle
 from ood.system.command import ResolvedCommand
+from ood.system.mounts import mounts_below
 from ood.system.runner import Runner
 from ood.system.usertree import Tree
 
@@ -195,6 +196,8 @@ async def remove_tree(runner: Runner, path: Path) -> None:
     """
     if not path.exists():
         return
+    for point in mounts_below(path):  # rm would empty it
+        raise ReleaseError(f"{path} is not removed: {point} is a mount point", "unmount it first")
     command = ResolvedCommand(("rm", "-rf", "--", str(path)), "/", find(None, None))
     outcome = await runner.run(command, SYSTEM_ENVIRONMENT, seconds=REMOVE_SECONDS_MAX)
     if outcome.fault:
