@@ -212,7 +212,7 @@ class Deployments:
             changed_app(name, app, {"script": order.script})  # it may not be allowed
 
         async def before_migration() -> WithData | None:
-            progress.step("copying its data, which the release command may change")
+            progress.step("copying its data, which a migration may change")
             await copy.before_migration()
             has_files = app.is_program and self._machines.runs_here(app)
             return partial(self._with_data, name, progress.note) if has_files else None

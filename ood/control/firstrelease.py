@@ -265,7 +265,7 @@ class InitialDeployments:
         """
         former = await self._inherited(name, app)
         deleted = former or (self._sites.former(name) if self._sites else None)
-        if deleted is not None and self._sites is not None:
+        if deleted is not None and self._sites is not None and not kept:
             # Like an update, it counts as failed until it ends; a retry copies the damage.
             kept.append(self._sites.occasion("the unfinished update", kind=FAILED))
             await self._sites.keep(name, kept[-1], deleted)

@@ -7,6 +7,7 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.detect.core.buildmigrations import may_migrate
 from ood.detect.core.migrations import Effect, SchemaStep, find_step, schema_step, seed_command
 from ood.detect.core.project import Project
 from ood.detect.core.scripts import needs_tools
@@ -146,6 +147,31 @@ class ChoiceTests(SynchronousTestCase):
         step = step_of(orms.ORMS["typeorm-sync"])
         self.assertIs(step.effect, Effect.UNKNOWN)
         self.assertEqual([*map(step.suits, ({"users": 0}, {"users": 1}))], [True, False])
+
+    def test_builds_that_may_change_the_database_are_told_from_others(self) -> None:
+        files = {
+            "build.sh": "npm run db",
+            "scripts/prepare.ts": "import '../db'",
+            "db.ts": "import pg from 'pg'",
+            "bundle.js": "require('esbuild')",
+        }
+        for build, wanted in (
+            ("prisma generate && prisma migrate deploy && next build", True),
+            ("npm run db && next build", True),
+            ("./build.sh", True),
+            ("tsx scripts/prepare && next build", True),
+            ("prisma generate && next build", False),
+            ("esbuild db.ts --platform=node --bundle && node bundle.js", False),
+        ):
+            own = {"scripts": {"build": build, "db": "drizzle-kit push"}}
+            project = Project(Tree({**files, "package.json": own}))
+            self.assertEqual(may_migrate(project, ["build"]), wanted, build)
+
+    def test_build_of_a_workspace_migrates_if_that_of_a_package_does(self) -> None:
+        root = {"workspaces": ["apps/*"], "scripts": {"build": "turbo build"}}
+        web = {"scripts": {"build": "payload migrate && next build"}}
+        project = Project(Tree({"package.json": root, "apps/web/package.json": web}))
+        self.assertTrue(may_migrate(project, ["build"]))
 
     def test_seed_is_a_script_or_prisma_s(self) -> None:
         for values, wanted in (

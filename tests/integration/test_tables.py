@@ -148,6 +148,25 @@ class TablesTests(SiteCase):
         self.follow(output.replace("--data", "--data --yes"), "earlier data back")
         self.assertEqual(self.users(), ["demo", "ada"])
 
+    def test_rows_that_the_build_drops_are_named_with_the_way_back(self) -> None:
+        self.init(plain_site(build=f"{CREATE} && {SEED}"), "--database", "postgres")
+        self.ood("start", HOST)
+        self.users("ada")
+        output = self.update()
+        self.assertIn("users (from 2 to 1)", output)
+        self.follow(output.replace("--data", "--data --yes"), "earlier data back")
+        self.assertEqual(self.users(), ["demo", "ada"])
+
+    def test_install_script_that_migrates_and_fails_can_be_undone(self) -> None:
+        self.init(plain_site(**{"db:setup": CREATE}), "--database", "postgres")
+        self.ood("start", HOST)
+        self.users("ada")
+        self.write(plain_site(postinstall=f"{CREATE} && false"))
+        output = self.update(status=1)
+        self.assertEqual(self.users(), [])
+        self.follow(output.replace(" --copy", " --yes --copy"), "the previous data")
+        self.assertEqual(self.users(), ["ada"])
+
     def test_column_that_a_push_converts_is_named(self) -> None:
         files = plain_site() | {"Procfile": f"release: echo drizzle-kit push; {CREATE}"}
         self.init(files, "--database", "postgres")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from functools import partial
 from pathlib import Path
 from platform import libc_ver
@@ -18,7 +18,8 @@ from ood.deploy.releases.managers import command_of, compile_with_python_3
 from ood.deploy.releases.mirrors import Mirrors
 from ood.deploy.releases.packages import KeptPackages
 from ood.deploy.releases.steps import Steps
-from ood.detect.core.managers import LOCK_FILES, without_lock
+from ood.detect.core.buildmigrations import may_migrate
+from ood.detect.core.managers import LIFECYCLE, LOCK_FILES, without_lock
 from ood.detect.core.plan import Build, Plan
 from ood.detect.core.project import Project
 from ood.detect.directory import Directory
@@ -112,6 +113,7 @@ class Installation:
 
     :param choose: returns the plan for the sources without an outdated lock file.
     :param builds: returns the build commands of a plan.
+    :param migrating: surrounds scripts that may change the site's data.
     :ivar files: the sources, without an outdated lock file.
     :ivar warnings: for the user.
     :ivar type_errors: the error of a build that may have succeeded despite type errors.
@@ -124,7 +126,10 @@ class Installation:
         files: Directory,
         choose: Callable[[Directory], Plan],
         builds: Callable[[Plan], Sequence[Build]],
+        *,
+        migrating: Callable[[], AbstractAsyncContextManager[None]],
     ) -> None:
+        self._migrating = migrating
         self._steps = steps
         self._runtime = runtime
         self.files = files
@@ -152,7 +157,7 @@ class Installation:
         if warning := await mirrors.bypass(manager):
             self._warn(warning)
         try:
-            async with mirrors.blamed():
+            async with self._guarded(plan.base, LIFECYCLE), mirrors.blamed():
                 await self._provide_packages(plan, command, step)
         except ReleaseError as error:
             if not is_outdated(error):
@@ -176,6 +181,10 @@ class Installation:
         if whole and prune and self._steps.reuse.has_tools(plan.base):
             self._prune_command = (*manager, *prune)
         return plan
+
+    def _guarded(self, directory: str, scripts: Sequence[str]) -> AbstractAsyncContextManager[None]:
+        changes = may_migrate(Project(self.files, directory), scripts)
+        return self._migrating() if changes else nullcontext()
 
     async def _provide_packages(self, plan: Plan, command: tuple[str, ...], step: str) -> None:
         """Reuse the packages of an earlier build, or install them and keep them for later ones."""
@@ -231,7 +240,9 @@ class Installation:
         if caches is not None and not reuse.fresh and await reuse.attempt(caches.lend):
             reuse.is_used = True
         for build in builds:
-            await self._build(build, plan, manager, env)
+            scripts = LIFECYCLE if build.arguments == ("install",) else build.arguments[-1:]
+            async with self._guarded(build.directory, scripts):
+                await self._build(build, plan, manager, env)
         if caches is not None:
             await reuse.attempt(caches.take_back)
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -106,7 +107,10 @@ class ProjectBuild:
         self._settled = _is_settled(app, order)
         self._answers = _answers(app, order)
         self._api = ApiAddress.read(self._answers[API]) if API in self._answers else None
-        self._installation = Installation(steps, runtime, files, self._plan, self._builds)
+        guard = nullcontext if commands is None else commands.in_build
+        self._installation = Installation(
+            steps, runtime, files, self._plan, self._builds, migrating=guard
+        )
 
     async def make_ready(self) -> Detected:
         """Install and build the project; return the settings that serve it.

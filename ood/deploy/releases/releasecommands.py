@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, contextmanager, nullcontext
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, nullcontext
 from shlex import quote
 
 from ood.deploy.releases import drizzle
@@ -72,6 +72,14 @@ class ReleaseCommands:
             return False
         seed = seed_command(owner) if self._tables.is_new else ""
         return needs_tools(owner, f"{step.command}; {seed}", *step.files)
+
+    @asynccontextmanager
+    async def in_build(self) -> AsyncIterator[None]:
+        """Copy the site's data before a build or install script that may change it."""
+        if self._steps.before_migration is not None:
+            await self._steps.before_migration()
+        async with self._tables.watched("a script of its build", is_push=False):
+            yield
 
     async def run(
         self, files: Files, plan: Plan, shared: Sequence[str], of_server: Mapping[str, str]
@@ -157,7 +165,7 @@ class ReleaseCommands:
         output: Sequence[str] = ()
         is_push = drizzle.pushes(project, commands.values())
         try:
-            async with data, self._tables.watched(is_push=is_push):
+            async with data, self._tables.watched("the release command", is_push=is_push):
                 for title, command in commands.items():
                     steps.begin(f"running the release command ({title})")
                     with _input(step.schema if step else None) as stdin:

@@ -127,9 +127,10 @@ class SiteTables:
         return bool(offer)
 
     @asynccontextmanager
-    async def watched(self, *, is_push: bool) -> AsyncIterator[None]:
+    async def watched(self, actor: str, *, is_push: bool) -> AsyncIterator[None]:
         """Tell the user of the tables that lose rows in the block.
 
+        :param actor: describes the command that runs in it.
         :param is_push: whether to name converted columns, too. In PostgreSQL, Drizzle's push rounds
             and cuts their values without asking.
         """
@@ -140,7 +141,7 @@ class SiteTables:
         if not filled or (after := await self._counts()) is None:
             return
         self._warn(
-            "while the release command ran, the number of rows has fallen in",
+            f"while {actor} ran, the number of rows has fallen in",
             [
                 f"{name} (from {rows} to {after.get(name, 0)})"
                 for name, rows in filled.items()
