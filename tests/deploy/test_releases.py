@@ -575,6 +575,20 @@ class MakingTests(ReleasesCase):
             await self.releases.remove("app", release.name)
 
     @run
+    async def test_type_errors_of_the_frameworks_own_compiler_do_not_stop_the_build(self) -> None:
+        (self.site / "server.js").unlink()
+        self.app = App(port=3001, source=str(self.site))
+        error = r"printf 'main.ts:1:1 - \033[91merror\033[0m\033[90m TS2322: \033[0ma type\n'"
+        nest = f"#!/bin/sh\nmkdir -p dist; touch dist/main.js; {error}; exit 1\n"
+        self.write("site/nest/nest", nest).chmod(0o755)
+        core = {"name": "@nestjs/core", "version": "1.0.0", "bin": {"nest": "nest"}}
+        self.write("site/nest/package.json", json.dumps(core))
+        self.package(scripts={"build": "nest build"}, dependencies={"@nestjs/core": "file:nest"})
+        release = await self.made(source=str(self.site))
+        notes = self.releases.listed("app", release.name)[0].notes
+        self.assertEqual(sum("type errors" in note for note in notes), 1)
+
+    @run
     async def test_build_tools_that_need_old_openssl_algorithms_work(self) -> None:
         """Build tools that use algorithms disabled in OpenSSL 3 still work."""
         algorithm = "require('crypto').createHash('md4')"

@@ -182,7 +182,7 @@ class LoginWarningTests(SynchronousTestCase):
         for engine, files, remedy in (
             ("mongodb", f"{connect}('mongodb://localhost/shop')", "MONGODB_URI in place of the"),
             ("mongodb", f"{connect}('mongodb+srv://me:' + f('x') + '@a.example/b')", "whole URL"),
-            ("mariadb", MYSQL + "mysql.createPool({ port: 3307 })", "process.env.DB_PORT there"),
+            ("mariadb", MYSQL + "mysql.createPool({ port: 3307 })", "(process.env.DB_PORT) there"),
             ("mariadb", MYSQL + "mysql.createPool({ user: 'root' })", "DB_PASSWORD as password"),
             (
                 "mariadb",

@@ -25,6 +25,7 @@ from ood.detect.core.project import Project
 from ood.detect.directory import Directory
 from ood.errors import ReleaseError
 from ood.system.command import OWN_PROGRAMS, NodeRuntime, runnable
+from ood.text.encoding import without_colours
 
 BUILD_ENV = {"npm_config_include": "dev"}
 """For build scripts that install another package of the project, which needs its development
@@ -44,11 +45,12 @@ _OUTDATED = re.compile(
     r"|Your lockfile needs to be updated|YN0028|lockfile is frozen"
 )
 _ABSENT = re.compile(r"npm (?:error|ERR!) code E(?:TARGET|404)")
-_TYPES = re.compile(r"error TS\d+:")
+_TYPES = re.compile(r"error TS\d+:|^Found \d+ error\(s\)\.")  # Nest's excerpts may hide the former
 _PYTHON = re.compile(r"invalid mode: 'rU'|python: (?:not found|Permission denied)")
 _OPENSSL = re.compile(r"ERR_OSSL_EVP_UNSUPPORTED|digital envelope routines::unsupported")
 OLD_OPENSSL = "--openssl-legacy-provider"
 """Node's option that enables old algorithms of OpenSSL, which webpack 4 needs."""
+TYPE_ERRORS = "its TypeScript has type errors: building without that check"
 LENIENT = {"npm_config_legacy_peer_deps": "true"}
 
 
@@ -90,7 +92,7 @@ def is_outdated(error: ReleaseError) -> bool:
 
 def has_type_errors(error: ReleaseError) -> bool:
     """Whether a build failed because TypeScript found errors."""
-    return any(_TYPES.search(line) for line in error.log)
+    return any(_TYPES.search(without_colours(line)) for line in error.log)
 
 
 def lacks_old_python(error: ReleaseError) -> bool:
@@ -285,12 +287,12 @@ class Installation:
                 return
             if not has_type_errors(error):
                 raise
-            self._warn("its TypeScript has type errors: building without that check")
-            if not build.unchecked:
+            if build.unchecked:  # it may check types itself, as Nest does
+                await self._build(Build(build.unchecked, directory), plan, manager, env)
+            else:
                 self.type_errors = error  # the compiler may have written all files nevertheless
-                return
-            command = (*manager, *build.unchecked)
-            await self._steps.run(command, directory=directory, env=env)
+            if TYPE_ERRORS not in self.warnings:
+                self._warn(TYPE_ERRORS)
 
     def _warn(self, text: str) -> None:
         self.warnings = (*self.warnings, text)

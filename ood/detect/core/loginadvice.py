@@ -85,6 +85,7 @@ def _remedy(site: SiteDatabases, engine: str, fixed: Mapping[str, Text], url: Te
             f"({_place(url)}), without quotes"
         )
     variables = " and ".join(f"process.env.DB_{_NOUNS[part].upper()}" for part in fixed)
+    variables = variables.replace("process.env.DB_PORT", "Number(process.env.DB_PORT)")
     has_password = any("password" in each.parts for each in site.code.connections(engine))
     more = (
         "" if has_password or "user" not in fixed else ", and process.env.DB_PASSWORD as password"
