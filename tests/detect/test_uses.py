@@ -249,10 +249,18 @@ class LoginWarningTests(SynchronousTestCase):
 
 
 class SecretTests(SynchronousTestCase):
+    def test_constant_is_not_taken_for_a_variable(self):
+        constant = "export const SECRET = 'fixed'\n"
+        self.assertEqual(site(constant).secrets(), ())
+        self.assertEqual(
+            site(f"{constant}use(process.env.SECRET || SECRET)").secrets(), ("SECRET",)
+        )
+
     def test_cookie_that_needs_https_is_found(self):
         for code, is_secure in (
             ("session({ cookie: { secure: true } })", True),
             ("res.cookie('a', b, { httpOnly: true, secure: env.NODE_ENV !== 'dev' })", True),
+            ("({ cookie: { path: '/', secure: app.inProduction } })", True),
             ("session({ cookie: { secure: 'auto' } })", False),
             ("session({ cookie: { maxAge: 1, /* secure: true */ } })", False),
             ("createTransport({ port: 465, secure: true })", False),

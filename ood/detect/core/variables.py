@@ -169,8 +169,19 @@ def secrets_in(
     :param signing: variables that are known to be such, whatever their names.
     """
     own = own_variables(project)
-    found = dict.fromkeys((*filter(is_secret, names), *signing))
+    named = (name for name in names if is_secret(name) and not _is_constant(name, code))
+    found = dict.fromkeys((*named, *signing))
     return tuple(name for name in found if name not in own and not _is_switch(name, code))
+
+
+def _is_constant(name: str, code: Sequence[str]) -> bool:
+    """Whether a name only stands for a text in the code, which no variable replaces."""
+    declared = re.compile(rf"""\b(?:const|let|var)\s+{name}\s*=\s*["']""")
+    read = re.compile(
+        rf"""[eE]nv\.{name}\b|["']{name}["']|\b{name}\b[^}}]{{0,200}}\}}\s*=\s*process"""
+    )
+    texts = [text for text in code if name in text]
+    return any(map(declared.search, texts)) and not any(map(read.search, texts))
 
 
 def _is_switch(name: str, code: Sequence[str]) -> bool:
