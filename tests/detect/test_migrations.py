@@ -167,6 +167,22 @@ class ChoiceTests(SynchronousTestCase):
             project = Project(Tree({**files, "package.json": own}))
             self.assertEqual(may_migrate(project, ["build"]), wanted, build)
 
+    def test_with_a_database_only_known_commands_are_harmless(self) -> None:
+        for build, packages, wanted in (
+            ("turbo run build", ["pg"], True),
+            ("make && next build", ["drizzle-orm"], True),
+            ("run-s build:*", ["mongoose"], True),
+            ("turbo run build", ["react"], False),
+            (
+                "rimraf dist && NODE_ENV=production npx tsc -p . 2>&1; cp -r views dist",
+                ["pg"],
+                False,
+            ),
+            ("prisma generate && next build", ["@prisma/client"], False),
+        ):
+            project = Project(Tree({"package.json": package(*packages, scripts={"build": build})}))
+            self.assertEqual(may_migrate(project, ["build"]), wanted, build)
+
     def test_build_of_a_workspace_migrates_if_that_of_a_package_does(self) -> None:
         root = {"workspaces": ["apps/*"], "scripts": {"build": "turbo build"}}
         web = {"scripts": {"build": "payload migrate && next build"}}
