@@ -28,6 +28,7 @@ from ood.model.document import App, Settings
 from ood.model.logins import Login
 from ood.model.release import data_directory, placed, release_directory
 from ood.model.written import UNWATCHED
+from ood.system.mounts import unmounted_in
 
 RELEASE, CWD, DATA = "release", "cwd", "data"
 """Names of a site's directory trees. A deployment moves files from the first to the last, so they
@@ -98,6 +99,11 @@ def take_inventory(
     lenders: list[str] = []
     if CWD in trees and not userfiles.is_directory(app.cwd):
         gaps.append(Gap(app=name, text=f"its directory {app.cwd} is missing or can't be read"))
+    gaps += [
+        Gap(app=name, text=f"the disk at {point} isn't mounted", hint=f"mount {quote(point)}")
+        for tree in inside
+        for point in unmounted_in(tree)
+    ]
     if app.is_program:
         project = Project(Directory(Path(running.cwd), confined=True))
         env = variables(apps, name, app)

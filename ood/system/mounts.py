@@ -3,13 +3,29 @@
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from pathlib import Path
 
 import psutil
 
+FSTAB = Path("/etc/fstab")
+
 
 def mounts_below(directory: str | Path) -> list[str]:
     """Return the mount points inside a directory, including bind mounts from the same disk."""
-    top = f"{os.path.realpath(directory)}/"
+    top = os.path.join(os.path.realpath(directory), "")
     points = (disk.mountpoint for disk in psutil.disk_partitions(all=True))
     return sorted({point for point in points if point.startswith(top)})
+
+
+def unmounted_in(directory: str) -> list[str]:
+    """Return the places in a directory, or itself, where a disk that belongs there is missing."""
+    top, expected = f"{os.path.realpath(directory)}/", set()
+    with suppress(OSError):
+        for line in os.fsdecode(FSTAB.read_bytes()).splitlines():
+            match line.partition("#")[0].split():
+                case [_, place, _, options, *_] if "noauto" not in options.split(","):
+                    if place.startswith("/"):
+                        expected.add(os.path.realpath(place.replace(r"\040", " ")))
+    inside = {point for point in expected if f"{point}/".startswith(top)}
+    return sorted(inside - {*mounts_below(Path(top).parent)}) if inside else []

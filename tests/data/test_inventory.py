@@ -16,6 +16,7 @@ from ood.errors import UnsafeError
 from ood.model.document import Settings
 from ood.model.logins import Login
 from ood.model.notify import NotifyTarget
+from ood.system import mounts
 from tests.data.support import OLD, Machine
 from tests.data.test_sitedata import SiteDataCase
 
@@ -104,6 +105,18 @@ class GapTests(SiteDataCase):
         self.patch(gaps_module, "SYSTEM_DIRECTORIES", ())  # /tmp stands for /data
         (gap,) = self.gaps(env={"DATA_DIR": "/tmp", "START_PAGE": "/home"})
         self.assertIn("DATA_DIR names /tmp,", gap)
+
+    def test_disk_among_its_files_is_named_while_it_is_not_mounted(self) -> None:
+        data = self.machine.apps / "shop/data"
+        (fstab := self.top / "fstab").write_text(
+            f"nas:/a {data}/my\\040photos nfs nofail 0 0\n#nas:/b {data}/old nfs defaults\n"
+            f"/dev/sdb1 {data}/stick vfat user,noauto\nnas:/c /mnt/other nfs defaults\n"
+            "proc /proc proc defaults\n"
+        )
+        self.patch(mounts, "FSTAB", fstab)
+        (gap,) = self.gaps()
+        self.assertIn(f"isn't mounted: mount '{data}/my photos'", gap)
+        self.assertEqual(mounts.unmounted_in("/proc"), [])
 
     def test_relative_path_that_leaves_its_directories_is_named(self) -> None:
         self.patch(gaps_module, "SYSTEM_DIRECTORIES", ())
