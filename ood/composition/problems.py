@@ -35,8 +35,7 @@ def _add_known(parts: Parts) -> None:
     def has_database(name: str) -> bool:
         return name in store.document.apps and bool(parts.databases.of(name))
 
-    suspects = (app for problem in problems.lasting() for app in problem.apps)
-    apps = AppTroubles(store, parts.controller, elsewhere, suspects, parts.masking.masked)
+    apps = AppTroubles(store, parts.controller, elsewhere, problems, parts.masking.masked)
     parts.events.subscribe(apps.follow)
     problems.add("the apps", apps)
     problems.add("the service", lambda: known.for_all_apps(common()))

@@ -139,6 +139,7 @@ class UpstreamStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar requests: requests to which it responded.
     :ivar failures: lost requests and failed connections.
     :ivar reason: why it is not online; may be empty.
+    :ivar ejected: whether it is out for lost requests, although no check fails.
     """
 
     address: str
@@ -149,6 +150,7 @@ class UpstreamStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     requests: int = 0
     failures: int = 0
     reason: str = ""
+    ejected: bool = False
 
 
 class JobRun(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

@@ -18,6 +18,7 @@ from ood.model.findings import HOLE, Finding
 from ood.model.notify import Event
 from ood.model.problems import Relation, Trouble, sentence
 from ood.model.status import AppStatus, WorkerStatus
+from ood.problems.service import Problems
 
 APPS_PER_LOOK = 48
 """Statuses to read in one look, in about 5 ms. With more apps, they take turns."""
@@ -31,11 +32,14 @@ UP_MILLISECONDS = 1000
 """An earlier death is a failed start, which shows in the worker's state."""
 GIVEN_UP = frozenset({"errored", "stopped"})
 """States of a worker that isn't expected back soon."""
+UPSTREAM = "upstream"
+SITE_IS_DOWN = " No other server is left, so the site is down."
+UNTIL_ANSWERED = " This lasts until it answers a request."
+"""Part of a cause that no check sees. Such a server is used again after a time, even if dead."""
 
 
 class AppTroubles:
     """:param elsewhere: returns the texts in an app's status that other sources report.
-    :param suspects: the apps to look at first.
     :param masked: returns a text without an app's secrets. A cause is kept and repeated, even after
         they have been changed or the app is gone, when nobody could recognize them.
     """
@@ -45,14 +49,16 @@ class AppTroubles:
         store: IStore,
         controller: Controller,
         elsewhere: Callable[[str], Collection[str]],
-        suspects: Iterable[str],
+        problems: Problems,
         masked: Callable[[str, str], str],
     ) -> None:
         self._store = store
         self._controller = controller
         self._elsewhere = elsewhere
         self._masked = masked
-        self._suspects = dict.fromkeys(suspects)
+        self._problems = problems
+        self._suspects = {app: None for problem in problems.lasting() for app in problem.apps}
+        self._answers: dict[str, dict[str, int]] = {}  # of servers when they were last out
         self._turns: deque[str] = deque()
         self._found: dict[str, list[Trouble]] = {}
 
@@ -69,6 +75,7 @@ class AppTroubles:
                 if troubles := list(self._look_at(name)):
                     self._found[name] = troubles
         self._found = {name: found for name, found in self._found.items() if name in apps}
+        self._answers = {name: self._answers[name] for name in self._answers.keys() & self._found}
         return _joined(trouble for found in self._found.values() for trouble in found)
 
     def _next_names(self) -> Iterable[str]:
@@ -90,10 +97,29 @@ class AppTroubles:
         yield from _findings(status, leads=leads)
         if not status.running:
             return
-        yield from _upstreams(status)
+        yield from self._upstreams(status)
         yield from _faults(status, self._elsewhere(name) if status.trouble else ())
         for crash in _crashes(status, lambda: self._controller.deaths(name).deaths):
             yield replace(crash, cause=self._masked(name, crash.cause))
+
+    def _upstreams(self, status: AppStatus) -> Iterator[Trouble]:
+        name, dead = status.name, _dead_upstreams(status)
+        states = {status.state, *(server.state for server in status.upstreams)}
+        problems = (problem for problem in self._problems.of_app(name) if problem.kind == UPSTREAM)
+        listed = {problem.subject: problem.cause for problem in problems}
+        for server in status.upstreams:
+            address = server.address
+            if beginning := dead.get(address):
+                self._answers.setdefault(name, {})[address] = server.requests
+                texts = (text for text in status.trouble if text.startswith(beginning))
+                cause = sentence(f"{name}: {next(texts, beginning)}")
+                cause += "" if "online" in states else SITE_IS_DOWN
+                cause += UNTIL_ANSWERED if server.ejected and not server.backup else ""
+                yield _upstream(name, address, cause)
+            elif server.requests == self._answers.get(name, {}).get(address, 0):
+                cause, is_held, _ = listed.get(address, "").partition(UNTIL_ANSWERED)
+                if is_held:
+                    yield _upstream(name, address, cause + UNTIL_ANSWERED)
 
 
 def _joined(troubles: Iterable[Trouble]) -> Iterable[Trouble]:
@@ -140,19 +166,15 @@ def _dead_upstreams(status: AppStatus) -> dict[str, str]:
     }
 
 
-def _upstreams(status: AppStatus) -> Iterator[Trouble]:
-    down = status.state != "online" and all(server.state != "online" for server in status.upstreams)
-    for address, beginning in _dead_upstreams(status).items():
-        text = next((text for text in status.trouble if text.startswith(beginning)), beginning)
-        cause = sentence(f"{status.name}: {text}")
-        yield Trouble(
-            kind="upstream",
-            subject=address,
-            apps=(status.name,),
-            cause=f"{cause} No other server is left, so the site is down." if down else cause,
-            command=f"ood status {quote(status.name)}",
-            relation=Relation.CAUSE if down else Relation.NONE,
-        )
+def _upstream(name: str, address: str, cause: str) -> Trouble:
+    return Trouble(
+        kind=UPSTREAM,
+        subject=address,
+        apps=(name,),
+        cause=cause,
+        command=f"ood status {quote(name)}",
+        relation=Relation.CAUSE if SITE_IS_DOWN in cause else Relation.NONE,
+    )
 
 
 def _faults(status: AppStatus, elsewhere: Collection[str]) -> Iterator[Trouble]:

@@ -176,8 +176,14 @@ class Ledger:
                     yield source, trouble
 
     def _is_ripe(self, trouble: Trouble, now: Moment) -> bool:
-        age = now.seconds - self._seen[trouble.kind, trouble.subject].seconds
-        return age >= trouble.after_seconds or self._is_lasting(self._id(trouble))
+        """Whether it has lasted. A crash whose end isn't announced yet goes on with any death."""
+        age, id_ = (
+            now.seconds - self._seen[trouble.kind, trouble.subject].seconds,
+            self._id(trouble),
+        )
+        entry = self.record.entries.get(id_)
+        goes_on = entry is not None and entry.told_kind == trouble.kind == CRASH
+        return age >= trouble.after_seconds or goes_on or self._is_lasting(id_)
 
     def _explain(self, troubles: Iterable[Trouble], reports: Reports, now: Moment) -> None:
         """Note the apps whose symptoms have a known cause."""

@@ -220,6 +220,11 @@ class SecretTests(SynchronousTestCase):
         harmless = "shop.example runs in production from /srv/shop/data"
         self.assertEqual(mask(harmless, secrets), harmless)
 
+    def test_secret_is_masked_as_javascript_encodes_it(self) -> None:
+        secrets = secrets_of([("SMTP_PASS", "Summer 24!#~")])
+        for spelling in ("Summer%2024!%23~", "Summer+24%21%23%7E"):
+            self.assertEqual(mask(f"body: u=ann&p={spelling}", secrets), "body: u=ann&p=***")
+
     def test_secret_is_masked_wherever_a_text_was_cut(self) -> None:
         key = "sk_live_51HxQ9...aBcDeFgH7iJkLmN0"
         for secret in (key, key.replace(".", "")):

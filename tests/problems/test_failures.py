@@ -38,6 +38,12 @@ class FailureTests(SynchronousTestCase):
         self.assertNotIn(True, self.verdicts([ERROR, *[NONE] * 40] * 5))
         self.assertTrue(self.failures.is_over)
 
+    def test_errors_that_made_a_crash_last_until_visitors_are_served(self) -> None:
+        self.assertNotIn(True, self.verdicts([*[ERROR] * 4, *[NONE] * 6]))
+        self.failures.confirm()
+        self.assertNotIn(False, self.verdicts([NONE] * HOUR))
+        self.assertFalse(self.verdicts([SUCCESS] * 10)[-1])
+
     def test_burst_of_errors_and_a_single_one_are_no_problem(self) -> None:
         burst = [Responses(served=5, failed=50)] * 3
         self.assertNotIn(True, self.verdicts([*burst, SUCCESS, SUCCESS, ERROR, SUCCESS]))

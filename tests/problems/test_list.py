@@ -78,6 +78,15 @@ class ListCase(SynchronousTestCase):
 
 
 class AnnouncementTests(ListCase):
+    def test_crash_is_not_over_while_workers_die_again_after_a_restart(self) -> None:
+        crash = symptom("crash", after_seconds=20)
+        self.have(2 * MINUTE, crash)
+        self.restart()
+        for _ in range(10):
+            self.have(10)
+            self.have(5, crash)
+        self.assertEqual(self.told(), ["crash began"])
+
     def test_problem_is_told_once_then_daily_and_when_it_is_over(self) -> None:
         self.have(2 * MINUTE, DATABASE)
         self.assertEqual(self.told(), ["database began"])

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Collection, Iterable, Iterator
-from urllib.parse import quote, unquote
+from urllib.parse import quote, quote_plus, unquote
 
 from ood.errors import without_logins
 from ood.text.cutting import CUT
@@ -48,6 +48,8 @@ def _spellings(value: str) -> Iterator[str]:
     for text in (value, *value.splitlines(), *passwords, *map(unquote, passwords), *keys):
         yield text.strip()
         yield quote(text, safe="", errors="replace")
+        yield quote(text, safe="!'()*", errors="replace")  # encodeURIComponent
+        yield quote_plus(text, safe="*", errors="replace").replace("~", "%7E")  # a form
         yield json.dumps(text, ensure_ascii=False)[1:-1]
 
 

@@ -14,6 +14,7 @@ from ood.interfaces import IStore
 from ood.model.apptypes import STATIC
 from ood.model.document import App
 from ood.model.problems import Relation, Trouble
+from ood.problems.apps import DEATHS_MIN
 from ood.problems.probe import Probe
 from ood.problems.service import Problems
 from ood.problems.sources.asking import LIMITED, Asker, verdict
@@ -70,7 +71,8 @@ class _Suspect:
     :ivar others: kind and subject of the problems that may cause the errors.
     :ivar relieved: whether one of these has just ended.
     :ivar is_listed: whether the errors are a problem of their own, even if a later crash hides it.
-    :ivar death: a sentence about the latest request that ended its worker; empty if none did.
+    :ivar deaths: the number of requests that have ended their worker.
+    :ivar death: a sentence about the latest of them; empty if there is none.
     :ivar hanging: the latest page for which visitors gave up waiting; empty if there is none.
     """
 
@@ -78,6 +80,7 @@ class _Suspect:
     others: set[tuple[str, str]] = field(default_factory=set)
     relieved: bool = False
     is_listed: bool = False
+    deaths: int = 0
     death: str = ""
     hanging: str = ""
 
@@ -124,6 +127,7 @@ class Errors(Probe):
                 self._acquaint_at[name] = math.inf
             if suspect is not None and suspect.relieved and not (works is False and has_worked):
                 suspect.failures.forget()
+                suspect.deaths = 0
             elif suspect is not None and works is not None:
                 suspect.failures.add_home(now, works=works, has_worked=has_worked)
         return list(self._troubles())
@@ -141,7 +145,7 @@ class Errors(Probe):
             self._counted[name] = total = responses(traffic, app)
             new, suspect = total.since(before.get(name, Responses())), suspects.get(name)
             has_worked = self._home_pages.has_worked(name)
-            found, given_up = self._follow_pages(now, traffic)
+            found, doubtful = self._follow_pages(now, traffic)
             if self._is_closed(name):
                 continue
             if total.served and not has_worked:
@@ -151,13 +155,14 @@ class Errors(Probe):
             failed = max(new.failed, deaths) + hung  # ood may have sent a 502 for the deaths
             repeated = min(max(found.repeated, deaths) + hung, failed)
             new = Responses(new.served, max(new.refused - hung, 0), failed, repeated)
-            is_doubted = has_worked and Responses(new.served, failed=given_up).fail(SHARE_MIN)
+            is_doubted = has_worked and Responses(new.served, failed=doubtful).fail(SHARE_MIN)
             if suspect is None and not (is_doubted or new.fail(SHARE_MIN)):
                 continue
             suspect = suspect or _Suspect(Failures(now))
             if is_doubted:
                 suspect.failures.doubt()
             suspect.failures.add(now, new)
+            suspect.deaths += deaths
             suspect.death = death or suspect.death
             suspect.hanging = masked(found.page) if hung else suspect.hanging
             self._relate(name, app, suspect)
@@ -171,22 +176,26 @@ class Errors(Probe):
         }
 
     def _follow_pages(self, now: float, traffic: AppTraffic) -> tuple[Findings, int]:
-        """Judge the paths since the last look; also return how many visitors have given up."""
-        errors, given_up, slow = [], [], []
+        """Judge the paths since the last look; also return how many failures are doubtful.
+
+        Those are requests that were given up, and errors for scanners' paths, which may be real
+        pages of a site in PHP.
+        """
+        errors, given_up, slow, scanned = [], [], [], 0
         for path, status, count in traffic.notable.take():
             if is_scanned(path):
-                continue
-            if status >= 500:
+                scanned += count if status >= 500 else 0
+            elif status >= 500:
                 errors.append((path, count))
             elif status != CLIENT_LEFT:
                 slow.append((path, count))
             elif not is_unasked(path):
                 given_up.append((path, count))
         if not (errors or given_up or slow):
-            return Findings(), 0
+            return Findings(), scanned
         pages = self._pages.setdefault(traffic.app, Pages())
         found = pages.add(now, errors=errors, given_up=given_up, slow=slow)
-        return found, sum(count for _, count in given_up)
+        return found, scanned + sum(count for _, count in given_up)
 
     def _relate(self, name: str, app: App, suspect: _Suspect) -> None:
         """Follow the other problems. Errors that are listed beside them have another cause."""
@@ -195,7 +204,11 @@ class Errors(Probe):
         others = {(problem.kind, problem.subject) for problem in problems if problem.kind in CAUSES}
         is_listed = any(problem.kind == KIND for problem in of_app(name))
         suspect.is_listed = is_listed or (suspect.is_listed and ("crash", name) in others)
-        suspect.relieved = bool(suspect.others - others) and not suspect.is_listed
+        ended = suspect.others - others
+        if ended == {("crash", name)} and suspect.deaths >= DEATHS_MIN:
+            suspect.failures.confirm()  # the workers may only live because visitors stay away
+            ended = set()
+        suspect.relieved = bool(ended) and not suspect.is_listed
         suspect.others = others
 
     def _is_closed(self, name: str) -> bool:

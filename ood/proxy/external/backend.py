@@ -315,6 +315,7 @@ class ExternalBackend(Backend):
             requests=self.requests,
             failures=self.failures,
             reason=self.health.reason,
+            ejected=self.health.up and not self.health.usable(self._clock.seconds()),
         )
 
 

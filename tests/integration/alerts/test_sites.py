@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import contextlib
+import socket
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from http.client import HTTPException
 
 from tests.integration.alerts.watched import OVER, SITE, WatchedTests
 from tests.support.http import get
 from tests.support.ood import wait_until
-from tests.support.ports import free_port
+from tests.support.ports import free_port, free_ports
 
 CLOUDFLARE = {"X_Forwarded_Proto": "https", "X_Forwarded_For": "192.0.2.7", "CF_Ray": "1-AAA"}
 POST_ONLY = """
@@ -37,6 +39,21 @@ require('http').createServer((request, response) => {
   response.writeHead(exists('limited') ? 429 : exists('broken-') ? 500 : 200).end();
 }).listen(process.env.PORT);
 """
+LIKE_PHP = """
+require('http').createServer(({ url }, response) => {
+  if (url === '/') return response.writeHead(302, { location: '/index.php' }).end();
+  response.writeHead(require('fs').existsSync('broken-') ? 500 : 200).end();
+}).listen(process.env.PORT);
+"""
+
+
+def _drop(listener: socket.socket, answers: threading.Event) -> None:
+    """Close each connection, as Docker does for a container whose program is dead."""
+    with contextlib.suppress(OSError):
+        while True:
+            with listener.accept()[0] as connection, contextlib.suppress(OSError):
+                if connection.recv(65536) and answers.is_set():
+                    connection.sendall(b"HTTP/1.1 204 OK\r\nConnection: close\r\n\r\n")
 
 
 class SiteTests(WatchedTests):
@@ -125,6 +142,32 @@ class SiteTests(WatchedTests):
             marker.unlink()
         self.told(OVER, "shop answers")
         self.told(OVER, "not healthy")
+
+    def test_site_whose_pages_have_paths_like_those_of_scanners_is_told(self) -> None:
+        self.service.add_script("shop", LIKE_PHP)
+        broken = self.break_path("shop")
+        self.assertEqual(self.visit("shop", "/index.php"), 500)
+        self.told("shop", "Its home page fails")
+        broken.unlink()
+        self.told(OVER, "shop")
+
+    def test_upstream_that_drops_requests_is_not_over_before_it_answers_one(self) -> None:
+        server, own_port = free_ports(2)
+        with socket.create_server(("127.0.0.1", server)) as listener:
+            answers = threading.Event()
+            threading.Thread(target=_drop, args=(listener, answers), daemon=True).start()
+            upstream = ("--upstream", f"127.0.0.1:{server}", "--port", str(own_port))
+            self.service.ood("init", "api", *upstream)
+            self.service.ood("start", "api")
+            self.told("until it answers a request", meanwhile=lambda: self.visit("api"))
+            self.service.stop()
+            self.service.start()
+            self.service.add_script("blog", SITE)  # its problem takes longer than a wrong end
+            self.break_path("blog")
+            self.told("blog answers", meanwhile=lambda: self.visit("blog"))
+            self.assertIn("upstream", [found["kind"] for found in self.problems()])
+            answers.set()
+            self.told(OVER, "gets no requests", meanwhile=lambda: self.visit("api"))
 
     def test_rate_limit_for_own_requests_neither_raises_nor_ends_a_problem(self) -> None:
         self.service.add_script("shop", LIMITED)

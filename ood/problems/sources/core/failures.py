@@ -100,7 +100,7 @@ class Failures:
         return self.home_fails or is_unknown or self._is_doubted
 
     def doubt(self) -> None:
-        """Let the home page decide on the next period, in which visitors have given up waiting."""
+        """Let the home page decide on the next period, whose failures may mean nothing."""
         self._is_doubted = True
 
     def add(self, now: float, responses: Responses) -> None:
@@ -155,6 +155,11 @@ class Failures:
             needed = WINDOW_SECONDS if self._has_relapsed else CALM_SECONDS
             if now - max(self._home_works_since, self._failed_at) >= needed:
                 self.forget()
+
+    def confirm(self) -> None:
+        """Take the errors for lasting ones, unless visitors have been served since."""
+        if not self.failing and self._periods and self._served_since < SERVED_MIN:
+            self.failing, self.counted = True, _total([period for _, period in self._periods])
 
     def forget(self) -> None:
         self.failing, self.counted, self._home_fails_since = False, Responses(), None
