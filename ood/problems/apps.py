@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from ood.common.clock import wall_time
 from ood.control.controller import Controller
 from ood.interfaces import IStore
+from ood.model.apptypes import PROXY
 from ood.model.death import DeathReport
 from ood.model.findings import HOLE, Finding
 from ood.model.notify import Event
@@ -105,8 +106,7 @@ class AppTroubles:
     def _upstreams(self, status: AppStatus) -> Iterator[Trouble]:
         name, dead = status.name, _dead_upstreams(status)
         states = {status.state, *(server.state for server in status.upstreams)}
-        problems = (problem for problem in self._problems.of_app(name) if problem.kind == UPSTREAM)
-        listed = {problem.subject: problem.cause for problem in problems}
+        unanswered = set()
         for server in status.upstreams:
             address = server.address
             if beginning := dead.get(address):
@@ -117,9 +117,16 @@ class AppTroubles:
                 cause += UNTIL_ANSWERED if server.ejected and not server.backup else ""
                 yield _upstream(name, address, cause)
             elif server.requests == self._answers.get(name, {}).get(address, 0):
-                cause, is_held, _ = listed.get(address, "").partition(UNTIL_ANSWERED)
-                if is_held:
-                    yield _upstream(name, address, cause + UNTIL_ANSWERED)
+                unanswered.add(address)
+        is_unknown = status.type == PROXY and not status.upstreams  # edges start or stop
+        for problem in self._problems.of_app(name):
+            cause, is_held, _ = problem.cause.partition(UNTIL_ANSWERED)
+            if (
+                problem.kind == UPSTREAM
+                and is_held
+                and (is_unknown or problem.subject in unanswered)
+            ):
+                yield _upstream(name, problem.subject, cause + UNTIL_ANSWERED)
 
 
 def _joined(troubles: Iterable[Trouble]) -> Iterable[Trouble]:
