@@ -171,6 +171,11 @@ class Disks(Probe):
             if path not in measured:
                 troubles.append(_trouble(disk, "doesn't respond", f"findmnt {quote(path)}"))
                 continue
+            if disk.volume.is_locked:
+                troubles.append(
+                    _trouble(disk, "has turned read-only", "sudo dmesg --level=err,crit")
+                )
+                continue
             self._free_if_due(disk)
             if trouble := self._judge(disk, known.get(path)):
                 troubles.append(trouble)

@@ -45,12 +45,14 @@ class Volume:
 
     :ivar path: where it is mounted.
     :ivar places: the paths that lead to it.
+    :ivar is_locked: whether it has turned read-only, as ext4 does after an error.
     """
 
     path: str
     users: dict[str, None] = field(default_factory=dict)
     apps: set[str] = field(default_factory=set)
     places: set[str] = field(default_factory=set)
+    is_locked: bool = False
 
 
 def places_of(home: Home, document: Document) -> Iterator[Place]:
@@ -79,7 +81,9 @@ def places_of(home: Home, document: Document) -> Iterator[Place]:
 
 def volumes_of(places: Iterable[Place], mountinfo: bytes) -> list[Volume]:
     """Return the writable file systems of ``places``. This blocks if one of them hangs."""
-    mounts = dict(_mounts(mountinfo))  # a later one hides an earlier one
+    listed = list(_mounts(mountinfo))
+    mounts = {point: device for point, device, _ in listed}  # a later one hides an earlier one
+    locked = {device for _, device, is_read_only in listed if is_read_only}
     volumes: dict[str, Volume] = {}
     for place in places:
         real = os.path.realpath(place.path)
@@ -88,7 +92,7 @@ def volumes_of(places: Iterable[Place], mountinfo: bytes) -> list[Volume]:
         below = [point for point in below if not any(is_within(point, top) for top in KERNEL)]
         for point in (max(points, key=len, default="/"), *below):
             if device := mounts.get(point, "root"):
-                volume = volumes.setdefault(device, Volume(point))
+                volume = volumes.setdefault(device, Volume(point, is_locked=device in locked))
                 volume.path = min(volume.path, point, key=len)
                 volume.users[place.user] = None
                 volume.apps.update(place.apps)
@@ -96,9 +100,13 @@ def volumes_of(places: Iterable[Place], mountinfo: bytes) -> list[Volume]:
     return list(volumes.values())
 
 
-def _mounts(mountinfo: bytes) -> Iterator[tuple[str, str]]:
-    """Yield each mount point with its device, which is empty if it is read-only."""
+def _mounts(mountinfo: bytes) -> Iterator[tuple[str, str, bool]]:
+    """Yield each mount point, its device, and whether the file system itself is read-only.
+
+    The device is empty for a mount that is meant to be read-only.
+    """
     for line in os.fsdecode(mountinfo).split("\n")[:-1]:
-        _, _, device, _, point, options, *_ = line.split(" ")
+        _, _, device, _, point, options, *_, own = line.split(" ")
         point = _ESCAPE.sub(lambda match: chr(int(match[1], 8)), point)
-        yield point, device if options.startswith("rw") else ""
+        is_read_only = not {"ro", "emergency_ro"}.isdisjoint(own.split(","))
+        yield point, device if options.startswith("rw") else "", is_read_only

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import os
+import subprocess
 from itertools import count
 from pathlib import Path
 
@@ -89,6 +90,19 @@ class DiskTests(WatchedTests):
         for path in disk.iterdir():
             path.unlink()
         self.told(OVER, "full of files")
+
+    def test_disk_that_turns_read_only_is_told(self) -> None:
+        self.start()
+        self.service.add_script("shop", SITE)
+        disk = self.mount(self.service.directory / "shop/uploads", "size=1m")
+        # As after an error: the file system is read-only, and its mount doesn't say so.
+        (other := self.service.directory / "other").mkdir()
+        subprocess.run(["mount", "--bind", disk, other], check=True)
+        self.addCleanup(subprocess.run, ["umount", "--lazy", other], check=True)
+        subprocess.run(["mount", "-o", "remount,ro", other], check=True)
+        self.told(f"The disk {disk}", "has turned read-only", "shop needs it")
+        subprocess.run(["mount", "-o", "remount,rw", other], check=True)
+        self.told(OVER, "read-only")
 
     def test_full_disk_of_the_backups_is_told(self) -> None:
         disk = self.mount(self.service.directory / "backups", "size=1m")
