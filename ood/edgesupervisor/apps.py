@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import os
+import stat
 from collections.abc import Callable, Mapping
+from contextlib import suppress
+from shlex import quote
 from signal import Signals
 from typing import Any
 
@@ -158,15 +161,11 @@ class StaticApp(_AppWithoutProgram):
         return succeed(None)
 
     def status(self) -> AppStatus:
-        """Return its state, which depends on whether its directory exists."""
+        """Return its state, which depends on whether its directory and home page can be read."""
         app = self._app
-        readable = _is_readable(app.cwd)
-        return self._status(
-            "online" if readable else "errored",
-            cwd=app.cwd,
-            release=app.release or "",
-            trouble=() if readable else (f"cwd: {app.cwd} is not a readable directory",),
-        )
+        trouble = _unreadable(app)
+        state = "errored" if trouble else "online"
+        return self._status(state, cwd=app.cwd, release=app.release or "", trouble=trouble)
 
 
 class StaticApps:
@@ -182,9 +181,15 @@ class StaticApps:
         }
 
 
-def _is_readable(directory: str) -> bool:
+def _unreadable(app: App) -> tuple[str, ...]:
     try:
-        with userfiles.directory(directory):
-            return True
+        with userfiles.directory(app.cwd) as directory, suppress(OSError):
+            mode = os.stat(app.index or ".", dir_fd=directory, follow_symlinks=False).st_mode
+            if os.geteuid() == 0 and stat.S_ISREG(mode) and not mode & stat.S_IROTH:
+                return (
+                    f"cwd: visitors get 403, because not everybody may read {app.index}. If all "
+                    f"the files are public: chmod -R o+rX {quote(app.cwd)}",
+                )
     except OSError:
-        return False
+        return (f"cwd: {app.cwd} is not a readable directory",)
+    return ()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import os
 import socket
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -248,6 +249,19 @@ class SiteTests(WatchedTests):
         self.told("blog answers", meanwhile=lambda: self.visit("blog"))
         self.assertEqual(kinds(), ["errors"])
         self.assertEqual(self.mail.matching(OVER), [])
+
+    def test_home_page_that_visitors_may_not_read_is_told(self) -> None:
+        if os.geteuid() != 0:
+            self.skipTest("only as root does ood go by the modes of files")
+        (files := self.service.directory / "files").mkdir()
+        (files / "index.html").touch()
+        self.service.ood("init", "files", "--static", str(files))
+        self.service.ood("start", "files")
+        (files / "index.html").chmod(0o600)
+        self.assertEqual(self.visit("files"), 403)
+        self.told("visitors get 403", f"chmod -R o+rX {files}")
+        (files / "index.html").chmod(0o644)
+        self.told(OVER, "visitors get 403")
 
     def test_missing_files_behind_a_route_are_one_problem(self) -> None:
         (files := self.service.directory / "files").mkdir()
