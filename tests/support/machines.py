@@ -1,8 +1,9 @@
 """Simulated machines on one network, each running ood, that tests can kill and partition.
 
 A machine is a set of namespaces: it has its own network, host name, ``/run`` and processes, and
-shares all other files. Nothing is visible from outside, so any number of tests can use the same
-names and addresses at once. Everything disappears with the test process, however that exits.
+shares all other files, unless it gets a disk. Nothing is visible from outside, so any number of
+tests can use the same names and addresses at once. Everything disappears with the test process,
+however that exits.
 
 ::
 
@@ -33,7 +34,9 @@ from typing import Any
 
 import psutil
 
+from ood.problems.sources.looking import SHARED
 from tests.support import forks
+from tests.support.disks import Disk
 from tests.support.formed import copy_formed
 from tests.support.http import Answer, Client
 from tests.support.ood import COMMAND_SECONDS, RunningOod, as_root, wait_until
@@ -123,6 +126,20 @@ class Machine(RunningOod):
         setup = f"hostname {name}; mount --bind {hosts} /etc/hosts; ip link set lo up"
         self._hardware = _Namespaces(["--net", "--uts", "--mount"], setup)
         self._running: _Namespaces | None = None
+
+    def install(self, disk: Disk) -> None:
+        """Boot with an empty disk and new users; ood's home is on that disk from now on."""
+        self.kill()
+        disk.format()
+        self.environment["OOD_HOME"] = str(disk.path / "home")
+        # When ood frees a disk depends on timing, and a test has to run the same way each time.
+        self.environment[SHARED] += f":{disk.path}"
+        self.home = self.reach(disk.path / "home")
+        self.boot()
+
+    def reach(self, path: Path) -> Path:
+        """Return the path by which this process reaches a file of the machine."""
+        return Path(f"/proc/{self.network_pid}/root{path}")
 
     @property
     def on(self) -> bool:
@@ -267,13 +284,18 @@ class Machines(Mapping[str, Machine]):
     tests. All machines are booted, but ood is not started.
 
     :param environment: extra variables for each machine's commands and service.
+    :param disks: give each machine a disk and system users of its own. The disks have the same
+        path; :meth:`Machine.reach` leads to their files.
     :ivar client: an extra machine outside the cluster, for clients to connect from.
     """
 
-    def __init__(self, *names: str, environment: Mapping[str, str] | None = None) -> None:
+    def __init__(
+        self, *names: str, environment: Mapping[str, str] | None = None, disks: bool = False
+    ) -> None:
         numbers = {name: number for number, name in enumerate(names, 1)} | {CLIENT: CLIENT_NUMBER}
         assert all(len(name.encode()) <= NAME_BYTES_MAX for name in numbers)
         self._made: dict[str, Machine] = {}
+        self.disks: dict[str, Disk] = {}
         self._lost: set[tuple[str, str]] = set()
         self._hosts = _hosts_file({name: _address(number) for name, number in numbers.items()})
         setup = "ip link add br0 type bridge mcast_snooping 0; ip link set br0 up"
@@ -281,6 +303,9 @@ class Machines(Mapping[str, Machine]):
         try:
             for name, number in numbers.items():
                 self._make(name, _address(number), environment or {})
+            for name in names if disks else ():
+                self.disks[name] = Disk(self[CLIENT].directory / "disk", self[name].network_pid)
+                self[name].install(self.disks[name])
         except BaseException:
             self.close()
             raise
@@ -335,6 +360,19 @@ class Machines(Mapping[str, Machine]):
         for machine in others:
             machine.join(first)
         self._all_see()
+
+    # -- power
+
+    def power_off(self, name: str) -> None:
+        """Cut a machine's power: it falls silent without closing its connections."""
+        self.unplug(name)
+        self[name].kill()
+
+    def power_on(self, name: str) -> None:
+        """Boot a machine and start its ood."""
+        self[name].boot()
+        self.plug(name)
+        self[name].start()
 
     # -- the network
 

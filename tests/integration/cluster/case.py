@@ -63,16 +63,18 @@ class MachinesCase(TestCase):
     """Machines in a private network, with ood not yet started.
 
     :cvar programs: programs needed besides ood.
+    :cvar disks: whether each machine has a disk and system users of its own.
     """
 
     names: tuple[str, ...] = ("server1", "server2", "server3")
     programs: tuple[str, ...] = ("etcd",)
+    disks = False
 
     def setUp(self) -> None:
         reason = why_not(*self.programs)
         if reason:
             raise SkipTest(reason)
-        self.machines = Machines(*self.names)
+        self.machines = Machines(*self.names, disks=self.disks)
         self.addCleanup(self.machines.close)
 
     def visit(self, address: str, host: str = "shop", *, keeps: bool = False) -> Visitor:
