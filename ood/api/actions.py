@@ -20,7 +20,7 @@ from ood.api.browser import SAFE_METHODS, actor_of
 from ood.api.operation import Operation
 from ood.api.operations.apps import PURGE_QUERY
 from ood.api.problems import WebRequest, problem
-from ood.api.requests import json_body, read_query
+from ood.api.requests import peek_body, read_query
 from ood.api.router import Handler
 from ood.common.leafresource import LeafResource
 from ood.errors import OodError
@@ -115,7 +115,7 @@ _CLAUSE_END = re.compile(r"[;,.:]")
 def recorded(log: ActionLog, operation: Operation, handler: Handler) -> Handler:
     """Return a handler that also records its requests.
 
-    Requests that another machine of a cluster passes on are recorded there.
+    A request that one machine of a cluster passes on to another is recorded by the first.
     """
     if operation.method == "GET" or operation.name in NO_ACTIONS:
         return handler
@@ -124,7 +124,7 @@ def recorded(log: ActionLog, operation: Operation, handler: Handler) -> Handler:
         actor = actor_of(request)
         if actor is None:
             return await handler(request, **parameters)
-        body = _body(request)
+        body = peek_body(request)
         text, apps = _describe(operation, parameters, body, _purges(request))
         loads = operation.name in LOADS or _restores_copy(operation, body)
         action = log.begin(operation.name, text, apps, actor)
@@ -146,16 +146,6 @@ def recorded(log: ActionLog, operation: Operation, handler: Handler) -> Handler:
         return result
 
     return handle
-
-
-def _body(request: WebRequest) -> Mapping[str, Any]:
-    """Return the body, and leave it for the handler, which also refuses a wrong one."""
-    try:
-        with suppress(OodError):
-            return json_body(request)
-        return {}
-    finally:
-        request.content.seek(0)
 
 
 def _purges(request: WebRequest) -> bool:

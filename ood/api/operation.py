@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
-from enum import IntEnum
+from dataclasses import KW_ONLY, dataclass
+from enum import Enum, IntEnum, auto
 from functools import cached_property
-from typing import Any, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from twisted.internet.defer import Deferred
 
 from ood.api.follow import Follower
+from ood.api.problems import WebRequest
 from ood.api.requests import Body, Parameter
 from ood.api.types import PREFIX
 from ood.errors import UnavailableError
@@ -30,11 +31,39 @@ class Role(IntEnum):
     ADMIN = 2
 
 
+class Place(Enum):
+    """The machine of a cluster that carries out an operation."""
+
+    THIS = auto()
+    """The one that is asked: the operation concerns that machine's own state."""
+    ANY = auto()
+    """The one that is asked: the operation concerns only what the machines share."""
+    ALL = auto()
+    """The one that is asked, which involves the others."""
+    NEW_SITE = auto()
+    """One that the new site's setting ``machines`` names; by default the one that is asked."""
+    SITE = auto()
+    """One that runs the site."""
+    DATA = auto()
+    """One that runs the site, and has its parts and databases, if there is such a machine."""
+    DATA_OR_ANY = auto()
+    """Like :attr:`DATA` while that responds, otherwise the one that is asked."""
+    DATABASE = auto()
+    """The one with the site's database in the path's ``{engine}``."""
+
+
+Sites = Callable[[str, Mapping[str, Any]], Sequence[object]]
+"""``sites(app, body)`` returns the sites that a request concerns; the body is unchecked."""
+
+
 @dataclass(frozen=True)
 class Operation:
     """:ivar name: the operation's id, and the handler's method name.
     :ivar route: method and path; ``{app}`` is a placeholder for an app's name.
     :ivar answer: name of the response's schema; empty without a body.
+    :ivar place: where it is carried out in a cluster.
+    :ivar sites: for ``place``, unless it is the path's ``{app}``; none means the machine asked.
+    :ivar file: the body's key that may name a file or directory on the machine that is asked.
     :ivar role: the lowest role that may use it.
     :ivar status: status of the response.
     :ivar lines: whether the response is a stream of objects, one a line.
@@ -48,6 +77,10 @@ class Operation:
     route: str
     summary: str
     answer: str = ""
+    _: KW_ONLY
+    place: Place
+    sites: Sites | None = None
+    file: str = ""
     role: Role = Role.ADMIN
     status: int = 200
     body: Body | str = ""
@@ -80,7 +113,23 @@ class Operation:
         return found
 
 
-def operation(route: str, answer: str = "", **fields: Any) -> Callable[[F], F]:
+class Dispatcher(Protocol):
+    """Has requests carried out at their operation's :class:`Place`."""
+
+    async def dispatch(
+        self,
+        operation: Operation,
+        request: WebRequest,
+        parameters: Mapping[str, str],
+        here: Callable[[], Awaitable[object]],
+    ) -> object:
+        """Return what the operation's handler returns, on this machine or another one.
+
+        :param here: calls this machine's handler.
+        """
+
+
+def operation(route: str, answer: str = "", *, place: Place, **fields: Any) -> Callable[[F], F]:
     """Declare a method of :class:`Handlers` an :class:`Operation`; its docstring is the summary.
 
     The method takes the request and the parameters in the path. It returns the value to respond
@@ -89,7 +138,7 @@ def operation(route: str, answer: str = "", **fields: Any) -> Callable[[F], F]:
 
     def declare(method: Any) -> Any:
         summary = " ".join((method.__doc__ or "").split())
-        method.operation = Operation(method.__name__, route, summary, answer, **fields)
+        method.operation = Operation(method.__name__, route, summary, answer, place=place, **fields)
         return method
 
     return declare

@@ -16,7 +16,7 @@ import msgspec
 from ood.api.jsonschema import TEXT, Schema, object_of
 from ood.api.problems import BadRequestError, MediaTypeError, WebRequest
 from ood.api.types import JSON_TYPE
-from ood.errors import Fault, InvalidError
+from ood.errors import Fault, InvalidError, OodError
 from ood.model.valuetypes import ValueType
 from ood.text.encoding import TextError
 from ood.text.jsontext import parse_json
@@ -191,3 +191,13 @@ def parse_order(body: Mapping[str, Any], kind: type[T]) -> T:
         return msgspec.convert(body, kind)
     except msgspec.ValidationError as error:
         raise InvalidError([Fault("body", str(error))]) from None
+
+
+def peek_body(request: WebRequest) -> Mapping[str, Any]:
+    """Return the body, and leave it for the handler, which also refuses a wrong one."""
+    try:
+        return json_body(request)
+    except OodError:
+        return {}
+    finally:
+        request.content.seek(0)

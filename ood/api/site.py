@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from types import MappingProxyType
 from typing import Any
@@ -21,7 +22,7 @@ from ood.api.downloads import MOUNT, Downloads
 from ood.api.eventstream import EventStreams
 from ood.api.guard import Guard, LimitedRequest, Mount
 from ood.api.openapi import openapi_document
-from ood.api.operation import Role
+from ood.api.operation import Dispatcher, Operation, Role
 from ood.api.operations import OPERATIONS
 from ood.api.operations.apps import AppHandlers
 from ood.api.operations.backups import BackupHandlers, MoveHandlers
@@ -35,7 +36,7 @@ from ood.api.operations.problems import ProblemHandlers
 from ood.api.operations.releases import BuildHandlers, ReleaseHandlers
 from ood.api.operations.service import ServiceHandlers
 from ood.api.problems import WebRequest
-from ood.api.router import Router
+from ood.api.router import Handler, Router
 from ood.api.sessions import Sessions
 from ood.api.snapshot import Plain
 from ood.api.uploads import Uploads
@@ -91,6 +92,7 @@ class Api:
     :param cluster: the machine's cluster, or a way to create or join one.
     :ivar streams: the clients of the event stream.
     :ivar extras: returns additional data for the event stream.
+    :ivar dispatcher: in a cluster, decides which machine carries out a request.
     :ivar address_handlers: get the floating addresses in a cluster.
     :ivar cluster_handlers: get a way to query the other machines in a cluster.
     """
@@ -122,6 +124,7 @@ class Api:
         build_handlers = BuildHandlers(controller, builds)
         problem_handlers = ProblemHandlers(problems, usage)
         self.actions = actions
+        self.dispatcher: Dispatcher | None = None
         self.extras: Callable[[], Plain] = lambda: {
             **build_handlers.stream_extras(),
             **problem_handlers.stream_extras(),
@@ -164,7 +167,7 @@ class Api:
             **mounts,
         }
         routes = [
-            (operation, getattr(group, operation.name))
+            (operation, self._placed(operation, getattr(group, operation.name)))
             for group in self._groups
             for operation in group.operations()
         ]
@@ -172,6 +175,15 @@ class Api:
             routes = [(route[0], recorded(actions, *route)) for route in routes]
         router = Router(routes)
         self.root = Guard(router, token, mounts, public, sessions, tls_hosts=tls_hosts)
+
+    def _placed(self, operation: Operation, handler: Handler) -> Handler:
+        async def handle(request: WebRequest, **parameters: str) -> object:
+            here = partial(handler, request, **parameters)
+            if self.dispatcher is None:
+                return await here()
+            return await self.dispatcher.dispatch(operation, request, parameters, here)
+
+        return handle
 
     def stop(self) -> None:
         """End every open response; remove unused uploads."""

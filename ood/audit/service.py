@@ -81,7 +81,7 @@ class Audits(TaskService):
     :param directory: holds a record for each app.
     :param apps: the directory with all apps' files.
     :param runs_here: whether this machine runs an app.
-    :param leads: whether this machine is the one of a cluster that notifies for an app.
+    :param leads: whether this machine is the one of a cluster that notifies for and updates an app.
     :param checked: called after each check that no command has asked for.
     """
 
@@ -95,7 +95,7 @@ class Audits(TaskService):
         runtime: NodeRuntime,
         events: EventBus,
         runs_here: Callable[[App], bool],
-        leads: Callable[[App], bool],
+        leads: Callable[[str], bool],
         checked: Callable[[str], Awaitable[None]],
         inherited: Mapping[str, str] = os.environ,
     ) -> None:
@@ -211,7 +211,7 @@ class Audits(TaskService):
             while self.running and (name := self._next_due()) is not None:
                 with suppress(OodError):  # it was deleted, or checks were turned off
                     await self._check(name, regular=True)
-                    if self._leads(self._document.app(name)):
+                    if self._leads(name):
                         self._background.run(f"updating {name}", self._follow_up(name))
         finally:
             self._sweeping = False
@@ -250,7 +250,7 @@ class Audits(TaskService):
                     scan = await self._scan(name, app)
                     self._enabled(name)
                     self._store(name, app, scan, regular=regular)
-                    self._notify(name, app)
+                    self._notify(name)
                 return self.report(name)
 
         return self.tracked(work)
@@ -317,11 +317,11 @@ class Audits(TaskService):
             told=tuple(key for key in before.told if key in since),
         )
 
-    def _notify(self, name: str, app: App) -> None:
+    def _notify(self, name: str) -> None:
         """Publish one event for the critical holes of which the admin hasn't heard."""
         file, report = self._file(name), self.report(name)
         new = [hole for hole in report.holes if hole.is_urgent and hole.key not in file.record.told]
-        if not new or not self._leads(app):
+        if not new or not self._leads(name):
             return
         file.change(told=(*file.record.told, *(hole.key for hole in new)))
         groups = groupby(new, lambda hole: (hole.package, hole.version))

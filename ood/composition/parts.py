@@ -388,7 +388,7 @@ class Parts:
             runtime=self.runtime,
             events=self.events,
             runs_here=lambda app: self.controller.machines.runs_here(app),  # noqa: PLW0108 - made later
-            leads=lambda app: self.controller.machines.leads(app),  # noqa: PLW0108 - made later
+            leads=lambda app: self.controller.machines.updates_here(app),  # noqa: PLW0108 - made later
             checked=lambda name: self.controller.security.follow_check(name),  # noqa: PLW0108 - made later
         )
         self.interruptions = Interruptions(home / DEPLOYMENTS_FILE, self.store, self.sites.copies)

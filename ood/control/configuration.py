@@ -34,15 +34,9 @@ from ood.model.schema import (
 )
 from ood.model.schema.conditions import check_unchanged, split_conditions
 from ood.model.schema.key import every_key
+from ood.model.schema.needs import FILE_KEYS, NODE_KEYS, OWNER_KEYS
 from ood.model.schema.settings import effective_settings
-from ood.model.settings.key import keys_where
 from ood.net import interfaces
-
-NODE_KEYS = frozenset(keys_where(App, lambda key: key.chooses_node))
-FILE_KEYS = frozenset(keys_where(App, lambda key: key.chooses_files))
-OWNER_KEYS = frozenset(keys_where(App, lambda key: key.chooses_owner))
-NEEDS_FILES = NODE_KEYS | FILE_KEYS | {"user"}
-"""Keys of an app that are checked against its files."""
 
 
 class Configuration:

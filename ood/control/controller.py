@@ -12,7 +12,6 @@ from functools import partial
 from shlex import quote
 from typing import Any
 
-import msgspec
 from msgspec import structs
 from twisted.internet.defer import Deferred, fail, succeed
 from twisted.logger import Logger
@@ -21,7 +20,7 @@ from zope.interface import implementer
 from ood.common.background import InThread, deferred
 from ood.common.home import Home
 from ood.control.checks import check_has_workers, check_no_routes_to, check_scalable
-from ood.control.configuration import NEEDS_FILES, Configuration
+from ood.control.configuration import Configuration
 from ood.control.datacopies import DataCopies
 from ood.control.deployments import Deployments
 from ood.control.firstrelease import InitialDeployments
@@ -49,7 +48,7 @@ from ood.model.pushes import PushHook
 from ood.model.release import OnStep, Order, Release
 from ood.model.rules import Maintenance
 from ood.model.schema import scaled
-from ood.model.status import ACCESS_STREAM, Advice, AppStatus, LogLine
+from ood.model.status import ACCESS_STREAM, AppStatus, LogLine
 from ood.system.runner import Runner
 
 
@@ -164,64 +163,49 @@ class Controller:
         parts = self._store.document.parts(name)
         states: dict[str, AppStatus] = {}
         errors: list[OodError] = []
-        for one in (name, *parts) if site_first else (*parts, name):
+
+        async def execute(app: str) -> AppStatus:
+            await here(app)
+            return self._status_after(app)
+
+        for app in (name, *parts) if site_first else (*parts, name):
+            request = RemoteRequest("POST", f"/apps/{app}/{verb}", {})
             try:
-                states[one] = await self._execute(one, verb, partial(here, one))
+                states[app] = await self.machines.execute(
+                    app, partial(execute, app), request, AppStatus
+                )
             except OodError as error:
                 errors.append(error)
         if errors:
             raise errors[0]
         return states[name]
 
+    def _status_after(self, name: str) -> AppStatus:
+        """Return an app's state, with the machines that a command didn't reach."""
+        status = self._statuses.of(name)
+        return structs.replace(status, trouble=(*status.trouble, *self.machines.missed(name)))
+
     @deferred
-    async def _execute(
-        self,
-        name: str,
-        verb: str,
-        here: Callable[[], Awaitable[tuple[Advice, ...] | None]],
-        **body: Any,
-    ) -> AppStatus:
-        """Execute a command on a machine that runs the app; return the app's state.
-
-        :param here: executes the command locally; may return advice that replaces the default.
-        """
-
-        async def executed() -> AppStatus:
-            advice = await here()
-            status = self._with_missed(self._statuses.of(name))
-            return msgspec.structs.replace(status, advice=advice or status.advice)
-
-        ask = RemoteRequest("POST", f"/apps/{name}/{verb}", body)
-        return await self.machines.execute(name, executed, ask, AppStatus)
-
-    def _with_missed(self, status: AppStatus) -> AppStatus:
-        """Add the machines that a command didn't reach."""
-        missed = self.machines.missed(status.name)
-        return msgspec.structs.replace(status, trouble=(*status.trouble, *missed))
-
-    def scale(self, name: str, instances: str) -> Deferred[AppStatus]:
+    async def scale(self, name: str, instances: str) -> AppStatus:
         def change(document: Document) -> Document:
             app = document.app(name)
             check_has_workers(name, app)
             return changed(document, name, instances=scaled(app, instances))
 
-        async def here() -> tuple[Advice, ...]:
-            before, after = self._app(name), change(self._store.document).apps[name]
-            placed, spread = self._parts.releases.placed(name, after), self.machines.spreads(after)
-            advice = check_scalable(name, before, placed, several_machines=spread)
-            await self._store.update(change)
-            if self._app(name).running:
-                await self.machines.settled(name)
-            return advice
+        before, after = self._app(name), change(self._store.document).apps[name]
+        placed, spread = self._parts.releases.placed(name, after), self.machines.spreads(after)
+        advice = check_scalable(name, before, placed, several_machines=spread)
+        await self._store.update(change)
+        if self._app(name).running:
+            await self.machines.settled(name)
+        status = self._status_after(name)
+        return structs.replace(status, advice=advice or status.advice)
 
-        return self._execute(name, "scale", here, instances=instances)
-
-    def send_signal(self, name: str, signal: str) -> Deferred[AppStatus]:
-        async def here() -> None:
-            check_has_workers(name, self._app(name))
-            await self.machines.send_signal(name, signal)
-
-        return self._execute(name, "signal", here, signal=signal)
+    @deferred
+    async def send_signal(self, name: str, signal: str) -> AppStatus:
+        check_has_workers(name, self._app(name))
+        await self.machines.send_signal(name, signal)
+        return self._status_after(name)
 
     async def prepare_command(self, name: str) -> None:
         """Provide what a command needs to run as an app here, as a start would.
@@ -232,9 +216,7 @@ class Controller:
         if not app.is_program:
             reason = f"{name} is of type {app.type}: it has no program, and no Node or packages"
             raise ConflictError(reason)
-        if not self.machines.runs_here(app):
-            hint = f"run it on one of its machines; see: ood status {quote(name)}"
-            raise ConflictError(f"{name} doesn't run on this machine", hint)
+        self.machines.check_here(name)
         await self._copies.resumed(name)
         if not app.running:
             await self.settle_node(name)
@@ -274,15 +256,10 @@ class Controller:
         return self._recorded(name, order, report, work)
 
     def deploy(self, name: str, order: Order, report: OnStep) -> Deferred[AppStatus]:
-        async def here() -> AppStatus:
-            return self._statuses.of(name)
-
         async def work(report: OnStep) -> AppStatus:
             deploy = self.security.update if order.security else self._deployments.deploy
             await deploy(name, order, report)
-            ask = RemoteRequest("GET", f"/apps/{name}")
-            status = await self.machines.execute(name, here, ask, AppStatus)
-            return await self._with_readiness(self._with_missed(status))
+            return await self._with_readiness(self._status_after(name))
 
         return self._recorded(name, order, report, work)
 
@@ -297,30 +274,20 @@ class Controller:
             return Deferred.fromCoroutine(work(report))
         return self._parts.builds.record(name, order, report, work)
 
-    def rollback(
+    @deferred
+    async def rollback(
         self, name: str, release: str | None, copy: str | None = None, *, overwrite: bool = False
-    ) -> Deferred[AppStatus]:
-        async def here() -> AppStatus:
-            if copy is None:
-                notes = await self._deployments.rollback(name, release)
-                replaced = Replaced(notes=tuple(notes)) if notes else None
-            else:
-                replaced = await self._deployments.take_back(name, copy, overwrite=overwrite)
-            return structs.replace(self._with_missed(self._statuses.of(name)), replaced=replaced)
-
-        body: dict[str, object] = {"release": release} if copy is None else {"copy": copy}
-        body |= {"overwrite": True} if overwrite else {}
-        ask = RemoteRequest("POST", f"/apps/{name}/rollback", body)
-        return Deferred.fromCoroutine(self.machines.execute(name, here, ask, AppStatus))
+    ) -> AppStatus:
+        if copy is None:
+            notes = await self._deployments.rollback(name, release)
+            replaced = Replaced(notes=tuple(notes)) if notes else None
+        else:
+            replaced = await self._deployments.take_back(name, copy, overwrite=overwrite)
+        return structs.replace(self._status_after(name), replaced=replaced)
 
     @deferred
     async def copies(self, name: str) -> list[KeptCopy]:
-        async def here() -> dict[str, list[KeptCopy]]:
-            return {"copies": self._copies.listed(name)}
-
-        ask = RemoteRequest("GET", f"/apps/{name}/copies")
-        answer = await self.machines.execute(name, here, ask, dict[str, list[KeptCopy]])
-        return answer["copies"]
+        return self._copies.listed(name)
 
     def releases(self, name: str) -> list[Release]:
         return self._deployments.listed(name)
@@ -411,12 +378,16 @@ class Controller:
         await self._nodes.prune()
 
     async def _purge(self, name: str, user: str | None) -> None:
+        await self.purge_here(name, user)
+        await self.machines.purge(name)
+
+    async def purge_here(self, name: str, user: str | None) -> None:
+        """Remove all that a deleted app has left on this machine."""
         parts = self._parts
         await parts.releases.purge(name)
         await self._copies.purge(name)
         if user is not None and all(app.user != user for app in self._store.document.apps.values()):
             await parts.data.remove_user(name, user)
-        await self.machines.purge(name)
         for logs in (parts.access, parts.logs):
             if logs is not None:
                 await logs.purge(name)
@@ -453,11 +424,7 @@ class Controller:
 
     @deferred
     async def configure(self, name: str | None, changes: Mapping[str, Any]) -> dict[str, Any]:
-        here = partial(self._configuration.change, name, changes)
-        if name is None or not NEEDS_FILES & set(changes):
-            return await here()
-        ask = RemoteRequest("PATCH", f"/apps/{name}", changes)
-        return await self.machines.execute(name, here, ask, dict[str, Any])
+        return await self._configuration.change(name, changes)
 
     def reload(self) -> Deferred[dict[str, Any]]:
         return Deferred.fromCoroutine(self._configuration.reload())

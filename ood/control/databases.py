@@ -15,7 +15,7 @@ from zope.interface import implementer
 
 from ood.common.background import InThread
 from ood.common.clock import wall_time
-from ood.control.machines import Machines, RemoteRequest
+from ood.control.machines import Machines
 from ood.data.clients import Clients, IInspectingEngine, client_user, unprivileged
 from ood.data.core.tallies import comparison
 from ood.data.databases import Databases, RemoteDatabase
@@ -125,9 +125,7 @@ class DatabaseAdmin:
         site = self._store.document.app(app)
         if not site.is_program:
             raise ConflictError(f"{app} has no program that could use a database")
-        if not self._machines.runs_here(site):
-            where = ", ".join(site.machines)
-            raise ConflictError(f"{app} runs on {where}", "repeat the command there")
+        self._machines.check_here(app)
         if url is not None:
             login = self._databases.for_site(app, self._login(url))
             await self._databases.engine(login.engine).check(login)
@@ -188,9 +186,6 @@ class DatabaseAdmin:
 
     async def remove(self, app: str, engine: str, *, overwrite: bool = False) -> Replaced:
         """Remove a site's database, after keeping a copy; an external one is only forgotten."""
-        other = self._remote(app, engine)
-        if other is not None:
-            return await self._remove_remote(app, other, overwrite=overwrite)
         login = self._find(app, engine)
         async with self._locked(app) if app in self._store.document.apps else nullcontext():
             result = await self._secure(app, login, overwrite=overwrite)
@@ -200,13 +195,6 @@ class DatabaseAdmin:
         if gone:
             await self._configure(app, {f"env.{name}": None for name in gone})
         return result
-
-    async def _remove_remote(self, app: str, other: RemoteDatabase, *, overwrite: bool) -> Replaced:
-        path = f"/apps/{app}/databases/{other.login.engine}/remove"
-        request = RemoteRequest("POST", path, body={"overwrite": overwrite})
-        result = msgspec.convert(await self._machines.ask(other.machine, request), Replaced)
-        where = (f"Its copy is on {other.machine}, so undo this there.",) if result.undo else ()
-        return msgspec.structs.replace(result, notes=(*result.notes, *where))
 
     async def _secure(self, app: str, login: Login, *, overwrite: bool) -> Replaced:
         """Provide the way back from a database's removal.
@@ -261,10 +249,6 @@ class DatabaseAdmin:
         return DumpFile(name=name, gaps=(*program.gaps, *doubts))
 
     async def size(self, app: str, engine: str) -> int:
-        other = self._remote(app, engine)
-        if other is not None:
-            request = RemoteRequest("GET", f"/apps/{app}/databases/{engine}/size")
-            return int((await self._machines.ask(other.machine, request))["bytes"])
         login, server = self._find(app, engine), self._databases.engine(engine)
         if not IMeasuringEngine.providedBy(server):
             raise ConflictError(f"ood can't measure databases in {server.title}")
@@ -272,10 +256,6 @@ class DatabaseAdmin:
 
     async def load(self, app: str, engine: str, path: str, *, overwrite: bool = False) -> Replaced:
         """Replace the content of a database with a dump."""
-        other = self._remote(app, engine)
-        if other is not None:
-            where = f"the database of {app} is on {other.machine}"
-            raise ConflictError(where, "copy the dump to it, and repeat the command there")
         login, server = self._find(app, engine), self._databases.engine(engine)
         is_deleted = app not in self._store.document.apps
         if is_deleted and not overwrite:

@@ -207,15 +207,18 @@ class Deployments:
         app = self._app(name)
         check_has_files(name, app)
         order = remembered(app, order)
-        self._machines.check_source(name, app, order.source)
+        if app.is_program or order.source is None:  # it has data, or its own files are the source
+            self._machines.check_here(name)
         if order.script is not None:
             changed_app(name, app, {"script": order.script})  # it may not be allowed
 
         async def before_migration() -> WithData | None:
             progress.step("copying its data, which a migration may change")
             await copy.before_migration()
-            has_files = app.is_program and self._machines.runs_here(app)
-            return partial(self._with_data, name, progress.note) if has_files else None
+            if not app.is_program:
+                return None
+            self._machines.check_here(name)  # it may have been moved during the build
+            return partial(self._with_data, name, progress.note)
 
         with self._publishing(name, "deploy", "deployment"):
             await self._copies.resumed(name)

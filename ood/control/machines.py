@@ -34,14 +34,27 @@ class RemoteRequest:
     body: Mapping[str, Any] | None = None
 
 
+class Placement(Protocol):
+    """Decides which machine of a cluster executes a command for a site."""
+
+    def of_site(self, name: str) -> str | None:
+        """Return a machine that runs an app; None if this one does.
+
+        :raises UnavailableError: none of them responds.
+        """
+
+    def check_here(self, name: str) -> None:
+        """:raises OodError: an app doesn't run on this machine; names those that run it."""
+
+    def updates_here(self, name: str) -> bool:
+        """Whether this is the one machine that updates an app automatically."""
+
+
 class Cluster(Protocol):
     """Performs the operations of :class:`Machines` on all reachable machines of a cluster."""
 
-    def executor(self, name: str, app: App) -> str | None:
-        """Return the machine that has to execute a command; None if this one can.
-
-        :raises UnavailableError: none of the machines that run the app responds.
-        """
+    @property
+    def placement(self) -> Placement: ...
 
     async def lock(self, name: str) -> Callable[[], None]:
         """Lock an app's releases; return a function that unlocks them."""
@@ -269,39 +282,42 @@ class Machines:
         request: RemoteRequest,
         response_type: type[T],
     ) -> T:
-        """Execute a command on a machine that has the app's files.
+        """Execute one app's share of a command for several, which may run on different machines.
 
-        :param here: executes the command locally.
+        Commands for a single app arrive on its machine; see :class:`~ood.api.operation.Place`.
+
+        :param here: executes it locally.
         :param request: the equivalent request to another machine.
         :param response_type: the type of that machine's response.
         """
-        if self.cluster is not None:
-            machine = self.cluster.executor(name, self._store.document.app(name))
-            if machine is not None:
-                return msgspec.convert(await self.cluster.ask(machine, request), response_type)
-        return await here()
+        machine = None if self.cluster is None else self.cluster.placement.of_site(name)
+        if machine is None:
+            return await here()
+        return msgspec.convert(await self.ask(machine, request), response_type)
 
     async def ask(self, machine: str, request: RemoteRequest) -> Any:
         """Have another machine of the cluster execute a command."""
         assert self.cluster is not None, "there is no other machine"
         return await self.cluster.ask(machine, request)
 
-    def check_source(self, name: str, app: App, source: str | None) -> None:
-        """Check that this machine has the source of a new release.
+    def check_here(self, name: str) -> None:
+        """Check that this machine runs an app, before work on its files or data.
 
-        :param source: None: the app's own directory.
-        :raises ConflictError: only another machine has it.
+        :raises OodError: it doesn't.
         """
-        if source is None and not self.runs_here(app):
-            reason = f"the files of {name} are on {', '.join(app.machines) or 'other machines'}"
-            hint = f"deploy it there, or specify a source: ood deploy {quote(name)} URL"
-            raise ConflictError(reason, hint)
+        if self.cluster is not None:
+            self.cluster.placement.check_here(name)
+
+    def updates_here(self, name: str) -> bool:
+        """Whether this is the one machine that updates an app automatically."""
+        return self.cluster is None or self.cluster.placement.updates_here(name)
 
     def check_alone(self, name: str) -> None:
         """Check that no other machine has data of an app.
 
-        :raises ConflictError: it runs on several.
+        :raises OodError: it runs on several, or on another one.
         """
+        self.check_here(name)
         if self.spreads(self._store.document.app(name)):
             reason = f"{name} runs on several machines, each with data of its own"
             hint = f"to run it on one: ood config -a {quote(name)} -s machines NAME"

@@ -9,7 +9,7 @@ from shlex import quote
 from msgspec import structs
 
 from ood.control.deployments import Deployments
-from ood.control.machines import Machines, RemoteRequest
+from ood.control.machines import Machines
 from ood.control.nodejs_versions import NodejsVersions
 from ood.control.parts import Parts
 from ood.control.progress import DeploymentProgress
@@ -49,14 +49,10 @@ class SecurityUpdates:
         return self._parts.audits
 
     async def audit(self, name: str, *, now: bool) -> AuditReport:
-        """Return an app's known holes, from a machine that has its files."""
-
-        async def here() -> AuditReport:
-            return await self._audits.check(name) if now else self._audits.report(name)
-
+        """Return an app's known holes."""
         self._parts.store.document.app(name)
-        ask = RemoteRequest("POST" if now else "GET", f"/apps/{name}/audit", {} if now else None)
-        return await self._machines.execute(name, here, ask, AuditReport)
+        self._machines.check_here(name)
+        return await self._audits.check(name) if now else self._audits.report(name)
 
     async def update(self, name: str, order: Order, report: OnStep) -> None:
         """Close the holes of a site and its parts. If one fails, the others are still fixed.

@@ -100,12 +100,17 @@ class IMembers(Interface):
         """Send a request to another machine's API, with full rights; fire with the response's JSON.
 
         ``path`` is a whole path, such as ``/api/v1/apps``, or one below ``/cluster/``, which only
-        members can use. Fails with the other machine's :class:`~ood.errors.OodError`, or with
-        :class:`~ood.errors.UnavailableError` if it can't be reached.
+        members can use. ``body`` is sent as JSON, unless it is bytes. Fails with the other
+        machine's :class:`~ood.errors.OodError`, or with :class:`~ood.errors.UnavailableError` if it
+        can't be reached.
         """
 
     def receive(
-        machine: str, path: str, received: Callable[[bytes], Deferred[None] | None]
+        machine: str,
+        path: str,
+        received: Callable[[bytes], Deferred[None] | None],
+        method: str = "GET",
+        body: Any = None,
     ) -> Deferred[None]:
         """Receive a stream from another machine's API until it ends; cancel it to end it sooner.
 

@@ -175,6 +175,7 @@ class AppMachine:
             databases=Databases(home / "databases.json", home / "servers", dict),
             nodes=self.nodes,
             logs=self.logs,
+            api=member.api,
             events=EventBus(),
             edges=SimpleNamespace(caches=self.caches),
         )

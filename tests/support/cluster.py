@@ -160,9 +160,14 @@ class Members:
         return answer if isinstance(answer, Deferred) else succeed(answer)
 
     def receive(
-        self, machine: str, path: str, received: Callable[[bytes], Deferred[None] | None]
+        self,
+        machine: str,
+        path: str,
+        received: Callable[[bytes], Deferred[None] | None],
+        method: str = "GET",
+        body: Any = None,
     ) -> Deferred[None]:
-        found: Deferred[Any] = self.ask(machine, "GET", path)
+        found: Deferred[Any] = self.ask(machine, method, path, body)
         return found.addCallback(received)
 
     def upgrade(self, machine: str, path: str) -> Deferred[Any]:

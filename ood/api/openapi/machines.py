@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from ood.api.jsonschema import TEXT, Schema, array_of, described, object_of, reference, text
-from ood.api.operation import Operation, Role
+from ood.api.operation import Operation, Place, Role
 
 OPERATIONS = (
     Operation(
@@ -14,6 +14,7 @@ OPERATIONS = (
         "The machines of a cluster with their clocks, certificates and addresses; there is no such "
         "route on a standalone machine.",
         "MachineList",
+        place=Place.ALL,
         role=Role.VIEWER,
         errors=(404,),
     ),

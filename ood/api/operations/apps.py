@@ -11,7 +11,7 @@ import msgspec
 from twisted.internet.defer import Deferred
 
 from ood.api.jsonschema import TEXT, described, text
-from ood.api.operation import Handlers, operation
+from ood.api.operation import Handlers, Place, operation
 from ood.api.problems import WebRequest
 from ood.api.requests import FLAG, Body, Parameter, json_body, read_query, typed
 from ood.api.types import PREFIX
@@ -21,6 +21,7 @@ from ood.model.appvalues import INSTANCES_MAX, USER_SIGNAL
 from ood.model.names import parse_app_name
 from ood.model.rules import HOLD_MS_MAX, MESSAGE_LENGTH_MAX
 from ood.model.rulevalues import MAINTENANCE
+from ood.model.schema.needs import NEEDS_FILES
 from ood.model.status import AppStatus
 from ood.model.valuetypes import ValueType
 
@@ -76,6 +77,10 @@ MAINTAIN = Body(
 )
 
 
+def _if_files_matter(app: str, changes: Mapping[str, Any]) -> list[str]:
+    return [app] if NEEDS_FILES & changes.keys() else []
+
+
 class AppCommands(Handlers):
     """Base class for operations that report whether they changed an app."""
 
@@ -103,7 +108,7 @@ class AppCommands(Handlers):
 
 
 class AppHandlers(AppCommands):
-    @operation("POST /apps", "App", status=201, body="NewApp", errors=(409,))
+    @operation("POST /apps", "App", status=201, body="NewApp", errors=(409,), place=Place.NEW_SITE)
     async def init_app(self, request: WebRequest) -> object:
         """Add an app; a port is assigned by default."""
         values = dict(json_body(request))
@@ -116,13 +121,26 @@ class AppHandlers(AppCommands):
         request.setHeader("Location", f"{PREFIX}/apps/{quote(name, safe='')}")
         return configuration
 
-    @operation("PATCH /apps/{app}", "App", body="AppChanges", errors=(409,))
+    @operation(
+        "PATCH /apps/{app}",
+        "App",
+        body="AppChanges",
+        errors=(409,),
+        place=Place.SITE,
+        sites=_if_files_matter,
+    )
     async def change_app(self, request: WebRequest, app: str) -> object:
         """Change keys of an app's configuration, all or none of them; null restores a default."""
         changes = json_body(request)
         return await self._run(lambda: self._controller.configure(app, changes))
 
-    @operation("DELETE /apps/{app}", status=204, query=PURGE_QUERY, errors=(409, 502))
+    @operation(
+        "DELETE /apps/{app}",
+        status=204,
+        query=PURGE_QUERY,
+        errors=(409, 502),
+        place=Place.DATA_OR_ANY,
+    )
     async def delete_app(self, request: WebRequest, app: str) -> None:
         """Stop and delete an app; its own directory is kept, and its releases and data unless they
         are purged.
@@ -130,41 +148,51 @@ class AppHandlers(AppCommands):
         purge = read_query(request, PURGE_QUERY)["purge"]
         await self._run(lambda: self._controller.delete(app, purge=purge))
 
-    @operation("GET /apps/{app}/config", "App")
+    @operation("GET /apps/{app}/config", "App", place=Place.ANY)
     async def get_app_config(self, _request: WebRequest, app: str) -> object:
         """An app's configuration, including defaults."""
         return self._controller.configuration(app)
 
-    @operation("POST /apps/{app}/start", "ChangedStatus", errors=(409, 502))
+    @operation("POST /apps/{app}/start", "ChangedStatus", errors=(409, 502), place=Place.SITE)
     async def start_app(self, _request: WebRequest, app: str) -> object:
         """Start an app; responds when all its workers are online."""
         return await self._change(app, lambda: self._controller.start(app))
 
-    @operation("POST /apps/{app}/stop", "ChangedStatus", errors=(409, 502))
+    @operation("POST /apps/{app}/stop", "ChangedStatus", errors=(409, 502), place=Place.SITE)
     async def stop_app(self, _request: WebRequest, app: str) -> object:
         """Stop an app; responds when its processes have exited."""
         return await self._change(app, lambda: self._controller.stop(app))
 
-    @operation("POST /apps/{app}/restart", "ChangedStatus", errors=(409, 502))
+    @operation("POST /apps/{app}/restart", "ChangedStatus", errors=(409, 502), place=Place.SITE)
     async def restart_app(self, _request: WebRequest, app: str) -> object:
         """Replace an app's workers without interruption."""
         status = await self._run(lambda: self._controller.restart(app))
         return {**msgspec.to_builtins(status), "changed": True}
 
-    @operation("POST /apps/{app}/signal", "ChangedStatus", body=SIGNAL, errors=(409, 502))
+    @operation(
+        "POST /apps/{app}/signal", "ChangedStatus", body=SIGNAL, errors=(409, 502), place=Place.SITE
+    )
     async def signal_app(self, request: WebRequest, app: str) -> object:
         """Send a signal to the program of each worker, not to npm or shells above it."""
         signal = SIGNAL.read(request)["signal"]
         status = await self._run(lambda: self._controller.send_signal(app, signal))
         return {**msgspec.to_builtins(status), "changed": False}
 
-    @operation("POST /apps/{app}/scale", "ChangedStatus", body=SCALE, errors=(409, 502))
+    @operation(
+        "POST /apps/{app}/scale", "ChangedStatus", body=SCALE, errors=(409, 502), place=Place.SITE
+    )
     async def scale_app(self, request: WebRequest, app: str) -> object:
         """Set the number of an app's workers."""
         instances = str(SCALE.read(request)["instances"])
         return await self._change(app, lambda: self._controller.scale(app, instances))
 
-    @operation("POST /apps/{app}/maintenance", "ChangedStatus", body=MAINTAIN, errors=(409,))
+    @operation(
+        "POST /apps/{app}/maintenance",
+        "ChangedStatus",
+        body=MAINTAIN,
+        errors=(409,),
+        place=Place.ANY,
+    )
     async def maintain_app(self, request: WebRequest, app: str) -> object:
         """Start or end an app's maintenance, during which ood responds with 503."""
         body, wanted, faults = json_body(request), None, []
@@ -179,7 +207,13 @@ class AppHandlers(AppCommands):
             wanted = None
         return await self._change(app, lambda: self._controller.maintenance(app, wanted))
 
-    @operation("DELETE /apps/{app}/cache", "AppStatus", query=PATH_QUERY, errors=(409, 502))
+    @operation(
+        "DELETE /apps/{app}/cache",
+        "AppStatus",
+        query=PATH_QUERY,
+        errors=(409, 502),
+        place=Place.ALL,
+    )
     async def clear_cache(self, request: WebRequest, app: str) -> object:
         """Clear an app's stored responses."""
         path = read_query(request, PATH_QUERY)["path"]

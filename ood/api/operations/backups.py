@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import TypeVar
+from collections.abc import Callable, Mapping
+from typing import Any, TypeVar
 
 import msgspec
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.python.failure import Failure
 
 from ood.api.follow import ProgressStream
-from ood.api.operation import Handlers, Role, available, operation, stopping
+from ood.api.operation import Handlers, Place, Role, available, operation, stopping
 from ood.api.problems import WebRequest
 from ood.api.requests import json_body, parse_order
 from ood.errors import Fault, InvalidError
@@ -22,6 +22,11 @@ from ood.model.release import OnStep
 T = TypeVar("T")
 
 
+def _replaced_sites(_app: str, order: Mapping[str, Any]) -> list[object]:
+    sites = order.get("sites")
+    return sites if isinstance(sites, list) and not order.get("directory") else []
+
+
 class BackupHandlers(Handlers):
     def __init__(self, backups: IBackups | None) -> None:
         super().__init__()
@@ -31,44 +36,77 @@ class BackupHandlers(Handlers):
     def _backups(self) -> IBackups:
         return available(self._part, "makes no backups")
 
-    @operation("GET /backups", "BackupStatus", role=Role.VIEWER, errors=(503,))
+    @operation("GET /backups", "BackupStatus", role=Role.VIEWER, errors=(503,), place=Place.THIS)
     async def get_backups(self, _request: WebRequest) -> object:
         """State of the backups, and time of the next one."""
         return self._backups.status()
 
-    @operation("GET /backups/gaps", "GapList", errors=(503,))
+    @operation("GET /backups/gaps", "GapList", errors=(503,), place=Place.THIS)
     async def list_backup_gaps(self, _request: WebRequest) -> object:
         """What sites need, but their backups don't contain."""
         return {"gaps": await self._backups.gaps()}
 
-    @operation("POST /backups", "BackupEvent", lines=True, errors=(404, 409, 415, 507))
+    @operation(
+        "POST /backups", "BackupEvent", lines=True, errors=(404, 409, 415, 507), place=Place.THIS
+    )
     async def make_backup(self, request: WebRequest) -> object:
         """Create a backup of everything now; continues if the client disconnects."""
         return await self._follow(request, self._backups.make)
 
-    @operation("POST /backups/check", "BackupEvent", lines=True, errors=(404, 409, 415, 507))
+    @operation(
+        "POST /backups/check",
+        "BackupEvent",
+        lines=True,
+        errors=(404, 409, 415, 507),
+        place=Place.THIS,
+    )
     async def check_backup(self, request: WebRequest) -> object:
         """Restore the newest backup into a temporary directory, and test it."""
         return await self._follow(request, self._backups.check)
 
-    @operation("PUT /backups/place", "BackupStatus", body="BackupPlace", errors=(404, 409, 507))
+    @operation(
+        "PUT /backups/place",
+        "BackupStatus",
+        body="BackupPlace",
+        errors=(404, 409, 507),
+        place=Place.THIS,
+    )
     async def set_backup_place(self, request: WebRequest) -> object:
         """Change the place of backups, which is initialized if necessary."""
         order = _place_of(request)
         return await self._backups.use(order.place, order.key)
 
-    @operation("GET /backups/saved", "BackupList", role=Role.VIEWER, errors=(404, 409, 503))
+    @operation(
+        "GET /backups/saved",
+        "BackupList",
+        role=Role.VIEWER,
+        errors=(404, 409, 503),
+        place=Place.THIS,
+    )
     async def list_backups(self, _request: WebRequest) -> object:
         """This machine's backups, newest first."""
         return {"backups": await self._backups.saved("", "")}
 
-    @operation("POST /backups/saved", "BackupList", body="BackupPlace", errors=(404, 409, 507))
+    @operation(
+        "POST /backups/saved",
+        "BackupList",
+        body="BackupPlace",
+        errors=(404, 409, 507),
+        place=Place.THIS,
+    )
     async def find_backups(self, request: WebRequest) -> object:
         """The backups at another place."""
         order = _place_of(request)
         return {"backups": await self._backups.saved(order.place, order.key)}
 
-    @operation("POST /backups/plan", "RestorePlan", body="RestoreOrder", errors=(404, 409, 507))
+    @operation(
+        "POST /backups/plan",
+        "RestorePlan",
+        body="RestoreOrder",
+        errors=(404, 409, 507),
+        place=Place.DATA_OR_ANY,
+        sites=_replaced_sites,
+    )
     async def plan_restore(self, request: WebRequest) -> object:
         """What a restore would do; changes nothing."""
         return await self._backups.plan(_restore_order(request))
@@ -79,6 +117,8 @@ class BackupHandlers(Handlers):
         body="RestoreOrder",
         lines=True,
         errors=(404, 409, 507),
+        place=Place.DATA_OR_ANY,
+        sites=_replaced_sites,
     )
     async def restore_backup(self, request: WebRequest) -> object:
         """Restore sites, after copying their present data; continues if the client disconnects."""
@@ -129,7 +169,14 @@ class MoveHandlers(Handlers):
     def _moves(self) -> IMoves:
         return available(self._part, "moves no sites")
 
-    @operation("POST /apps/{app}/move", "MoveEvent", body="MoveOrder", lines=True, errors=(409,))
+    @operation(
+        "POST /apps/{app}/move",
+        "MoveEvent",
+        body="MoveOrder",
+        lines=True,
+        errors=(409,),
+        place=Place.THIS,
+    )
     async def move_app(self, request: WebRequest, app: str) -> bytes:
         """Start moving an app from or to this machine; undone if the client disconnects."""
         moves, order = self._moves, parse_order(json_body(request), MoveOrder)
@@ -140,7 +187,13 @@ class MoveHandlers(Handlers):
         )
         return b""
 
-    @operation("POST /apps/{app}/move/step", "MoveState", body="MoveStep", errors=(409, 502, 507))
+    @operation(
+        "POST /apps/{app}/move/step",
+        "MoveState",
+        body="MoveStep",
+        errors=(409, 502, 507),
+        place=Place.THIS,
+    )
     async def continue_move(self, request: WebRequest, app: str) -> object:
         """Execute the next step of an app's move, while the response to the first request is
         open.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ood.api.jsonschema import TEXT, array_of, described
-from ood.api.operation import Handlers, available, operation
+from ood.api.operation import Handlers, Place, available, operation
 from ood.api.problems import WebRequest
 from ood.api.requests import Body, typed
 from ood.interfaces import IController
@@ -37,7 +37,7 @@ class BreakInHandlers(Handlers):
         self._controller.status(app)  # raises if there is no such app
         return available(self._given, "watches no sites")
 
-    @operation("POST /apps/{app}/dismiss", "Dismissed", body=DISMISSAL)
+    @operation("POST /apps/{app}/dismiss", "Dismissed", body=DISMISSAL, place=Place.ALL)
     async def dismiss_signs(self, request: WebRequest, app: str) -> object:
         """Remove an app's signs of a break-in."""
         break_ins, body = self._of(app), DISMISSAL.read(request)
@@ -46,7 +46,9 @@ class BreakInHandlers(Handlers):
             lambda: break_ins.dismiss(app, expected=expected, everywhere=everywhere)
         )
 
-    @operation("POST /apps/{app}/renew-secrets", "Renewal", body=RENEWAL, errors=(409,))
+    @operation(
+        "POST /apps/{app}/renew-secrets", "Renewal", body=RENEWAL, errors=(409,), place=Place.DATA
+    )
     async def renew_secrets(self, request: WebRequest, app: str) -> object:
         """Replace the secrets that ood has made for an app and its parts, and restart them."""
         break_ins, keep = self._of(app), RENEWAL.read(request).get("keep", ())

@@ -7,7 +7,7 @@ from typing import Any
 from urllib.parse import quote
 
 from ood.api.jsonschema import text
-from ood.api.operation import Handlers, Role, available, operation
+from ood.api.operation import Handlers, Place, Role, available, operation
 from ood.api.problems import WebRequest
 from ood.api.requests import Body
 from ood.api.types import PREFIX
@@ -55,18 +55,25 @@ class CertificateHandlers(Handlers):
     def _admin(self) -> ICertificateAdmin:
         return available(self._certificates, "keeps no certificates")
 
-    @operation("GET /certificates", "CertificateList", role=Role.VIEWER)
+    @operation("GET /certificates", "CertificateList", role=Role.VIEWER, place=Place.ANY)
     async def list_certificates(self, _request: WebRequest) -> object:
         """All certificates, and missing ones; never a key."""
         return {"certificates": self._admin.certificates()}
 
-    @operation("GET /certificates/{certificate}", "CertificateStatus", role=Role.VIEWER)
+    @operation(
+        "GET /certificates/{certificate}", "CertificateStatus", role=Role.VIEWER, place=Place.ANY
+    )
     async def get_certificate(self, _request: WebRequest, certificate: str) -> object:
         """A certificate by its name, or by a host name for which it is valid."""
         return self._admin.certificate(certificate)
 
     @operation(
-        "POST /certificates", "CertificateStatus", status=201, body=NEW_CERTIFICATE, errors=(409,)
+        "POST /certificates",
+        "CertificateStatus",
+        status=201,
+        body=NEW_CERTIFICATE,
+        errors=(409,),
+        place=Place.THIS,
     )
     async def add_certificate(self, request: WebRequest) -> object:
         """Use a certificate from files on this machine, which are read again when they change."""
@@ -85,19 +92,29 @@ class CertificateHandlers(Handlers):
         request.setHeader("Location", f"{PREFIX}/certificates/{quote(added.name, safe='')}")
         return added
 
-    @operation("POST /certificates/{certificate}/renew", "CertificateStatus", errors=(409, 502))
+    @operation(
+        "POST /certificates/{certificate}/renew",
+        "CertificateStatus",
+        errors=(409, 502),
+        place=Place.ANY,
+    )
     async def renew_certificate(self, _request: WebRequest, certificate: str) -> object:
         """Renew a certificate; responds when the new one is in use."""
         admin = self._admin
         return await self._run(lambda: admin.renew_certificate(certificate))
 
-    @operation("POST /certificates/{certificate}/revoke", "CertificateStatus", errors=(409, 502))
+    @operation(
+        "POST /certificates/{certificate}/revoke",
+        "CertificateStatus",
+        errors=(409, 502),
+        place=Place.ANY,
+    )
     async def revoke_certificate(self, _request: WebRequest, certificate: str) -> object:
         """Get a certificate with a new key, then have the CA revoke the old one."""
         admin = self._admin
         return await self._run(lambda: admin.revoke_certificate(certificate))
 
-    @operation("DELETE /certificates/{certificate}", status=204, errors=(409,))
+    @operation("DELETE /certificates/{certificate}", status=204, errors=(409,), place=Place.ANY)
     async def remove_certificate(self, _request: WebRequest, certificate: str) -> None:
         """Remove a certificate; files that a user has provided are kept."""
         admin = self._admin
@@ -110,7 +127,7 @@ class CertificateHandlers(Handlers):
         used = {path for one in self._admin.certificates() for path in one.files}
         self._uploads.discard(set(files) - used)
 
-    @operation("GET /terms", "Terms", role=Role.VIEWER, costly=True)
+    @operation("GET /terms", "Terms", role=Role.VIEWER, costly=True, place=Place.ANY)
     async def get_terms(self, _request: WebRequest) -> object:
         """URL of the CA's terms that acmeAgreeTos accepts."""
         return {"url": await self._admin.terms()}

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from twisted.internet.defer import Deferred
 
-from ood.api.operation import Handlers, Role, operation
+from ood.api.operation import Handlers, Place, Role, operation
 from ood.api.problems import WebRequest
 from ood.api.requests import FLAG, Parameter, json_body, parse_order, read_query
 from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, UnavailableError
@@ -68,20 +68,31 @@ class ClusterHandlers(Handlers):
             )
         return self._access.founder()
 
-    @operation("GET /cluster", "ClusterStatus", role=Role.VIEWER, errors=(404,))
+    @operation("GET /cluster", "ClusterStatus", role=Role.VIEWER, errors=(404,), place=Place.ALL)
     async def get_cluster(self, _request: WebRequest) -> object:
         """The machines of this machine's cluster."""
         return await self.refreshed(self._admin.status())
 
     @operation(
-        "POST /cluster", "MembershipChange", status=201, body="NewCluster", errors=(409, 502)
+        "POST /cluster",
+        "MembershipChange",
+        status=201,
+        body="NewCluster",
+        errors=(409, 502),
+        place=Place.THIS,
     )
     async def create_cluster(self, request: WebRequest) -> object:
         """Create a cluster of this machine, which others can join."""
         founder, order = self._founder, parse_order(json_body(request), NewCluster)
         return await self._change(lambda: founder.create(order))
 
-    @operation("POST /cluster/join", "MembershipChange", body="NewMember", errors=(409, 502))
+    @operation(
+        "POST /cluster/join",
+        "MembershipChange",
+        body="NewMember",
+        errors=(409, 502),
+        place=Place.THIS,
+    )
     async def join_cluster(self, request: WebRequest) -> object:
         """Join a cluster with an invitation."""
         founder, order = self._founder, parse_order(json_body(request), NewMember)
@@ -93,6 +104,7 @@ class ClusterHandlers(Handlers):
         status=201,
         body="Restoration",
         errors=(409, 502),
+        place=Place.THIS,
     )
     async def restore_cluster(self, request: WebRequest) -> object:
         """Create a cluster of this machine from a backup."""
@@ -103,7 +115,13 @@ class ClusterHandlers(Handlers):
         order, content = parse_order(body, Newcomer), parse_order(backup, Backup)
         return await self._change(lambda: founder.restore(order, content))
 
-    @operation("POST /cluster/leave", "MembershipChange", query=FORCE_QUERY, errors=(404, 409))
+    @operation(
+        "POST /cluster/leave",
+        "MembershipChange",
+        query=FORCE_QUERY,
+        errors=(404, 409),
+        place=Place.THIS,
+    )
     async def leave_cluster(self, request: WebRequest) -> object:
         """Leave the cluster; this machine's apps keep running."""
         force, admin = read_query(request, FORCE_QUERY)["force"], self._admin
@@ -121,17 +139,19 @@ class ClusterHandlers(Handlers):
         finally:
             self._changing = False
 
-    @operation("POST /cluster/invitations", "Invitation", status=201, errors=(404,))
+    @operation(
+        "POST /cluster/invitations", "Invitation", status=201, errors=(404,), place=Place.ANY
+    )
     async def invite_machine(self, _request: WebRequest) -> object:
         """Create an invitation for another machine."""
         return await self._admin.invite()
 
-    @operation("DELETE /cluster/machines/{machine}", status=204, errors=(409,))
+    @operation("DELETE /cluster/machines/{machine}", status=204, errors=(409,), place=Place.ANY)
     async def remove_machine(self, _request: WebRequest, machine: str) -> None:
         """Remove a machine that won't return."""
         await self._admin.remove(machine)
 
-    @operation("GET /cluster/backup", "Backup", errors=(404, 503))
+    @operation("GET /cluster/backup", "Backup", errors=(404, 503), place=Place.ANY)
     async def get_cluster_backup(self, _request: WebRequest) -> object:
         """Everything that the machines share, including the keys of certificates."""
         return await self._admin.backup()
@@ -152,13 +172,20 @@ class AddressHandlers(Handlers):
             )
         return self.addresses
 
-    @operation("GET /cluster/addresses", "AddressList", role=Role.VIEWER, errors=(404,))
+    @operation(
+        "GET /cluster/addresses", "AddressList", role=Role.VIEWER, errors=(404,), place=Place.ALL
+    )
     async def list_addresses(self, _request: WebRequest) -> object:
         """The floating addresses, each of which is assigned to one machine at a time."""
         return {"addresses": await self._floating.addresses()}
 
     @operation(
-        "POST /cluster/addresses", "AddressStatus", status=201, body="NewAddress", errors=(404, 409)
+        "POST /cluster/addresses",
+        "AddressStatus",
+        status=201,
+        body="NewAddress",
+        errors=(404, 409),
+        place=Place.ANY,
     )
     async def add_address(self, request: WebRequest) -> object:
         """Add a floating address; responds when a machine has it."""
@@ -168,7 +195,7 @@ class AddressHandlers(Handlers):
             raise InvalidError([Fault("address", "is missing", "one IP address, and nothing else")])
         return await floating.add_address(address)
 
-    @operation("DELETE /cluster/addresses/{address}", status=204)
+    @operation("DELETE /cluster/addresses/{address}", status=204, place=Place.ANY)
     async def remove_address(self, _request: WebRequest, address: str) -> None:
         """Remove a floating address; responds when no machine has it."""
         await self._floating.remove_address(address)

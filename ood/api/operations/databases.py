@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred
 
 from ood.api.downloads import Downloads
 from ood.api.jsonschema import text
-from ood.api.operation import Handlers, Role, available, operation
+from ood.api.operation import Handlers, Place, Role, available, operation
 from ood.api.problems import WebRequest
 from ood.api.requests import FLAG, Body, Parameter, read_query, typed
 from ood.interfaces import IController
@@ -64,25 +64,32 @@ class DatabaseHandlers(Handlers):
             self._controller.status(app)  # raises if there is no such app
         return self._admin
 
-    @operation("GET /databases", "DatabaseList", role=Role.VIEWER)
+    @operation("GET /databases", "DatabaseList", role=Role.VIEWER, place=Place.ANY)
     async def list_databases(self, _request: WebRequest) -> object:
         """The databases of all sites, without passwords."""
         return {"databases": self._admin.databases()}
 
-    @operation("GET /databases/connections", "ConnectionsList")
+    @operation("GET /databases/connections", "ConnectionsList", place=Place.THIS)
     async def list_connections(self, _request: WebRequest) -> object:
         """How many connections each site has to a shared server, and how many it may have."""
         return {"connections": await self._admin.connections()}
 
     @operation(
-        "POST /apps/{app}/databases", "Database", status=201, body=NEW_DATABASE, errors=(409, 502)
+        "POST /apps/{app}/databases",
+        "Database",
+        status=201,
+        body=NEW_DATABASE,
+        errors=(409, 502),
+        place=Place.DATA,
     )
     async def add_database(self, request: WebRequest, app: str) -> object:
         """Give an app a new or an existing database, and variables with the login."""
         admin, body = self._of(app), NEW_DATABASE.read(request)
         return await admin.add(app, body.get("engine"), body.get("url"))
 
-    @operation("DELETE /apps/{app}/databases/{engine}", status=204, errors=(409, 502))
+    @operation(
+        "DELETE /apps/{app}/databases/{engine}", status=204, errors=(409, 502), place=Place.DATABASE
+    )
     async def remove_database(self, _request: WebRequest, app: str, engine: str) -> None:
         """Delete an app's database with all its data, even if no copy can be kept; an external one
         is only removed from the app.
@@ -91,7 +98,11 @@ class DatabaseHandlers(Handlers):
         await self._finish(lambda: admin.remove(app, engine, overwrite=True))
 
     @operation(
-        "POST /apps/{app}/databases/{engine}/remove", "Replaced", body=REMOVAL, errors=(409, 502)
+        "POST /apps/{app}/databases/{engine}/remove",
+        "Replaced",
+        body=REMOVAL,
+        errors=(409, 502),
+        place=Place.DATABASE,
     )
     async def remove_database_with_copy(self, request: WebRequest, app: str, engine: str) -> object:
         """Keep a copy of an app's database, delete it, and return the way back."""
@@ -111,29 +122,49 @@ class DatabaseHandlers(Handlers):
         "ClientProgram",
         query=DUMPS_QUERY,
         errors=(409,),
+        place=Place.THIS,
     )
     async def get_database_program(self, request: WebRequest, app: str, engine: str) -> object:
         """The command of a database's interactive client, and its secret."""
         return await self._of(app).program(app, engine, **read_query(request, DUMPS_QUERY))
 
-    @operation("GET /apps/{app}/databases/{engine}/size", "DatabaseSize", errors=(409, 502))
+    @operation(
+        "GET /apps/{app}/databases/{engine}/size",
+        "DatabaseSize",
+        errors=(409, 502),
+        place=Place.DATABASE,
+    )
     async def get_database_size(self, _request: WebRequest, app: str, engine: str) -> object:
         """The size of a database."""
         return {"bytes": await self._of(app).size(app, engine)}
 
-    @operation("POST /apps/{app}/databases/{engine}/dump", "Download", errors=(409, 502))
+    @operation(
+        "POST /apps/{app}/databases/{engine}/dump", "Download", errors=(409, 502), place=Place.ANY
+    )
     async def dump_database(self, _request: WebRequest, app: str, engine: str) -> object:
         """Write a dump of a database, and return a link that downloads it once, within a minute."""
         write = partial(self._of(app).dump, app, engine)
         return await self._finish(lambda: self._downloads.offer(write))
 
-    @operation("POST /apps/{app}/databases/{engine}/load", status=204, body=DUMP, errors=(409, 502))
+    @operation(
+        "POST /apps/{app}/databases/{engine}/load",
+        status=204,
+        body=DUMP,
+        errors=(409, 502),
+        place=Place.DATABASE,
+        file="path",
+    )
     async def load_database(self, request: WebRequest, app: str, engine: str) -> None:
         """Replace the contents of a database with a dump, without an answer."""
         await self.replace_database(request, app, engine)
 
     @operation(
-        "PUT /apps/{app}/databases/{engine}/content", "Replaced", body=DUMP, errors=(409, 502)
+        "PUT /apps/{app}/databases/{engine}/content",
+        "Replaced",
+        body=DUMP,
+        errors=(409, 502),
+        place=Place.DATABASE,
+        file="path",
     )
     async def replace_database(self, request: WebRequest, app: str, engine: str) -> object:
         """Replace the contents of a database with a dump, and return the way back; a failure

@@ -15,7 +15,7 @@ from ood.actionlog import ActionLog
 from ood.api.eventstream import EventFilter, EventStreams
 from ood.api.follow import Follower
 from ood.api.jsonschema import TEXT
-from ood.api.operation import Handlers, Role, available, operation
+from ood.api.operation import Handlers, Place, Role, available, operation
 from ood.api.problems import WebRequest
 from ood.api.requests import ANY_TEXT, FLAG, WRONG, Parameter, one_of, read_query, whole_number
 from ood.api.types import (
@@ -170,23 +170,28 @@ class MonitoringHandlers(Handlers):
         self._streams.stop()
         super().stop()
 
-    @operation("GET /apps", "AppList", role=Role.VIEWER)
+    @operation("GET /apps", "AppList", role=Role.VIEWER, place=Place.ALL)
     async def list_apps(self, _request: WebRequest) -> object:
         """State of all apps."""
         return {"apps": await in_slices(self._clock, self._controller.statuses())}
 
-    @operation("GET /apps/{app}", "AppStatus", role=Role.VIEWER)
+    @operation("GET /apps/{app}", "AppStatus", role=Role.VIEWER, place=Place.ALL)
     async def get_app(self, _request: WebRequest, app: str) -> object:
         """Live state of an app."""
         return self._controller.status(app)[0]
 
-    @operation("GET /apps/{app}/deaths", "DeathList", role=Role.VIEWER)
+    @operation("GET /apps/{app}/deaths", "DeathList", role=Role.VIEWER, place=Place.ALL)
     async def list_deaths(self, _request: WebRequest, app: str) -> object:
         """The last deaths of an app's workers, newest first, with their causes."""
         return self._controller.deaths(app)
 
     @operation(
-        "GET /apps/{app}/history", "History", role=Role.VIEWER, query=HISTORY_QUERY, errors=(503,)
+        "GET /apps/{app}/history",
+        "History",
+        role=Role.VIEWER,
+        query=HISTORY_QUERY,
+        errors=(503,),
+        place=Place.ALL,
     )
     async def get_history(self, request: WebRequest, app: str) -> object:
         """Statistics of an app over hours and days: requests, errors, latency, memory."""
@@ -194,12 +199,21 @@ class MonitoringHandlers(Handlers):
         self._controller.status(app)  # raises if there is no such app
         return await available(self._local_history, "keeps no history").history(app, hours)
 
-    @operation("GET /traffic", "SiteTrafficList", role=Role.VIEWER, costly=True, errors=(503,))
+    @operation(
+        "GET /traffic",
+        "SiteTrafficList",
+        role=Role.VIEWER,
+        costly=True,
+        errors=(503,),
+        place=Place.ALL,
+    )
     async def list_traffic(self, _request: WebRequest) -> object:
         """Requests and errors of all apps, today and in the last seven days."""
         return {"apps": await self.traffic(None)}
 
-    @operation("GET /apps/{app}/traffic", "SiteTraffic", role=Role.VIEWER, errors=(503,))
+    @operation(
+        "GET /apps/{app}/traffic", "SiteTraffic", role=Role.VIEWER, errors=(503,), place=Place.ALL
+    )
     async def get_traffic(self, _request: WebRequest, app: str) -> object:
         """Requests and errors of an app, today and in the last seven days, and the paths that fail
         most.
@@ -210,7 +224,14 @@ class MonitoringHandlers(Handlers):
     async def traffic(self, app: str | None) -> list[SiteTraffic]:
         return await available(self._local_history, "keeps no history").traffic(app)
 
-    @operation("GET /actions", "ActionList", role=Role.VIEWER, query=ACTIONS_QUERY, errors=(503,))
+    @operation(
+        "GET /actions",
+        "ActionList",
+        role=Role.VIEWER,
+        query=ACTIONS_QUERY,
+        errors=(503,),
+        place=Place.ALL,
+    )
     async def list_actions(self, request: WebRequest) -> object:
         """The history: what was done and by whom, newest first."""
         return {"actions": await self.actions(read_query(request, ACTIONS_QUERY))}
@@ -225,6 +246,7 @@ class MonitoringHandlers(Handlers):
         query=SEARCH_QUERY,
         costly=True,
         errors=(503,),
+        place=Place.ALL,
     )
     async def search_log(self, request: WebRequest, app: str) -> object:
         """The last matching lines of an app's log files, in a cluster on all machines."""
@@ -233,7 +255,13 @@ class MonitoringHandlers(Handlers):
         return await available(self._search, "searches no logs")(request, app)
 
     @operation(
-        "GET /apps/{app}/log", "Log", role=Role.VIEWER, query=LOG_QUERY, costly=True, errors=(503,)
+        "GET /apps/{app}/log",
+        "Log",
+        role=Role.VIEWER,
+        query=LOG_QUERY,
+        costly=True,
+        errors=(503,),
+        place=Place.ALL,
     )
     async def read_log(self, request: WebRequest, app: str) -> object:
         """An app's last log lines; with follow, also new ones."""
@@ -278,6 +306,7 @@ class MonitoringHandlers(Handlers):
         media=EVENT_STREAM_TYPE,
         query=EVENTS_QUERY,
         errors=(404, 503),
+        place=Place.ALL,
     )
     async def watch_events(self, request: WebRequest) -> bytes:
         """Events and the state of all apps, as server-sent events: first the complete state, then

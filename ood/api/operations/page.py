@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ood.api.browser import requester
 from ood.api.jsonschema import described, text
-from ood.api.operation import Handlers, Role, operation
+from ood.api.operation import Handlers, Place, Role, operation
 from ood.api.problems import WebRequest
 from ood.api.requests import ANY_TEXT, Body, Parameter, read_query, typed, whole_number
 from ood.api.sessions import CODE_SECONDS, Sessions
@@ -39,7 +39,7 @@ class PageHandlers(Handlers):
         self._users = users
         self._uploads = uploads
 
-    @operation("POST /login-code", "LoginCode", status=201)
+    @operation("POST /login-code", "LoginCode", status=201, place=Place.THIS)
     async def make_login_code(self, request: WebRequest) -> object:
         """Create a code with which one browser can log in to the web page, once and within a short
         time.
@@ -48,17 +48,17 @@ class PageHandlers(Handlers):
         path = f"{UI_PATH}login?code={code}"
         return {"code": code, "path": path, "seconds": CODE_SECONDS}
 
-    @operation("GET /session", "Who", role=Role.VIEWER)
+    @operation("GET /session", "Who", role=Role.VIEWER, place=Place.THIS)
     async def get_session(self, request: WebRequest) -> object:
         """The user of the session, and whether the access is read-only."""
         return requester(request)
 
-    @operation("GET /users", "UserList", role=Role.VIEWER)
+    @operation("GET /users", "UserList", role=Role.VIEWER, place=Place.THIS)
     async def list_users(self, _request: WebRequest) -> object:
         """The users of the web page."""
         return {"users": self._users.listed()}
 
-    @operation("PUT /users/{user}", "User", body=USER_CHANGES, errors=(409,))
+    @operation("PUT /users/{user}", "User", body=USER_CHANGES, errors=(409,), place=Place.THIS)
     async def put_user(self, request: WebRequest, user: str) -> object:
         """Add a user of the web page, or change one."""
         values = USER_CHANGES.read(request)
@@ -66,30 +66,30 @@ class PageHandlers(Handlers):
         self._sessions.end_all_of(user, request)
         return changed
 
-    @operation("DELETE /users/{user}", status=204)
+    @operation("DELETE /users/{user}", status=204, place=Place.THIS)
     async def remove_user(self, request: WebRequest, user: str) -> None:
         """Remove a user, and end the user's sessions."""
         self._users.remove(user)
         self._sessions.end_all_of(user, request)
 
-    @operation("POST /password-hash", "PasswordHash", body=PASSWORD)
+    @operation("POST /password-hash", "PasswordHash", body=PASSWORD, place=Place.ANY)
     async def hash_password(self, request: WebRequest) -> object:
         """Hash a password for the setting basicAuth; nothing is stored."""
         return {"hash": await self._users.hashed(PASSWORD.read(request)["password"])}
 
-    @operation("POST /uploads", "Upload", status=201, body=NEW_UPLOAD)
+    @operation("POST /uploads", "Upload", status=201, body=NEW_UPLOAD, place=Place.THIS)
     async def begin_upload(self, request: WebRequest) -> object:
         """Start the upload of an archive; its path can be used as a source for an hour."""
         key, path = self._uploads.begin(**NEW_UPLOAD.read(request))
         return {"upload": key, "path": str(path)}
 
-    @operation("PUT /uploads/{upload}", "UploadProgress", query=UPLOAD_QUERY)
+    @operation("PUT /uploads/{upload}", "UploadProgress", query=UPLOAD_QUERY, place=Place.THIS)
     async def add_to_upload(self, request: WebRequest, upload: str) -> object:
         """Send the next part of an archive, at most 1 MiB."""
         offset = read_query(request, UPLOAD_QUERY)["offset"]
         return {"received": self._uploads.add(upload, offset, request.content.read())}
 
-    @operation("DELETE /uploads/{upload}", status=204)
+    @operation("DELETE /uploads/{upload}", status=204, place=Place.THIS)
     async def remove_upload(self, _request: WebRequest, upload: str) -> None:
         """Remove an uploaded file that is no longer needed."""
         self._uploads.remove(upload)

@@ -7,7 +7,7 @@ from typing import Any
 
 import msgspec
 
-from ood.api.operation import Handlers, Role, available, operation
+from ood.api.operation import Handlers, Place, Role, available, operation
 from ood.api.problems import WebRequest
 from ood.api.requests import Body, typed
 from ood.interfaces.problems import IProblems
@@ -36,23 +36,23 @@ class ProblemHandlers(Handlers):
             return {}
         return {"problems": msgspec.to_builtins(self._problems.lasting())}
 
-    @operation("GET /problems", "ProblemList", role=Role.VIEWER)
+    @operation("GET /problems", "ProblemList", role=Role.VIEWER, place=Place.ALL)
     async def list_problems(self, _request: WebRequest) -> object:
         """What is wrong now, and the latest problems that are over."""
         return ProblemList() if self._problems is None else self._problems.look()
 
-    @operation("GET /machine", "MachineUsage", role=Role.VIEWER)
+    @operation("GET /machine", "MachineUsage", role=Role.VIEWER, place=Place.THIS)
     async def show_machine(self, _request: WebRequest) -> object:
         """This machine's name, and the use of its processors, memory and disks."""
         return available(self._usage, "doesn't watch its machine")()
 
-    @operation("PUT /problems/{problem}/silence", "Problem", body=SILENCE)
+    @operation("PUT /problems/{problem}/silence", "Problem", body=SILENCE, place=Place.ALL)
     async def silence_problem(self, request: WebRequest, problem: str) -> object:
         """Announce nothing about a problem for a time, even if it ends and returns."""
         seconds = SILENCE.read(request)["seconds"]
         return available(self._problems, "lists no problems").silence(problem, seconds)
 
-    @operation("DELETE /problems/{problem}/silence", "Problem")
+    @operation("DELETE /problems/{problem}/silence", "Problem", place=Place.ALL)
     async def unsilence_problem(self, _request: WebRequest, problem: str) -> object:
         """End a problem's silence."""
         return available(self._problems, "lists no problems").silence(problem, 0)

@@ -12,7 +12,7 @@ from twisted.internet.defer import Deferred
 from ood.api.browser import requester
 from ood.api.follow import Follower, ProgressStream
 from ood.api.jsonschema import TEXT, nullable, text
-from ood.api.operation import Handlers, Role, available, operation, stopping
+from ood.api.operation import Handlers, Place, Role, available, operation, stopping
 from ood.api.operations.apps import AppCommands
 from ood.api.problems import WebRequest, encode, problem
 from ood.api.requests import FLAG, WRONG, Body, Parameter, json_body, read_query, typed
@@ -106,14 +106,14 @@ def _order(body: Mapping[str, Any]) -> Order:
 
 
 class ReleaseHandlers(AppCommands):
-    @operation("GET /apps/{app}/push-hook", "PushHook", errors=(409,))
+    @operation("GET /apps/{app}/push-hook", "PushHook", errors=(409,), place=Place.ANY)
     async def get_push_hook(self, _request: WebRequest, app: str) -> object:
         """Configuration for the push webhook of GitHub, GitLab or Gitea, which deploys the app if
         its key onPush is true.
         """
         return self._controller.push_hook(app)
 
-    @operation("GET /apps/{app}/releases", "ReleaseList", role=Role.VIEWER)
+    @operation("GET /apps/{app}/releases", "ReleaseList", role=Role.VIEWER, place=Place.DATA_OR_ANY)
     async def list_releases(self, request: WebRequest, app: str) -> object:
         """An app's releases, newest first."""
         releases = self._controller.releases(app)
@@ -128,6 +128,8 @@ class ReleaseHandlers(AppCommands):
         lines=True,
         query=DETACHED_QUERY,
         errors=(409, 502),
+        place=Place.NEW_SITE,
+        file="source",
     )
     async def init_app_from(self, request: WebRequest, app: str) -> object:
         """Create an app from a source, which is fetched, installed and built as the app's user; the
@@ -178,6 +180,8 @@ class ReleaseHandlers(AppCommands):
         lines=True,
         query=DETACHED_QUERY,
         errors=(409, 502),
+        place=Place.DATA,
+        file="source",
     )
     async def deploy_app(self, request: WebRequest, app: str) -> object:
         """Create a release and switch to it without interruption; one JSON object a line, the last
@@ -198,22 +202,36 @@ class ReleaseHandlers(AppCommands):
             await stream.run(begin, lambda status: {"app": status, "changed": changed(), **more})
         return b""
 
-    @operation("GET /apps/{app}/audit", "AuditReport", role=Role.VIEWER, errors=(409, 503))
+    @operation(
+        "GET /apps/{app}/audit",
+        "AuditReport",
+        role=Role.VIEWER,
+        errors=(409, 503),
+        place=Place.SITE,
+    )
     async def get_audit(self, _request: WebRequest, app: str) -> object:
         """The known holes in an app's packages, as of the last check."""
         return await self._controller.audit(app, now=False)
 
-    @operation("POST /apps/{app}/audit", "AuditReport", errors=(409, 503))
+    @operation("POST /apps/{app}/audit", "AuditReport", errors=(409, 503), place=Place.SITE)
     async def audit_app(self, _request: WebRequest, app: str) -> object:
         """Check an app's packages for known holes now."""
         return await self._run(lambda: self._controller.audit(app, now=True))
 
-    @operation("GET /apps/{app}/copies", "KeptCopyList", role=Role.VIEWER, errors=(503,))
+    @operation(
+        "GET /apps/{app}/copies", "KeptCopyList", role=Role.VIEWER, errors=(503,), place=Place.DATA
+    )
     async def list_copies(self, _request: WebRequest, app: str) -> object:
         """Copies of a site with its parts, from before updates and restores, newest first."""
         return {"copies": await self._controller.copies(app)}
 
-    @operation("POST /apps/{app}/rollback", "ChangedStatus", body=ROLLBACK, errors=(409, 502))
+    @operation(
+        "POST /apps/{app}/rollback",
+        "ChangedStatus",
+        body=ROLLBACK,
+        errors=(409, 502),
+        place=Place.DATA,
+    )
     async def rollback_app(self, request: WebRequest, app: str) -> object:
         """Return to an earlier release without interruption."""
         body = json_body(request)
@@ -248,19 +266,21 @@ class BuildHandlers(Handlers):
             self._controller.status(app)  # raises if there is no such app
         return available(self._builds, "records no builds")
 
-    @operation("GET /apps/{app}/builds", "BuildList", role=Role.VIEWER)
+    @operation("GET /apps/{app}/builds", "BuildList", role=Role.VIEWER, place=Place.DATA)
     async def list_builds(self, _request: WebRequest, app: str) -> object:
         """An app's builds, including failed ones, newest first; also of an app that is still being
         created.
         """
         return {"builds": _without_tokens(self._of(app).listed(app))}
 
-    @operation("DELETE /apps/{app}/builds/{build}", status=204)
+    @operation("DELETE /apps/{app}/builds/{build}", status=204, place=Place.DATA)
     async def dismiss_build(self, _request: WebRequest, app: str, build: str) -> None:
         """Cancel a build, or delete the record of one that has ended; its release is kept."""
         self._of(app).dismiss(app, build)
 
-    @operation("GET /apps/{app}/builds/{build}", "BuildEvent", lines=True, errors=(503,))
+    @operation(
+        "GET /apps/{app}/builds/{build}", "BuildEvent", lines=True, errors=(503,), place=Place.DATA
+    )
     async def follow_build(self, request: WebRequest, app: str, build: str) -> bytes:
         """The steps and output of a build, one JSON object a line; the last one is the build."""
         builds = self._of(app)

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import platform
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from typing import Any
 
 import twisted
 
 import ood
 from ood.api.jsonschema import Schema, nullable, text
-from ood.api.operation import Handlers, Role, operation
+from ood.api.operation import Handlers, Place, Role, operation
 from ood.api.problems import WebRequest
 from ood.api.requests import Body, json_body, typed
 from ood.errors import UnavailableError
@@ -17,6 +18,10 @@ from ood.interfaces import IController
 
 _APP = typed(nullable(text("An app; all apps if absent.")), "an app's name; all apps if absent")
 UPDATE_NODE = Body("UpdateNode", {"app": _APP})
+
+
+def _named_app(_app: str, body: Mapping[str, Any]) -> list[object]:
+    return [body.get("app")]
 
 
 class ServiceHandlers(Handlers):
@@ -27,23 +32,25 @@ class ServiceHandlers(Handlers):
         self._controller = controller
         self._document = document
 
-    @operation("GET /settings", "Settings")
+    @operation("GET /settings", "Settings", place=Place.ANY)
     async def get_settings(self, _request: WebRequest) -> object:
         """The service's settings, including defaults."""
         return self._controller.configuration(None)
 
-    @operation("PATCH /settings", "Settings", body="SettingsChanges", errors=(409,))
+    @operation(
+        "PATCH /settings", "Settings", body="SettingsChanges", errors=(409,), place=Place.ANY
+    )
     async def change_settings(self, request: WebRequest) -> object:
         """Change settings, all or none of them; null restores a default."""
         changes = json_body(request)
         return await self._run(lambda: self._controller.configure(None, changes))
 
-    @operation("POST /settings/reload", "Reloaded")
+    @operation("POST /settings/reload", "Reloaded", place=Place.THIS)
     async def reload_settings(self, _request: WebRequest) -> object:
         """Apply edits of config.json: settings, apps and services."""
         return await self._run(self._controller.reload)
 
-    @operation("GET /notify/targets", "TargetList")
+    @operation("GET /notify/targets", "TargetList", place=Place.THIS)
     async def list_notify_targets(self, _request: WebRequest) -> object:
         """The targets of the setting notify, with the messages that wait for them."""
         return {"targets": self._controller.notify_targets()}
@@ -54,6 +61,7 @@ class ServiceHandlers(Handlers):
         status=201,
         body="NotifyTarget",
         errors=(404, 409, 502),
+        place=Place.ANY,
     )
     async def add_notify_target(self, request: WebRequest) -> object:
         """Send a test message to a target, and add it if that works. It replaces a target with the
@@ -62,32 +70,39 @@ class ServiceHandlers(Handlers):
         values = json_body(request)
         return await self._run(lambda: self._controller.add_notify_target(values))
 
-    @operation("DELETE /notify/targets/{target}", status=204)
+    @operation("DELETE /notify/targets/{target}", status=204, place=Place.ANY)
     async def remove_notify_target(self, _request: WebRequest, target: str) -> None:
         """Remove a target, named by its id."""
         await self._run(lambda: self._controller.remove_notify_target(target))
 
-    @operation("POST /notify/test", "NotifiedList")
+    @operation("POST /notify/test", "NotifiedList", place=Place.THIS)
     async def test_notifications(self, _request: WebRequest) -> object:
         """Send a test message to every target of the setting notify."""
         return {"results": await self._run(self._controller.test_notifications)}
 
-    @operation("POST /renew", status=204, errors=(409,))
+    @operation("POST /renew", status=204, errors=(409,), place=Place.THIS)
     async def renew_service(self, _request: WebRequest) -> None:
         """Replace the service by the installed version of ood. Apps keep running."""
         await self._run(self._controller.renew)
 
-    @operation("GET /confinement", "ConfinementStatus")
+    @operation("GET /confinement", "ConfinementStatus", place=Place.THIS)
     async def get_confinement(self, _request: WebRequest) -> object:
         """What of confinement is in force on this machine, and for which apps."""
         return self._controller.confinement()
 
-    @operation("GET /node", "NodeList", role=Role.VIEWER)
+    @operation("GET /node", "NodeList", role=Role.VIEWER, place=Place.THIS)
     async def list_node_versions(self, _request: WebRequest) -> object:
         """The installed versions of Node, and the apps that use them."""
         return {"versions": self._controller.node_versions()}
 
-    @operation("POST /node/update", "NodeUpdateList", body=UPDATE_NODE, errors=(404, 409, 502))
+    @operation(
+        "POST /node/update",
+        "NodeUpdateList",
+        body=UPDATE_NODE,
+        errors=(404, 409, 502),
+        place=Place.SITE,
+        sites=_named_app,
+    )
     async def update_node(self, request: WebRequest) -> object:
         """Update an app's Node, or that of all apps, to the newest version of the same major,
         without interruption.
@@ -95,7 +110,7 @@ class ServiceHandlers(Handlers):
         app = UPDATE_NODE.read(request).get("app")
         return {"updates": await self._run(lambda: self._controller.update_node(app))}
 
-    @operation("GET /version", "Version", role=Role.VIEWER)
+    @operation("GET /version", "Version", role=Role.VIEWER, place=Place.THIS)
     async def get_version(self, _request: WebRequest) -> object:
         """Versions of ood, Python and Twisted."""
         return {
@@ -104,7 +119,7 @@ class ServiceHandlers(Handlers):
             "twisted": twisted.__version__,
         }
 
-    @operation("GET /health", "Health", role=Role.ANYBODY, errors=(503,))
+    @operation("GET /health", "Health", role=Role.ANYBODY, errors=(503,), place=Place.THIS)
     async def get_health(self, _request: WebRequest) -> object:
         """Whether ood is running and accepts visitors' connections."""
         obstacle = self._controller.obstacle()
@@ -112,7 +127,7 @@ class ServiceHandlers(Handlers):
             raise UnavailableError(obstacle, "see the log of ood: journalctl -u ood -n 30")
         return {"status": "ok"}
 
-    @operation("GET /openapi.json", "OpenApi", role=Role.ANYBODY, prefix="")
+    @operation("GET /openapi.json", "OpenApi", role=Role.ANYBODY, prefix="", place=Place.ANY)
     async def get_openapi(self, _request: WebRequest) -> object:
         """This document."""
         return self._document()

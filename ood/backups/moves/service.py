@@ -62,7 +62,7 @@ class Moves(TaskService):
     async def _run(self, name: str, order: MoveOrder, report: OnStep) -> MoveState:
         if self._in_cluster():
             raise ConflictError(
-                "one of the machines is in a cluster, where ood moves sites automatically",
+                "one of the machines is in a cluster, and ood move is for single machines",
                 f"to change where it runs: ood config -a {quote(name)} -s machines SERVER",
             )
         if name in self._moves or name in self._interrupted:

@@ -23,9 +23,12 @@ from ood.api.problems import WebRequest, answer
 from ood.api.requests import json_body
 from ood.api.router import Route, Router
 from ood.api.types import PREFIX
+from ood.cluster.features.dispatcher import ClusterDispatcher
 from ood.cluster.features.local import LocalApps
 from ood.cluster.features.parts import Cluster, Parts
-from ood.cluster.membership.members import is_gone
+from ood.cluster.features.placement import Placement
+from ood.cluster.membership.client import WORK_SECONDS_MAX
+from ood.cluster.membership.members import is_gone, while_answering
 from ood.common.background import BackgroundService
 from ood.common.clock import stamp, wall_time
 from ood.control.machines import RemoteRequest
@@ -39,8 +42,6 @@ VERBS = ("prepare", "settle", "run", "hear", "notify", "clear_cache", "purge")
 """Names on the wire, which older members know; ``notify`` sends a signal."""
 """Commands that a machine sends to another: see :meth:`.LocalApps.execute`."""
 PENDING = "later/"
-WORK_SECONDS_MAX = 3600.0
-"""Timeout for a command on a machine, such as copying a large release over a slow link."""
 EXTEND_SECONDS = 3.0
 """Interval between trial extensions; several fit into
 :data:`ood.cluster.features.local.TRIAL_SECONDS`.
@@ -57,6 +58,7 @@ class ClusterApps(BackgroundService):
     """Executes commands on all machines; see :class:`~ood.control.machines.Cluster`.
 
     :param local: executes commands on this machine.
+    :ivar placement: decides which machine executes a command for a site.
     """
 
     log = Logger()
@@ -69,6 +71,7 @@ class ClusterApps(BackgroundService):
         self._store = parts.store
         self._data = parts.data
         self._local = local
+        self.placement = Placement(cluster.members, parts.store, parts.databases, local.lacks)
         self._remarks: dict[str, str] = {}
 
     def startService(self) -> None:
@@ -102,39 +105,13 @@ class ClusterApps(BackgroundService):
     def _is_away(self, machine: str) -> bool:
         return machine not in {self._members.me, *self._members.answering}
 
-    def executor(self, name: str, app: App) -> str | None:
-        here = self.runs_here(app)
-        if here and not self._local.lacks(name):
-            return None
-        others = [one for one in self._answering(app) if one != self._members.me]
-        if others or here:
-            return next(iter(others), None)
-        names = ", ".join(self._machines(app)) or "no machine"
-        command = f"ood config -a {quote(name)} -s machines {quote(self._members.me)}"
-        reason = f"{name} runs on {names}, which can't be reached now"
-        raise UnavailableError(reason, f"to run it on this one: {command}")
-
     async def ask(self, machine: str, request: RemoteRequest) -> Any:
         return await self._ask(machine, request.method, f"{PREFIX}{request.path}", request.body)
 
     async def _ask(self, machine: str, method: str, path: str, body: Any) -> Any:
         """Send a request to a machine; cancel it if the machine goes away."""
         work = self._members.ask(machine, method, path, body, seconds=WORK_SECONDS_MAX)
-        gone = UnavailableError(f"{machine} can't be reached any more")
-
-        def check_machine() -> None:
-            if self._members.me in self._members.answering and self._is_away(machine):
-                work.cancel()
-
-        end = self._members.subscribe(check_machine)
-        try:
-            return await work
-        except CancelledError:
-            if self._is_away(machine):
-                raise gone from None
-            raise
-        finally:
-            end()
+        return await while_answering(self._members, machine, work)
 
     async def _execute_on(
         self, machine: str, name: str, verb: str, app: App | None = None, **more: Any
@@ -393,3 +370,5 @@ def connect(cluster: Cluster, parts: Parts) -> None:
     parts.releases.others = local.releases
     parts.apps.adapt(local.here)
     machines.cluster = apps
+    parts.api.dispatcher = dispatcher = ClusterDispatcher(cluster, parts, apps.placement)
+    dispatcher.setServiceParent(parts.service)  # type: ignore[no-untyped-call]

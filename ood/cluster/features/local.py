@@ -68,8 +68,7 @@ class LocalApps(BackgroundService):
         self._store = parts.store
         self._apps = parts.apps
         self._data = parts.data
-        self._databases = parts.databases
-        self._logs = parts.logs
+        self._purge_here = parts.controller.purge_here
         self._machines = machines
         self._caches = parts.edges.caches
         self.releases = SharedReleases(
@@ -338,11 +337,7 @@ class LocalApps(BackgroundService):
         await self._wait_for_document(name, None)
         if name in self._store.document.apps:
             return  # a new app has the same name
-        await self._databases.remove(name)
-        user = await self.releases.purge(name)
-        await self._logs.purge(name)
-        if user:
-            await self._data.remove_user(name, user)
+        await self._purge_here(name, self.releases.owner(name) or None)
 
     # -- trials
 

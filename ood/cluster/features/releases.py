@@ -208,11 +208,9 @@ class SharedReleases(BackgroundService):
             known.update(gone)
             raise
 
-    async def purge(self, name: str) -> str:
-        """Remove all of an app's files from this machine; return their owner."""
-        user = self._files.owner(name)
-        await self._copies.purge(name)
-        return user
+    def owner(self, name: str) -> str:
+        """Return the user who owns an app's data on this machine; empty if it has none."""
+        return self._files.owner(name)
 
     # -- fetching
 

@@ -49,6 +49,8 @@ KEPT_SECONDS = 45
 """Idle timeout; shorter than the server's."""
 HEAD_SECONDS = 10.0
 """Timeout for the response headers of a stream, such as a log."""
+WORK_SECONDS_MAX = 3600.0
+"""Timeout for a command on a machine, such as copying a large release over a slow link."""
 ANSWER_BYTES_MAX = 64 << 20
 """Largest buffered response: ten thousand log lines take a few megabytes."""
 
@@ -113,19 +115,22 @@ class Client:
 
         return await self._limited(machine, exchange(), seconds)
 
-    async def receive(self, machine: str, path: str, received: Received) -> None:
+    async def receive(
+        self, machine: str, path: str, received: Received, method: str = "GET", body: Any = None
+    ) -> None:
         """Pass on a machine's stream until it ends.
 
         :raises OodError: it refuses, can't be reached, or the connection is lost.
         """
 
         async def begin() -> Any:
-            response = await self._send(machine, "GET", path, None)
+            response = await self._send(machine, method, path, body)
             if response.code >= 400:
                 await _read(machine, response)
             return response
 
-        response = await self._limited(machine, begin(), HEAD_SECONDS)
+        seconds = HEAD_SECONDS if method == "GET" else WORK_SECONDS_MAX
+        response = await self._limited(machine, begin(), seconds)
         try:
             await receive_body(response, received)
         except _BROKEN as error:
@@ -152,6 +157,8 @@ class Client:
         url = f"https://{host}{quote(path, safe=URL_CHARACTERS)}"
         if body is None:
             return self._connections.request(method, url, {})
+        if isinstance(body, bytes):
+            return self._connections.request(method, url, {}, body)
         headers = {"Content-Type": "application/json"}
         return self._connections.request(method, url, headers, msgspec.json.encode(body))
 

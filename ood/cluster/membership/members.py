@@ -6,9 +6,9 @@ The value ``alive/NAME`` exists while a machine is connected to the majority.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any
+from typing import Any, TypeVar
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.endpoints import TCP4ClientEndpoint, TCP6ClientEndpoint
 from twisted.internet.interfaces import (
     IOpenSSLClientConnectionCreator,
@@ -25,7 +25,7 @@ from ood.cluster.membership.roster import Entry, Roster
 from ood.cluster.membership.tls import ClientTls
 from ood.common.background import TaskService, deferred
 from ood.common.clock import Periodic
-from ood.errors import NotFoundError
+from ood.errors import NotFoundError, UnavailableError
 from ood.interfaces import IMembers, IShared
 from ood.model.cluster import Machine
 from ood.net.passing import Side
@@ -41,6 +41,8 @@ POLL_SECONDS = 0.5
 RENEWAL_SECONDS = 12 * 3600.0
 """Interval of checks whether certificates are due for renewal."""
 
+T = TypeVar("T")
+
 
 async def is_gone(clock: IReactorTime, members: IMembers, machine: str) -> bool:
     """Whether a machine that doesn't answer is gone; waits until all machines know it."""
@@ -50,6 +52,26 @@ async def is_gone(clock: IReactorTime, members: IMembers, machine: str) -> bool:
             return False
         await deferLater(clock, POLL_SECONDS)
     return True
+
+
+async def while_answering(members: IMembers, machine: str, work: Deferred[T]) -> T:
+    """Wait for a request to a machine; cancel it if the machine goes away.
+
+    :raises UnavailableError: it has gone away.
+    """
+
+    def is_away() -> bool:
+        return members.me in members.answering and machine not in members.answering
+
+    end = members.subscribe(lambda: work.cancel() if is_away() else None)
+    try:
+        return await work
+    except (CancelledError, UnavailableError):
+        if is_away():
+            raise UnavailableError(f"{machine} can't be reached any more") from None
+        raise
+    finally:
+        end()
 
 
 @implementer(IMembers)
@@ -120,8 +142,10 @@ class Members(TaskService):
     ) -> Deferred[Any]:
         return self.tracked(lambda: self._client.ask(machine, method, path, body, seconds))
 
-    def receive(self, machine: str, path: str, received: Received) -> Deferred[None]:
-        return self.tracked(lambda: self._client.receive(machine, path, received))
+    def receive(
+        self, machine: str, path: str, received: Received, method: str = "GET", body: Any = None
+    ) -> Deferred[None]:
+        return self.tracked(lambda: self._client.receive(machine, path, received, method, body))
 
     def upgrade(self, machine: str, path: str) -> Deferred[Side]:
         return self.tracked(lambda: self._client.upgrade(machine, path))

@@ -54,7 +54,8 @@ def source_of(text: str, ref: str | None, account: SystemUser) -> core.Source:
             return core.ArchiveSource(source.path)
         if f"/{UPLOADS_DIRECTORY}/" in source.path and not userfiles.exists(source.path):
             raise ReleaseError(
-                f"{os.path.basename(source.path)} was uploaded in the browser, and isn't kept",
+                f"{os.path.basename(source.path)} was uploaded in the browser or from another "
+                "machine, and isn't kept",
                 "upload the next version there, or specify a source: ood deploy APP SOURCE",
             )
         if not userfiles.is_directory(source.path):

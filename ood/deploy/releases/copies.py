@@ -62,10 +62,6 @@ class ReleaseCopies(TaskService):
         """Remove a release and its archive from this machine."""
         return self.tracked(lambda: self._remove(name, release))
 
-    def purge(self, name: str) -> Deferred[None]:
-        """Remove everything of an app from this machine."""
-        return self.tracked(lambda: remove_tree(self._runner, self.files.apps / name))
-
     async def _remove(self, name: str, release: str) -> None:
         await self._in_thread(self._rescue, self.files.apps, name, release)
         await self.files.remove(self._runner, name, release)

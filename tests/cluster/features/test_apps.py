@@ -207,7 +207,7 @@ class PlaceTests(AppsCase):
         error = await self.fails(
             ConflictError, one.controller.deploy("own", Order(), lambda _: None)
         )
-        self.assertIn("the files of own are on b", error.message)
+        self.assertIn("own runs on b, not on a", error.message)
         self.assertIsNotNone(two.program("own").runs)
         self.assertIsNone(one.program("own").runs)
         await two.controller.init("proxied", {"type": "proxy", "upstreams": ["127.0.0.1:1"]})

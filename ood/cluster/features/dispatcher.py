@@ -1,0 +1,209 @@
+"""Passes requests to the machine that has to carry them out.
+
+The machine that a user asks checks the user's role, and records the request in its history. To the
+other machine, it is a member's request, which is never passed on again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from typing import Any
+
+import msgspec
+from twisted.internet.defer import CancelledError
+
+from ood.api.browser import actor_of, requester
+from ood.api.follow import CancelledDeploymentError, Follower
+from ood.api.operation import Operation, Place, stopping
+from ood.api.problems import WebRequest, problem
+from ood.api.requests import json_body, peek_body, read_query
+from ood.cluster.features.parts import Cluster, Parts
+from ood.cluster.features.placement import Placement
+from ood.cluster.features.shipping import Shipping
+from ood.cluster.membership.client import WORK_SECONDS_MAX, BrokenError, UnreachableError
+from ood.cluster.membership.members import while_answering
+from ood.common.background import TaskService
+from ood.errors import InvalidError, OodError, QuestionError
+from ood.model.release import Step
+from ood.model.schema import APP_KEYS, parse_value
+
+Body = Mapping[str, Any]
+
+
+class ClusterDispatcher(TaskService):
+    """See :class:`~ood.api.operation.Dispatcher`."""
+
+    def __init__(self, cluster: Cluster, parts: Parts, placement: Placement) -> None:
+        super().__init__()
+        self._members = cluster.members
+        self._placement = placement
+        self._shipping = Shipping(cluster, parts)
+
+    async def dispatch(
+        self,
+        operation: Operation,
+        request: WebRequest,
+        parameters: Mapping[str, str],
+        here: Callable[[], Awaitable[object]],
+    ) -> object:
+        is_from_member = actor_of(request) is None
+        machine = None if is_from_member else self._machine(operation, request, parameters)
+        if machine is None:
+            return await here()
+        try:
+            return await self.tracked(lambda: self._pass_on(machine, operation, request))
+        except CancelledError:
+            raise stopping() from None
+        except OodError as error:
+            never_arrived = isinstance(error, UnreachableError) and type(error) is not BrokenError
+            if never_arrived and operation.place is Place.DATA_OR_ANY:
+                request.content.seek(0)
+                return await here()
+            raise self._named(machine, error) from None
+
+    def _machine(
+        self, operation: Operation, request: WebRequest, parameters: Mapping[str, str]
+    ) -> str | None:
+        """Return the machine that has to carry out a request; None for this one.
+
+        :raises OodError: that machine is away.
+        """
+        place, placement, app = operation.place, self._placement, parameters.get("app", "")
+        if place in {Place.THIS, Place.ANY, Place.ALL}:
+            return None
+        if place is Place.DATABASE:
+            return placement.of_database(app, parameters["engine"])
+        body = peek_body(request)
+        if place is Place.NEW_SITE:
+            name, settings = (app, body.get("config")) if app else (body.get("name"), body)
+            return placement.of_new_site(str(name), _machines_in(settings))
+        named = [app] if operation.sites is None else operation.sites(app, body)
+        sites = [site for site in named if isinstance(site, str)]
+        if place is not Place.DATA_OR_ANY:
+            choose = placement.of_site if place is Place.SITE else placement.of_data
+            return choose(sites[0]) if sites else None
+        if requester(request).read_only:  # members get the answer for administrators
+            return None
+        with suppress(OodError):
+            machines = {placement.of_data(site) for site in sites}
+            return machines.pop() if len(machines) == 1 else None
+        return None
+
+    async def _pass_on(self, machine: str, operation: Operation, request: WebRequest) -> object:
+        has_body = bool(request.content.read(1))
+        request.content.seek(0)
+        body = json_body(request) if has_body or operation.body else None
+        target = request.uri.decode()
+        relay = _Relay(operation, request) if operation.lines else None
+        async with self._shipping.with_file(machine, body, operation.file) as body:
+            if relay is not None:
+                await self._stream(machine, operation.method, target, body, relay)
+                return b""
+            work = self._members.ask(
+                machine, operation.method, target, body, seconds=WORK_SECONDS_MAX
+            )
+            answer = await while_answering(self._members, machine, work)
+        if isinstance(answer, dict) and "packages" in answer:
+            answer["packages"] = []  # the client would install them on the wrong machine
+        return answer
+
+    async def _stream(
+        self, machine: str, method: str, target: str, body: Body | None, relay: _Relay
+    ) -> None:
+        def take(piece: bytes) -> None:
+            for line in relay.lines(piece):
+                relay.send(self._for_client(machine, line))
+
+        work = self._members.receive(machine, target, take, method, body)
+        if relay.ends_with_client:
+            _ = relay.follower.done.addCallback(lambda _: work.cancel())
+        try:
+            await while_answering(self._members, machine, work)
+        except (OodError, CancelledError) as error:
+            if relay.follower.done.called:
+                relay.send(problem(CancelledDeploymentError("the deployment was cancelled")))
+            elif not relay.has_begun:
+                raise
+            else:
+                failure = error if isinstance(error, OodError) else stopping()
+                relay.send(problem(self._named(machine, failure)))
+        relay.end()
+
+    def _for_client(self, machine: str, line: dict[str, Any]) -> dict[str, Any]:
+        """Name the machine in an error, and drop packages that the client can't install there."""
+        if isinstance(result := line.get("result"), dict) and "packages" in result:
+            result["packages"] = []
+        if isinstance(error := line.get("error"), dict):
+            error.pop("packages", None)
+            if not error.keys() & {"faults", "option"}:
+                error["message"] = self._prefixed(machine, error["message"])
+        return line
+
+    def _named(self, machine: str, error: OodError) -> OodError:
+        if isinstance(error, InvalidError):
+            error.hint = "; ".join(filter(None, (f"this was checked on {machine}", error.hint)))
+        elif error.code == "no_route":
+            error.message = f"{machine} runs an older ood, which lacks this command"
+            error.hint = f"update ood on {machine}"
+        elif not isinstance(error, QuestionError):
+            error.message = self._prefixed(machine, error.message)
+        return error
+
+    def _prefixed(self, machine: str, message: str) -> str:
+        is_named = machine in message or message.partition(":")[0] in self._members.machines
+        return message if is_named else f"{machine}: {message}"
+
+
+def _machines_in(settings: object) -> tuple[str, ...]:
+    """Return the machines in a new site's settings; the handler refuses invalid ones."""
+    if isinstance(settings, dict) and settings.get("machines") is not None:
+        with suppress(InvalidError):
+            return tuple(parse_value(APP_KEYS, "machines", settings["machines"]))
+    return ()
+
+
+class _Relay:
+    """Passes another machine's stream of objects on to a client.
+
+    :ivar ends_with_client: whether the work ends if the client disconnects. Other work is followed
+        to its end, for the history.
+    :raises InvalidError: the query is invalid.
+    """
+
+    def __init__(self, operation: Operation, request: WebRequest) -> None:
+        detached = read_query(request, operation.query).get("detached", operation.method != "GET")
+        self.ends_with_client = not detached
+        self.follower = Follower(request, placeholder=_missed)
+        self.has_begun = False
+        self._request = request
+        self._rest = b""
+        self._result: dict[str, Any] | None = None
+
+    def lines(self, piece: bytes) -> list[dict[str, Any]]:
+        """Return the objects that a piece of the stream completes."""
+        *complete, self._rest = (self._rest + piece).split(b"\n")
+        return [msgspec.json.decode(line) for line in complete if line]  # noqa: TID251 - ood's own
+
+    def send(self, line: dict[str, Any]) -> None:
+        self._begin()
+        if "step" in line:
+            self.follower.send(line)
+        else:  # even a slow client has to get it
+            self._result = self._request.last_line = line
+
+    def end(self) -> None:
+        self._begin()
+        if self._result is None:
+            self.follower.finish()
+        else:
+            self.follower.end(self._result)
+
+    def _begin(self) -> None:
+        if not self.has_begun:
+            self.has_begun = True
+            self.follower.start(())
+
+
+def _missed(count: int) -> Step:
+    return Step(step="", elapsed_ms=0, line=f"... {count} more lines ...")
