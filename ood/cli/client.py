@@ -30,7 +30,7 @@ from twisted.web.client import URI, Agent, ResponseFailed
 from twisted.web.iweb import IAgentEndpointFactory
 from zope.interface import implementer
 
-from ood.api.types import JSON_TYPE, LOOPBACK, PREFIX, USER_HEADER
+from ood.api.types import EFFECT_HEADER, JSON_TYPE, LOOPBACK, PREFIX, USER_HEADER
 from ood.cli.access import ApiAccess, ApiError, NoAccessError, is_taken, not_running
 from ood.common.clock import MonotonicClock
 from ood.errors import OodError, UnavailableError
@@ -116,6 +116,7 @@ class ApiClient:
 
     :param user: named in the history.
     :ivar clock: the clock of its connections.
+    :ivar effects: in a cluster, the paths that tell where its changes have not taken effect.
     """
 
     def __init__(self, http: Any, access: ApiAccess, clock: IReactorTime, user: str = "") -> None:
@@ -125,6 +126,7 @@ class ApiClient:
         self.home = access.home
         self.port = access.port
         self.clock = clock
+        self.effects: set[str] = set()
 
     async def ask(
         self,
@@ -140,13 +142,24 @@ class ApiClient:
         """
         response = await self._send(method, prefix + path, body, timeout=timeout)
         content = await self._translating_errors(response.content())
-        return self._read(response.code, content)
+        value = self._read(response.code, content)
+        self.effects.update(response.headers.getRawHeaders(EFFECT_HEADER, ()))
+        return value
 
     async def stream(
         self, method: str, path: str, body: object, line: Callable[[dict[str, Any]], None]
     ) -> None:
         """Send a request, and call ``line`` with each object in the response as it arrives."""
-        await self._lines(method, path, body, lambda text: line(json.loads(text)))  # noqa: TID251 - the API's answer
+        last: dict[str, Any] = {}
+
+        def decoded(text: bytes) -> None:
+            nonlocal last
+            last = json.loads(text)  # noqa: TID251 - the API's answer
+            line(last)
+
+        response = await self._lines(method, path, body, decoded)
+        if "error" not in last:
+            self.effects.update(response.headers.getRawHeaders(EFFECT_HEADER, ()))
 
     async def events(
         self, query: Mapping[str, str], event: Callable[[str, dict[str, Any]], None]
@@ -168,7 +181,8 @@ class ApiClient:
 
     async def _lines(
         self, method: str, path: str, body: object, line: Callable[[bytes], None]
-    ) -> None:
+    ) -> Any:
+        """Call ``line`` with each line of the response's body; return the response."""
         response = await self._send(method, PREFIX + path, body, unbuffered=True)
         if response.code != 200:
             self._read(response.code, await self._translating_errors(response.content()))
@@ -181,6 +195,7 @@ class ApiClient:
                 line(one)
 
         await self._translating_errors(receive_body(response, received))
+        return response
 
     async def _send(self, method: str, path: str, body: object = None, **options: Any) -> Any:
         headers = {"Authorization": f"Bearer {self._token}"}

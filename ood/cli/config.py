@@ -27,7 +27,7 @@ from ood.common.userfiles import as_user_of
 from ood.errors import NotFoundError, StoreError, UnavailableError
 from ood.model.apptypes import STATIC
 from ood.model.builtin import is_built_in
-from ood.model.remarks import NOT_READY
+from ood.model.remarks import MISSED, NOT_READY
 from ood.model.units import missing_unit_warning, with_unit
 
 KEY_IS_VALUE = re.compile(r"[A-Za-z]+(?:\.[\w-]+)?=")
@@ -382,7 +382,8 @@ def note_readiness(session: CommandContext, status: Mapping[str, Any]) -> None:
 def show_problems(session: CommandContext, status: Mapping[str, Any]) -> None:
     """Print the reasons why an app isn't fully reachable."""
     for text in status["trouble"]:
-        session.output.sentence(f"{status['name']}: {text}")
+        if not text.endswith(MISSED):  # every command ends by naming these machines
+            session.output.sentence(f"{status['name']}: {text}")
 
 
 async def export_config(session: CommandContext, app: str, file: str) -> None:

@@ -7,6 +7,7 @@ import sys
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from shlex import quote
 from typing import TYPE_CHECKING, Any, TypeAlias
@@ -146,7 +147,24 @@ class Invocation:
 
         :raises OodError: the command failed.
         """
-        (self.runner or run_on_reactor)(self, work)
+        (self.runner or run_on_reactor)(self, partial(_with_effects, work))
+
+
+async def _with_effects(work: Work, session: CommandContext) -> None:
+    """Run a command; then name the machines that its changes haven't reached."""
+    try:
+        await work(session)
+    except (OodError, ExitStatus):  # it may have changed something before
+        await _report_effects(session)
+        raise
+    await _report_effects(session)
+
+
+async def _report_effects(session: CommandContext) -> None:
+    if session.client.effects:
+        from ood.cli.cluster.effects import report_effects
+
+        await report_effects(session)
 
 
 def invocation_of(ctx: click.Context) -> Invocation:

@@ -2,15 +2,21 @@
 
 import os
 import zlib
+from typing import Any
 
 import msgspec
 from hypothesis import given
+from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cluster.store.document import DocumentCodec
-from ood.errors import StoreError
+from ood.cluster.store.codec import DocumentCodec
+from ood.errors import ConflictError, StoreError
 from ood.model.document import App, Document, Settings
 from tests.model.test_merge import documents
+
+
+def decoded(codec: DocumentCodec, content: bytes) -> Document:
+    return codec.decode(content)[0]
 
 
 class CodecTests(SynchronousTestCase):
@@ -20,21 +26,21 @@ class CodecTests(SynchronousTestCase):
         one, two = DocumentCodec(), DocumentCodec()
         for document in (first, second, first):
             content = one.encode(document)
-            self.assertEqual(two.decode(content), document)
-            self.assertEqual(one.decode(content), document)
+            self.assertEqual(decoded(two, content), document)
+            self.assertEqual(decoded(one, content), document)
 
     def test_decoding_reuses_the_objects_of_unchanged_apps(self) -> None:
         one, two = DocumentCodec(), DocumentCodec()
         x, y = App(cwd="/srv", port=1), App(cwd="/srv", port=2, env={"A": "1"})
-        known = two.decode(one.encode(Document(apps={"x": x, "y": y})))
-        after = two.decode(
-            one.encode(Document(apps={"x": x, "y": App(cwd="/srv", port=3), "z": y}))
+        known = decoded(two, one.encode(Document(apps={"x": x, "y": y})))
+        after = decoded(
+            two, one.encode(Document(apps={"x": x, "y": App(cwd="/srv", port=3), "z": y}))
         )
         self.assertIs(after.apps["x"], known.apps["x"])
         self.assertEqual((after.apps["y"].port, after.apps["z"]), (3, y))
         two.learn(Document(apps={"new": y}))
-        self.assertIs(two.decode(one.encode(Document(apps={"new": y}))).apps["new"], y)
-        self.assertIs(one.decode(one.encode(Document(apps={"x": x}))).apps["x"], x)
+        self.assertIs(decoded(two, one.encode(Document(apps={"new": y}))).apps["new"], y)
+        self.assertIs(decoded(one, one.encode(Document(apps={"x": x}))).apps["x"], x)
 
     def test_document_too_large_for_etcd_is_rejected(self) -> None:
         """A document too large for etcd is rejected with a clear error."""
@@ -43,12 +49,69 @@ class CodecTests(SynchronousTestCase):
         error = self.assertRaises(StoreError, DocumentCodec().encode, document)
         self.assertIn("the configuration is too large for a cluster", error.message)
 
-    def test_unknown_key_is_named_in_the_error(self) -> None:
-        """An unknown key written by a newer ood is named in the error."""
-        plain = {"schema": 1, "settings": {"novelty": 1}, "apps": {}, "services": []}
-        content = zlib.compress(msgspec.json.encode(plain))
-        error = self.assertRaises(StoreError, DocumentCodec().decode, content)
-        self.assertIn("can't be used here: settings.novelty: unknown key", error.message)
-        codec = DocumentCodec()
-        document = Document(settings=Settings(acme_email="a@a.example"))
-        self.assertEqual(codec.decode(codec.encode(document)), document)
+
+SHOP = {"cwd": "/srv/shop", "port": 3001, "running": True, "allow": ["10.0.0.0/8"]}
+BLOG = {"cwd": "/srv/blog", "port": 3002}
+NEWER_SHOP = {"cwd": "/srv/shop", "port": 3001, "running": True, "allowCountries": ["NZ"]}
+
+
+def stored(**plain: Any) -> bytes:
+    return zlib.compress(msgspec.json.encode(plain))
+
+
+class NewerVersionTests(SynchronousTestCase):
+    """A document with settings of a newer version."""
+
+    def setUp(self) -> None:
+        self.codec = DocumentCodec()
+        settings = {"accessLog": "json"}
+        self.last = decoded(self.codec, stored(apps={"shop": SHOP}, settings=settings))
+        self.newer: dict[str, Any] = {
+            "schema": 1,
+            "settings": {"accessLog": "binary", "novelty": 1, "backupDaily": 3},
+            "apps": {"shop": NEWER_SHOP, "blog": BLOG, "wiki": {**BLOG, "type": "wasm"}},
+            "services": [{"novelty": 1}],
+        }
+        self.document, self.unread = self.codec.decode(stored(**self.newer), self.last)
+
+    def written(self, new: Document) -> Any:
+        content = self.codec.encode(new, self.unread.after(self.document, new))
+        return msgspec.json.decode(zlib.decompress(content))
+
+    def test_only_the_unreadable_parts_keep_their_last_state(self) -> None:
+        self.assertEqual(self.document.apps["shop"], self.last.apps["shop"])
+        self.assertEqual([*self.document.apps], ["shop", "blog"])
+        self.assertEqual(self.document.settings, Settings(access_log="json", backup_daily=3))
+        self.assertEqual(self.unread.describe("shop"), "the setting allowCountries of shop")
+        self.assertEqual(self.unread.keys[""], ("accessLog", "novelty", "services"))
+
+    def test_unreadable_app_follows_a_stop_and_maintenance_but_not_a_start(self) -> None:
+        closed = {**NEWER_SHOP, "running": False, "maintenance": {"novelty": 1}}
+        stopped, _ = self.codec.decode(stored(apps={"shop": closed}), self.last)
+        self.assertFalse(stopped.apps["shop"].running)
+        self.assertIsNotNone(stopped.apps["shop"].maintenance)
+        again, _ = self.codec.decode(stored(apps={"shop": NEWER_SHOP}), stopped)
+        self.assertFalse(again.apps["shop"].running)
+
+    def test_change_preserves_what_is_unreadable(self) -> None:
+        new = self.document.with_app("blog", replace(self.document.apps["blog"], running=True))
+        self.newer["apps"]["blog"] = {**BLOG, "running": True}
+        self.assertEqual(self.written(new), self.newer)
+
+    def test_unreadable_app_can_be_stopped_and_deleted(self) -> None:
+        new = self.document.with_app("shop", replace(self.document.apps["shop"], running=False))
+        self.assertEqual([*self.written(new)["apps"]["shop"]], ["cwd", "port", "allowCountries"])
+        self.assertNotIn("shop", self.written(self.document.without_app("shop"))["apps"])
+
+    def test_change_that_might_overwrite_something_unreadable_is_refused(self) -> None:
+        for new in (
+            self.document.with_app("shop", replace(self.document.apps["shop"], instances=2)),
+            self.document.with_app("wiki", App(cwd="/srv", port=3003)),
+            replace(self.document, settings=Settings(access_log="common")),
+        ):
+            error = self.assertRaises(ConflictError, self.written, new)
+            self.assertIn("update ood on this machine", error.hint)
+
+    def test_newer_format_is_named(self) -> None:
+        error = self.assertRaises(StoreError, self.codec.decode, stored(schema=2))
+        self.assertIn("written by a newer version", error.message)

@@ -50,16 +50,28 @@ class BackupTests(SynchronousTestCase):
 
 
 class MachineTests(SynchronousTestCase):
-    def subjects(self, here: str, answering: str) -> list[str]:
+    def subjects(
+        self, here: str, answering: str, old: str = "", majority: bool = True
+    ) -> list[str]:
         machines = [
-            {"name": name, "address": "", "here": name == here, "answers": name in answering}
+            {
+                "name": name,
+                "address": "",
+                "here": name == here,
+                "answers": name in answering,
+                "version": "0.1.0" if name in old else "0.2.0",
+            }
             for name in "abc"
         ]
-        cluster = {"machines": machines, "majority": len(answering) > 1}
+        cluster = {"machines": machines, "majority": majority}
         return [trouble.subject for trouble in machine_troubles(cluster)]
 
     def test_only_one_machine_reports_a_missing_one(self) -> None:
         self.assertEqual((self.subjects("b", "bc"), self.subjects("c", "bc")), (["a"], []))
 
     def test_machine_that_is_cut_off_reports_one_problem(self) -> None:
-        self.assertEqual(self.subjects("c", "c"), ["the cluster"])
+        for assumed_to_answer in ("c", "abc"):
+            self.assertEqual(self.subjects("c", assumed_to_answer, majority=False), ["the cluster"])
+
+    def test_missing_machine_is_not_left_to_a_version_without_a_list_of_problems(self) -> None:
+        self.assertEqual(self.subjects("c", "bc", old="b"), ["a"])

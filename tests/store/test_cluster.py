@@ -242,15 +242,25 @@ class TwoMachines(TestCase):
         self.assertIn("the configuration is too large for a cluster", error.message)
         self.assertNotIn("big", self.one.document.apps)
 
-    async def test_document_from_a_newer_ood_is_neither_used_nor_overwritten(self):
-        """A document with unknown keys from a newer ood is neither used nor overwritten."""
+    async def test_settings_of_a_newer_ood_are_preserved_and_block_nothing_else(self):
         values = self.etcds.values_of("two")
-        new = zlib.compress(msgspec.json.encode({"schema": 1, "settings": {"novelty": 1}}))
-        await values.change({DOCUMENT: new})
+        app = {"cwd": "/srv", "port": 3999, "novelty": 2}
+        new = {"schema": 1, "settings": {"novelty": 1}, "apps": {"x": app}}
+        await values.change({DOCUMENT: zlib.compress(msgspec.json.encode(new))})
+        await self.one.update(with_email("a@a.example"))
+        await self.two.catch_up()
+        self.assertEqual(self.two.document.settings.acme_email, "a@a.example")
+        self.assertEqual(self.two.unread.keys, {"": ("novelty",), "x": ("novelty",)})
+        self.assertEqual(self.two.unread.apps, {"x": app})
+        self.assertNotEqual(self.two.document.apps["x"].port, app["port"])
+
+    async def test_document_of_a_newer_format_is_neither_used_nor_overwritten(self):
+        new = zlib.compress(msgspec.json.encode({"schema": 2}))
+        await self.etcds.values_of("two").change({DOCUMENT: new})
         for store in (self.one, self.two):
             error = await self.assertFailure(store.update(with_app("y")), StoreError)
-            self.assertIn("can't be used here: settings.novelty: unknown key", error.message)
-            self.assertEqual([*store.document.apps], ["x"])
+            self.assertIn("can't be used here: schema: is 2", error.message)
+            self.assertEqual(([*store.document.apps], store.fault), (["x"], error.message))
 
     async def test_change_that_raises_leaves_both_machines_unchanged(self):
         before = self.one.document

@@ -4,7 +4,7 @@ import { KEY, lazy, logIn, logOut, request, session, sessionKey, storeKey } from
 import { h, icon, keepFocus, show, text } from "./js/dom.js";
 import { apps, builds, cluster, connect, disconnect, link, live, problems } from "./js/live.js";
 import { overview } from "./js/overview.js";
-import { empty, field, loadError, showError } from "./js/ui.js";
+import { empty, field, loadError, showError, toast } from "./js/ui.js";
 
 const NAV = [["", "Apps"], ["machines", "Machines"], ["certificates", "Certificates"], ["services", "Load balancer"], ["backups", "Backups"], ["events", "History"], ["users", "Users"],
   ["settings", "Settings"], ["about", "About"]];
@@ -205,6 +205,9 @@ function showLogin(message) {
   token.control.focus();
 }
 
+session.addEventListener("missed", ({ detail: { machine, reason } }) => {
+  toast(machine ? `Not in effect on ${machine}` : "Not confirmed by the other machines", "bad", reason);
+});
 session.addEventListener("ended", () => showLogin(LOGIN_ERRORS[initialHash] ?? (sessionKey() ? SESSION_ENDED : LOGIN_PROMPT)));
 document.getElementById("logout").addEventListener("click", async () => {
   await logOut().catch(showError);

@@ -6,8 +6,22 @@ from collections.abc import Mapping
 
 from ood.api.jsonschema import TEXT, Schema, array_of, described, object_of, reference, text
 from ood.api.operation import Operation, Place, Role
+from ood.api.requests import ANY_TEXT, Parameter
+from ood.api.types import EFFECT_HEADER
 
+EFFECT_QUERY = (Parameter("app", ANY_TEXT, "Leave out what concerns only other apps."),)
+EFFECT = Operation(
+    "get_effect",
+    "GET /cluster/effect",
+    "The machines of a cluster on which the changes so far have not taken effect; waits for up to "
+    f"10 seconds. The response to a change has this path in the header {EFFECT_HEADER}.",
+    "Effect",
+    place=Place.ALL,
+    query=EFFECT_QUERY,
+    errors=(404,),
+)
 OPERATIONS = (
+    EFFECT,
     Operation(
         "list_machines",
         "GET /machines",
@@ -89,5 +103,8 @@ def with_machines(schemas: Schema) -> Schema:
         **schemas,
         **more,
         "ClusterMachine": object_of(_KNOWN),
+        "Effect": object_of(
+            {"notInEffect": array_of(object_of({"machine": TEXT, "reason": TEXT}))}
+        ),
         "MachineList": object_of({**_CLUSTER, "machines": array_of(_CHECKED)}),
     }

@@ -1,13 +1,13 @@
 """Executes commands on all machines of a cluster, and returns when they have taken effect
 everywhere.
 
-Unresponsive machines are skipped and catch up later. A missed restart or purge is stored as
-``later/MACHINE/VERB/APP`` until the machine has executed it.
+Unresponsive machines are skipped. They catch up with the document later, and with the commands in
+:mod:`.postponed`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from datetime import timedelta
 from functools import partial
@@ -27,21 +27,22 @@ from ood.cluster.features.dispatcher import ClusterDispatcher
 from ood.cluster.features.local import LocalApps
 from ood.cluster.features.parts import Cluster, Parts
 from ood.cluster.features.placement import Placement
+from ood.cluster.features.postponed import CLEAR_CACHE, PURGE, RESTART, Command, Postponed
 from ood.cluster.membership.client import WORK_SECONDS_MAX
 from ood.cluster.membership.members import is_gone, while_answering
 from ood.common.background import BackgroundService
 from ood.common.clock import stamp, wall_time
 from ood.control.machines import RemoteRequest
-from ood.errors import ConflictError, OodError, ReleaseError, UnavailableError
+from ood.errors import ConflictError, InvalidError, OodError, ReleaseError, UnavailableError
 from ood.model.cluster import runs_on
 from ood.model.document import App, Document, to_plain
+from ood.model.remarks import MISSED
 from ood.model.schema import check_app
 
 TOPIC = "apps"
 VERBS = ("prepare", "settle", "run", "hear", "notify", "clear_cache", "purge")
 """Names on the wire, which older members know; ``notify`` sends a signal."""
 """Commands that a machine sends to another: see :meth:`.LocalApps.execute`."""
-PENDING = "later/"
 EXTEND_SECONDS = 3.0
 """Interval between trial extensions; several fit into
 :data:`ood.cluster.features.local.TRIAL_SECONDS`.
@@ -73,10 +74,7 @@ class ClusterApps(BackgroundService):
         self._local = local
         self.placement = Placement(cluster.members, parts.store, parts.databases, local.lacks)
         self._remarks: dict[str, str] = {}
-
-    def startService(self) -> None:
-        super().startService()  # type: ignore[no-untyped-call]
-        self.on_stop(self._shared.watch(f"{PENDING}{self._members.me}/", self._pending_changed))
+        self.postponed = Postponed(cluster, parts.clock, self._run_postponed)
 
     # -- placement
 
@@ -121,7 +119,16 @@ class ClusterApps(BackgroundService):
         if machine == self._members.me:
             return await self._local.execute(verb, name, app, body)
         body["app"] = None if app is None else to_plain(app)
-        return await self._ask(machine, "POST", f"/cluster/{TOPIC}/{name}/{verb}", body)
+        try:
+            return await self._ask(machine, "POST", f"/cluster/{TOPIC}/{name}/{verb}", body)
+        except InvalidError as error:
+            if app is None:
+                raise
+            if verb == "settle":  # the change is stored; see :mod:`.effects`
+                return {}
+            keys = ", ".join(fault.key for fault in error.faults)
+            reason = f"its version of ood can't read the setting {keys} of {name}"
+            raise ConflictError(reason, f"update ood on {machine} first") from None
 
     async def _on_each(self, app: App, do: Callable[[str], Awaitable[Any]]) -> dict[str, Any]:
         """Call ``do`` concurrently for all responsive machines that run an app.
@@ -233,10 +240,13 @@ class ClusterApps(BackgroundService):
         return len(times) == 1 and times[0] > stamp(wall_time() - NEW)
 
     async def send_signal(self, name: str, signal: str) -> None:
-        """Send a signal to an app's program on every responsive machine that runs it."""
-
+        """Send a signal to an app's program on every machine that runs it."""
         app = self._store.document.apps[name]
-        await self._on_each(app, lambda one: self._execute_on(one, name, "notify", signal=signal))
+        found = await self._on_each(
+            app, lambda machine: self._execute_on(machine, name, "notify", signal=signal)
+        )
+        missed = (machine for machine in self._machines(app) if found.get(machine) is None)
+        await self.postponed.add(signal, name, missed)
 
     async def restart(self, name: str, candidate: App | None) -> None:
         """Replace an app's workers machine by machine; after a failure restore all of them."""
@@ -249,19 +259,20 @@ class ClusterApps(BackgroundService):
         try:
             for machine in machines:
                 try:
-                    await self._unless_gone(
+                    reply = await self._unless_gone(
                         machine, lambda one: self._execute_on(one, name, "run", candidate)
                     )
                 except OodError as error:
                     if candidate is not None:  # else they run the document's release
                         await self._roll_back(name, done)
                     raise self._named(machine, error, machines) from None
-                done.append(machine)
+                if reply is not None:
+                    done.append(machine)
         finally:
             extending.stop()
         self._extend_trials(name, done)  # the candidate is about to be committed
         if candidate is None or candidate.release == app.release:
-            await self._postpone("restart", name, self._machines(app))
+            await self.postponed.add(RESTART, name, {*self._machines(app)} - {*done})
 
     def _extend_trials(self, name: str, machines: Sequence[str]) -> None:
         for machine in machines:
@@ -288,45 +299,48 @@ class ClusterApps(BackgroundService):
                 )
 
     async def clear_cache(self, name: str, path: str) -> None:
-        work = [
-            Deferred.fromCoroutine(self._execute_on(machine, name, "clear_cache", path=path))
-            for machine in self.others()
-        ]
-        await DeferredList(work, consumeErrors=True)
+        machines = self._members.machines.values()
+        serving = [machine.name for machine in machines if not machine.witness]
+        await self._now_or_later(CLEAR_CACHE, name, serving, path=path)
 
     async def purge(self, name: str) -> None:
-        others = [one for one in self._members.machines if one != self._members.me]
-
-        async def purge(machine: str) -> None:
-            await self._unless_gone(machine, lambda one: self._execute_on(one, name, "purge"))
-
-        await gatherResults(
-            [Deferred.fromCoroutine(purge(one)) for one in others if not self._is_away(one)],
-            consumeErrors=True,
-        )
-        await self._postpone("purge", name, others)
+        await self._now_or_later(PURGE, name, self._members.machines)
 
     # -- commands for machines that are away
 
-    async def _postpone(self, verb: str, name: str, machines: Iterable[str]) -> None:
-        """Queue a command for those of ``machines`` that are offline."""
-        keys = [f"{PENDING}{one}/{verb}/{name}" for one in machines if self._is_away(one)]
-        if keys:
-            with suppress(UnavailableError):  # there is no majority to store it
-                await self._shared.put(dict.fromkeys(keys, b""))
+    async def _now_or_later(
+        self, verb: str, name: str, machines: Iterable[str], **more: Any
+    ) -> None:
+        """Execute a command on the other ``machines``; queue it wherever that fails."""
 
-    def _pending_changed(self, values: Mapping[str, bytes | None]) -> None:
-        for key, value in values.items():
-            if value is not None:
-                self._background.run(key, self._run_pending(key))
+        async def execute(machine: str) -> None:
+            if not self._is_away(machine):
+                with suppress(OodError):
+                    await self._execute_on(machine, name, verb, **more)
+                    return
+            await self.postponed.add(verb, name, [machine])
 
-    async def _run_pending(self, key: str) -> None:
-        verb, name = key.split("/")[-2:]
+        others = [machine for machine in machines if machine != self._members.me]
+        work = [Deferred.fromCoroutine(execute(machine)) for machine in others]
+        await gatherResults(work, consumeErrors=True)
+
+    async def _run_postponed(self, command: Command) -> None:
+        """:raises OodError: it has failed, and is to be repeated."""
+        machine, verb, name = command
+        if verb in {PURGE, CLEAR_CACHE}:
+            await self._execute_on(machine, name, verb, path="")
+            return
         try:
-            await {"restart": self._local.restart, "purge": self._local.purge}[verb](name)
-        except OodError as error:
-            self.log.warn("{verb} {app}: {error}", verb=verb, app=name, error=str(error))
-        await self._shared.put({key: None})
+            if verb == RESTART:
+                await self._local.restart(name)
+            else:
+                await self._execute_on(machine, name, "notify", signal=verb)
+        except UnavailableError:
+            raise
+        except OodError as error:  # repeating it would only disturb the workers
+            self.log.warn("can't {command}: {error}", command=str(command), error=str(error))
+            if verb == RESTART:
+                self._local.problems[name] = f"a restart has failed: {error.message}"
 
     # -- status
 
@@ -349,7 +363,7 @@ class ClusterApps(BackgroundService):
         if not away:
             return ()
         verb = "doesn't" if len(away) == 1 else "don't"
-        return (f"{', '.join(away)} {verb} respond; this applies there as soon as possible",)
+        return (f"{', '.join(away)} {verb} respond{MISSED}",)
 
 
 def connect(cluster: Cluster, parts: Parts) -> None:
@@ -357,7 +371,7 @@ def connect(cluster: Cluster, parts: Parts) -> None:
     machines = parts.controller.machines
     local = LocalApps(cluster, parts, machines)
     apps = ClusterApps(cluster, parts, local)
-    for service in (local.releases, local, apps):
+    for service in (local.releases, local, apps, apps.postponed):
         service.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
 
     async def handle(verb: str, request: WebRequest, app: str) -> bytes:

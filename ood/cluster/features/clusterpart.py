@@ -14,7 +14,7 @@ from twisted.internet.threads import deferToThread
 from twisted.logger import Logger
 
 from ood.cluster.etcd.gateway import url
-from ood.cluster.features import address, apps, balancer, certificates, databases, visitors
+from ood.cluster.features import address, apps, balancer, certificates, databases, effects, visitors
 from ood.cluster.features.channel import Channel
 from ood.cluster.features.lifecycle.admin import Admin
 from ood.cluster.features.lifecycle.admission import admit
@@ -25,6 +25,7 @@ from ood.cluster.features.parts import Cluster, Parts
 from ood.cluster.features.view import api, problems
 from ood.cluster.membership.memberfile import read_membership
 from ood.cluster.store.document import ClusterStore
+from ood.cluster.versions import check_readable
 from ood.common.home import Home
 from ood.errors import StartupError
 from ood.model.cluster import ETCD_CLIENTS_PORT
@@ -83,6 +84,9 @@ class ClusterPart(Service):
         self._channel = channel = Channel(
             reactor, clock, link.directory, machine, shared=link.shared, identity=link.identity
         )
+        self.store.check = lambda *change: check_readable(
+            channel.members.machines.values(), *change
+        )
         self._etcd = self._rollover = None
         if membership.runs_etcd:
             self._etcd = managed_etcd(reactor, clock, home, membership)
@@ -117,12 +121,15 @@ class ClusterPart(Service):
         for service in (self, self._link.values, *services):
             service.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
         members, routes = self._channel.members, self._channel.routes
-        cluster = Cluster(members, self._link.shared, routes, [self._problems])
+        cluster = Cluster(
+            members, self._link.shared, routes, [self._problems], catch_up=self.store.catch_up
+        )
         for feature in FEATURES:
             try:
                 feature.connect(cluster, parts)
             except Exception:  # sites continue with this machine's resources
                 self.log.failure("{topic} does not work", topic=feature.__name__)
+        effects.connect(cluster, parts, self.store)  # last, to see requests before other features
 
     def _problems(self) -> Iterator[str]:
         if self._etcd is not None and self._etcd.problem:

@@ -64,15 +64,21 @@ class Parts:
     problems: Problems
 
 
+async def _up_to_date() -> None:
+    pass
+
+
 @dataclass(frozen=True)
 class Cluster:
     """The cluster that this machine is in.
 
     :ivar routes: for requests of other machines, besides the API; features add theirs.
     :ivar problem_sources: functions that describe this machine's problems; features add theirs.
+    :ivar catch_up: returns when this machine has applied the cluster's present document.
     """
 
     members: IMembers
     shared: IShared
     routes: MemberRoutes
     problem_sources: list[Callable[[], Iterable[str]]] = field(default_factory=list)
+    catch_up: Callable[[], Awaitable[None]] = _up_to_date

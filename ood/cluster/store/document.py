@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import hashlib
-import zlib
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
 
 import msgspec
 from twisted.internet.defer import Deferred, DeferredLock
@@ -16,13 +14,14 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from ood.cluster.etcd.writer import CHANGE_SECONDS, NoMajorityError
+from ood.cluster.store.codec import ALL_READ, DocumentCodec, Unread
 from ood.cluster.store.values import Value, Values
 from ood.common.atomic import replace_file
 from ood.common.background import BackgroundService, InThread, Pending
 from ood.errors import ConflictError, InvalidError, OodError, StoreError, UnavailableError
 from ood.interfaces import IStore
 from ood.model.conflicts import check_conflicts
-from ood.model.document import App, Document, Settings
+from ood.model.document import Document, Settings
 from ood.model.merge import merged, on_machine, shared_part
 from ood.model.schema import parse_document
 from ood.store.file import FileStore
@@ -39,8 +38,6 @@ UNKNOWN = -1
 
 Change = Callable[[Document], Document]
 LAST_SHARED_FILE = "last-shared.json"
-DOCUMENT_BYTES_MAX = 1_400_000
-"""Largest compressed document: etcd accepts 1.5 MiB. That is about ten thousand apps."""
 
 
 @dataclass(frozen=True)
@@ -48,91 +45,12 @@ class Shared:
     """The shared part of the document.
 
     :ivar revision: its revision in etcd; 0: there is none yet; :data:`UNKNOWN`: not read yet.
+    :ivar unread: what this version of ood can't read of it.
     """
 
     revision: int
     document: Document
-
-
-class _Parts(msgspec.Struct):
-    """A document with undecoded apps."""
-
-    schema: int = 1
-    settings: dict[str, Any] = {}
-    apps: dict[str, msgspec.Raw] = {}
-    services: list[Any] = []
-
-
-class DocumentCodec:
-    """Encodes and decodes documents.
-
-    Decoding an app blocks the service for 0.2 ms, so unchanged apps are reused from a cache. Their
-    identity also speeds up comparisons elsewhere.
-    """
-
-    def __init__(self) -> None:
-        self._known: dict[str, tuple[bytes, App]] = {}
-
-    def learn(self, document: Document) -> None:
-        """Cache the apps of ``document``."""
-        known, self._known = self._known, {}
-        for name, app in document.apps.items():
-            before = known.get(name)
-            if before is None or before[1] is not app:
-                before = (msgspec.json.encode(app), app)
-            self._known[name] = before
-
-    def encode(self, document: Document) -> bytes:
-        """:raises StoreError: the document is too large."""
-        self.learn(document)
-        parts = {
-            "schema": document.schema,
-            "settings": document.settings,
-            "apps": {name: msgspec.Raw(content) for name, (content, _) in self._known.items()},
-            "services": document.services,
-        }
-        content = zlib.compress(msgspec.json.encode(parts))
-        if len(content) > DOCUMENT_BYTES_MAX:
-            raise StoreError(
-                f"the configuration is too large for a cluster: {len(content)} bytes, compressed",
-                f"at most {DOCUMENT_BYTES_MAX}; look for an app with a large env or many redirects",
-            )
-        return content
-
-    def decode(self, content: bytes) -> Document:
-        """:raises StoreError: the document has content that this version of ood doesn't support."""
-        try:
-            parts = msgspec.json.decode(zlib.decompress(content), type=_Parts)  # noqa: TID251 - a member's
-            apps = {name: bytes(raw) for name, raw in parts.apps.items()}
-            new = {
-                name: msgspec.json.decode(one)  # noqa: TID251 - the same
-                for name, one in apps.items()
-                if name not in self._known or self._known[name][0] != one
-            }
-            plain = {**msgspec.structs.asdict(parts), "apps": new}
-            document = parse_document(plain)
-        except (InvalidError, msgspec.MsgspecError) as error:
-            reason = error.message if isinstance(error, InvalidError) else error
-            raise StoreError(
-                f"the cluster's configuration can't be used here: {reason}",
-                "is this machine's ood older than that of the others? Then update it",
-            ) from None
-        self._known = {
-            name: (one, document.apps[name]) if name in new else self._known[name]
-            for name, one in apps.items()
-        }
-        every = {name: app for name, (_, app) in self._known.items()}
-        return msgspec.structs.replace(document, apps=every)
-
-
-def encode(document: Document) -> bytes:
-    """Encode a document for :data:`DOCUMENT`, without a store; may raise StoreError."""
-    return DocumentCodec().encode(document)
-
-
-def decode(content: bytes) -> Document:
-    """Decode a result of :func:`encode`; may raise StoreError."""
-    return DocumentCodec().decode(content)
+    unread: Unread = ALL_READ
 
 
 @implementer(IStore)
@@ -144,6 +62,8 @@ class ClusterStore(BackgroundService):
     :param file: the store of this machine, for exclusive use.
     :param directory: the cluster's files, ``$OOD_HOME/cluster``.
     :param in_thread: see :class:`~ood.store.file.FileStore`.
+    :ivar check: called with the shared document before and after a change; may refuse it.
+    :ivar fault: why this machine can't follow the document at all; normally empty.
     """
 
     log = Logger()
@@ -163,6 +83,8 @@ class ClusterStore(BackgroundService):
         self._lock = DeferredLock()
         self._pending = Pending()
         self._behind = self._following = False
+        self.check: Callable[[Document, Document], None] = lambda _before, _after: None
+        self.fault = ""
         self.setServiceParent(values)  # type: ignore[no-untyped-call]
 
     def _at_start(self) -> tuple[Document, Document | None]:
@@ -186,6 +108,11 @@ class ClusterStore(BackgroundService):
     def unsaved(self) -> bool:
         """Whether ``config.json`` is outdated."""
         return self._file.unsaved
+
+    @property
+    def unread(self) -> Unread:
+        """The parts of the cluster's document that are not in effect here."""
+        return self._shared.unread
 
     def subscribe(self, callback: Callable[[Document], None]) -> Callable[[], None]:
         return self._file.subscribe(callback)
@@ -243,10 +170,12 @@ class ClusterStore(BackgroundService):
             new = self._file.completed(change(on_machine(before, settings)))
             wanted = shared_part(new)
             if wanted != shared.document or not shared.revision:
-                values = {DOCUMENT: self._codec.encode(wanted)}
+                self.check(shared.document, wanted)
+                unread = shared.unread.after(shared.document, wanted)
+                values = {DOCUMENT: self._codec.encode(wanted, unread)}
                 written = await self._values.change(values, {DOCUMENT: shared.revision}, end)
                 if isinstance(written, int):
-                    return new, Shared(written, wanted)
+                    return new, Shared(written, wanted, unread)
                 shared = self._decoded(written[DOCUMENT])
             elif _machine_settings(new) != _machine_settings(self.document):
                 return new, shared  # other machines aren't affected
@@ -287,7 +216,13 @@ class ClusterStore(BackgroundService):
         """Decode etcd's document; if there is none yet, seed it from this machine's."""
         if not value.revision:
             return Shared(0, shared_part(self.document))
-        return Shared(value.revision, self._codec.decode(value.content))
+        try:
+            decoded = self._codec.decode(value.content, self._shared.document)
+        except StoreError as error:
+            self.fault = error.message
+            raise
+        self.fault = ""
+        return Shared(value.revision, *decoded)
 
     async def _apply(
         self, shared: Shared, settings: Settings, edited: Document | None, *, save: bool = True
@@ -303,6 +238,13 @@ class ClusterStore(BackgroundService):
             self._in_file, self._edited_before = shared.document, None
 
     # -- changes made on other machines
+
+    def catch_up(self) -> Deferred[None]:
+        """Fire when all changes that any machine has made so far are in effect here.
+
+        Fails with :class:`~ood.errors.StoreError` without a majority, or if there is a ``fault``.
+        """
+        return self._pending.wait_for(Deferred.fromCoroutine(self._catch_up()))
 
     def _changed(self, _: object) -> None:
         self._behind = True

@@ -66,5 +66,6 @@ class DatabaseTests(ClusterCase):
         there = partial(self.sql, two, "SELECT n FROM notes")
         wait_until(lambda: there() == (200, ["server2", "7"]), "the site goes on")
         wait_until(lambda: missed not in two.run("status").stdout, "that is told")
+        wait_until(partial(two.sees, *self.names), "the machine is back")
         two.ood("database", "remove", "wiki", "--yes")
         self.assertEqual(one.json("database")["databases"], [])

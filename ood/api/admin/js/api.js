@@ -65,9 +65,19 @@ async function send(method, path, body, signal) {
   return response;
 }
 
+/** In a cluster, announce the machines on which a change has not taken effect. */
+async function reportEffect(response) {
+  const path = response.headers.get("X-Ood-Effect");
+  if (!path) return;
+  const { notInEffect } = await request("GET", path.slice(PREFIX.length))
+    .catch(({ message }) => ({ notInEffect: [{ machine: "", reason: message }] }));
+  for (const detail of notInEffect) session.dispatchEvent(new CustomEvent("missed", { detail }));
+}
+
 /** Send a request and return its JSON response. */
 export async function request(method, path, body, signal) {
   const response = await send(method, path, body, signal);
+  reportEffect(response);
   return response.status === 204 ? null : response.json();
 }
 
@@ -76,12 +86,17 @@ export async function streamJson(method, path, body, signal, onValues) {
   const response = await send(method, path, body, signal);
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
+  let last = {};
   for (;;) {
     const { value, done } = await orUnreachable(reader.read());
-    if (done) return;
+    if (done) {
+      if (!last.error) reportEffect(response);
+      return;
+    }
     const parts = (rest + value).split("\n");
     rest = parts.pop();
     const values = parts.filter(Boolean).map((part) => JSON.parse(part));
+    last = values.at(-1) ?? last;
     if (values.length) onValues(values);
   }
 }

@@ -21,6 +21,7 @@ from ood.cluster.features.lifecycle.admission import remove_vote
 from ood.cluster.features.lifecycle.documents import standalone_document, without_machine
 from ood.cluster.features.lifecycle.link import Link, change_document
 from ood.cluster.features.lifecycle.rollover import PRESENT, Rollover
+from ood.cluster.features.postponed import QUEUES
 from ood.cluster.features.visitors import AT
 from ood.cluster.membership.invitations import INVITATIONS
 from ood.cluster.membership.members import is_gone
@@ -49,7 +50,7 @@ from ood.store.file import encode
 SEE = "see: ood cluster"
 ANSWER_SECONDS = 2.0
 """Timeout for a response from a machine that is being removed."""
-MACHINE_KEYS = (MACHINES, REMOVED, INVITATIONS, AT, PRESENT)
+MACHINE_KEYS = (MACHINES, REMOVED, INVITATIONS, AT, PRESENT, *QUEUES)
 """Keys that describe this cluster's machines and are meaningless in another cluster."""
 
 log = Logger()
@@ -204,6 +205,8 @@ class Admin:
 
     @deferred
     async def backup(self) -> Backup:
+        for app in self._store.unread.keys:  # the backup would have outdated values
+            raise self._store.unread.refusal(app)
         values, prefix = self._link.values, self._link.values.key(SHARED)
         reply = await self._link.client.range(prefix, after_prefix(prefix))
         # values with a lease are useless for another cluster, too

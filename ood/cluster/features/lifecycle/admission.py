@@ -11,10 +11,12 @@ from twisted.internet.task import deferLater
 
 from ood.cluster.etcd.external import read_files
 from ood.cluster.etcd.gateway import NoAnswerError, RefusedError, url
-from ood.cluster.features.lifecycle.link import Link
+from ood.cluster.features.lifecycle.link import Link, read_document
 from ood.cluster.membership.roster import MACHINES, Entry, read_entries
+from ood.cluster.versions import check_readable, is_first_series
 from ood.errors import UnavailableError
 from ood.model.cluster import ETCD_PEERS_PORT, Machine
+from ood.model.document import Document
 
 SETTLED_SECONDS = 10.0
 """Time for which etcd may refuse a new member: it requires 5 s of contact with all existing
@@ -87,6 +89,8 @@ async def admit(link: Link, machine: Machine) -> Mapping[str, Any]:
 
     :raises OodError: it can't join now.
     """
+    if is_first_series(machine):
+        check_readable([machine], Document(), (await read_document(link.values))[1])
     membership, peers = link.membership, dict[str, str]()
     machines = read_entries(await link.shared.read(MACHINES))
     etcd = membership.etcd

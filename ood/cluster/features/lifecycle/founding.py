@@ -50,7 +50,8 @@ from ood.cluster.membership.invitations import Invitations, OpenInvitation, Toke
 from ood.cluster.membership.joining import join
 from ood.cluster.membership.memberfile import ETCD_DIRECTORY, Membership, write_membership
 from ood.cluster.membership.roster import MACHINES_FILE, Entry, Roster
-from ood.cluster.store.document import DOCUMENT, encode
+from ood.cluster.store.codec import DocumentCodec
+from ood.cluster.store.document import DOCUMENT
 from ood.cluster.store.shared import SHARED
 from ood.cluster.store.values import new_key as new_secret
 from ood.common.atomic import replace_file
@@ -188,7 +189,7 @@ class Founder:
             await self._wait_for_etcd(etcd, lambda: link.client.range(membership.prefix.encode()))
             for name, content in values.items():
                 await link.values.change({name: content})
-            await link.values.change({DOCUMENT: encode(shared_part(document))})
+            await link.values.change({DOCUMENT: DocumentCodec().encode(shared_part(document))})
             machines = {machine.name: Entry(machine, link.identity.pin)}
             return await self._become_member(membership, machines)
 
@@ -388,4 +389,5 @@ def _machine(order: MachineOptions) -> Machine:
     return Machine(
         name=machine_name(order.name, socket.gethostname()),
         address=machine_address(order.address, own_addresses()),
+        version=ood.__version__,
     )

@@ -14,7 +14,8 @@ from ood.cluster.etcd.process import EtcdProcess, Options
 from ood.cluster.etcd.writer import CHANGE_SECONDS
 from ood.cluster.membership.identity import Identity
 from ood.cluster.membership.memberfile import ETCD_DIRECTORY, Membership
-from ood.cluster.store.document import DOCUMENT, decode, encode
+from ood.cluster.store.codec import DocumentCodec, Unread
+from ood.cluster.store.document import DOCUMENT
 from ood.cluster.store.shared import Shared
 from ood.cluster.store.values import Values, Vault
 from ood.common.home import Home
@@ -55,10 +56,19 @@ async def change_document(values: Values, change: Callable[[Document], Document]
     """
     written: object = None
     while not isinstance(written, int):
-        found = await values.read(DOCUMENT, values.clock.seconds() + CHANGE_SECONDS)
-        shared = found[DOCUMENT]
-        new = change(decode(shared.content))
-        written = await values.change({DOCUMENT: encode(new)}, {DOCUMENT: shared.revision})
+        revision, document, unread = await read_document(values)
+        new = change(document)
+        content = DocumentCodec().encode(new, unread.after(document, new))
+        written = await values.change({DOCUMENT: content}, {DOCUMENT: revision})
+
+
+async def read_document(values: Values) -> tuple[int, Document, Unread]:
+    """Return the shared document's revision, its readable part, and the rest.
+
+    :raises OodError: there is no majority.
+    """
+    found = (await values.read(DOCUMENT, values.clock.seconds() + CHANGE_SECONDS))[DOCUMENT]
+    return found.revision, *DocumentCodec().decode(found.content)
 
 
 def managed_etcd(

@@ -8,6 +8,7 @@ import msgspec
 from twisted.internet.interfaces import IReactorTime
 
 from ood.cluster.features.view.machines import OtherMachines, StreamFollower
+from ood.cluster.versions import FIRST_EVENTS
 from ood.common.background import BackgroundService
 from ood.events import KINDS, Event, EventBus
 
@@ -46,8 +47,11 @@ class ClusterEvents(BackgroundService):
             self._background.run(f"the events of {name}", self._follow(name))
 
     async def _follow(self, name: str) -> None:
-        kinds = ",".join(kind for kind in KINDS if kind != COMMON)
-        path = f"/events?kinds={kinds}&last={LAST_EVENTS}"
+        def path() -> str:
+            known = FIRST_EVENTS if self._others.is_first_series(name) else KINDS
+            kinds = ",".join(kind for kind in known if kind != COMMON)
+            return f"/events?kinds={kinds}&last={LAST_EVENTS}"
+
         received = partial(self._received, name)
         try:
             await StreamFollower(self._others, self._clock, name, path, received).run()

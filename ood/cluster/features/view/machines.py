@@ -13,6 +13,7 @@ from twisted.internet.task import deferLater
 from ood.api.types import PREFIX
 from ood.cluster.features.view.merging import Plain
 from ood.cluster.features.view.problems import PROBLEMS
+from ood.cluster.versions import is_first_series
 from ood.common.lines import Lines, TooLongError
 from ood.errors import OodError, UnavailableError
 from ood.interfaces import IMembers, IShared, Metric
@@ -72,6 +73,10 @@ class OtherMachines:
         if self.me in answering and name not in answering:
             return False
         return self._silent.get(name, self._clock.seconds()) <= self._clock.seconds()
+
+    def is_first_series(self, name: str) -> bool:
+        machine = self._members.machines.get(name)
+        return machine is not None and is_first_series(machine)
 
     def silent(self) -> list[str]:
         """Return the other machines that should run apps but don't respond."""
@@ -165,6 +170,7 @@ class StreamFollower:
     """Reads the lines of another machine's API path.
 
     :param name: the machine.
+    :param path: the path, or a function that returns it for each request.
     :param line: called with each line.
     :param begins: called before each request.
     :param gone: called once each time the machine stops responding.
@@ -175,7 +181,7 @@ class StreamFollower:
         others: OtherMachines,
         clock: IReactorTime,
         name: str,
-        path: str,
+        path: str | Callable[[], str],
         line: Callable[[bytes], None],
         *,
         begins: Callable[[], None] = lambda: None,
@@ -216,7 +222,8 @@ class StreamFollower:
 
         self._begins()
         self._cut = False
-        self._reading = self._others.receive(self._name, self._path, received)
+        path = self._path if isinstance(self._path, str) else self._path()
+        self._reading = self._others.receive(self._name, path, received)
         try:
             await self._reading
         except UnavailableError:

@@ -11,6 +11,7 @@ from ood.api.operations.problems import SILENCE
 from ood.api.problems import WebRequest
 from ood.cluster.features.view.machines import OtherMachines
 from ood.cluster.features.view.merging import Plain
+from ood.cluster.versions import FIRST_SERIES
 from ood.errors import NotFoundError
 from ood.interfaces.problems import IProblems
 from ood.model.problems import Trouble
@@ -20,22 +21,28 @@ AWAY_SECONDS = 45.0
 
 
 def machine_troubles(cluster: Plain) -> Iterator[Trouble]:
-    """Report unreachable machines; only the first that answers does, so that it is told once.
+    """Report unreachable machines; only the first that answers and can does, so it is told once.
+
+    Without a majority no machine knows who else is alive, so each reports that.
 
     :param cluster: as :meth:`OtherMachines.summary` returns it.
     """
     machines = cluster["machines"]
-    if not next((machine["here"] for machine in machines if machine["answers"]), False):
-        return
-    away = [machine for machine in machines if not machine["answers"]]
-    if cluster["majority"]:
-        causes = {
-            machine["name"]: f"The machine {machine['name']} ({machine['address']}) doesn't answer."
-            for machine in away
-        }
-    else:
+    able = (
+        found
+        for found in machines
+        if found["answers"] and not found["version"].startswith(FIRST_SERIES)
+    )
+    causes = {}
+    if not cluster["majority"]:
         text = "No majority of the machines answers: apps keep running, changes are refused."
         causes = {"the cluster": text}
+    elif next((machine["here"] for machine in able), False):
+        causes = {
+            machine["name"]: f"The machine {machine['name']} ({machine['address']}) doesn't answer."
+            for machine in machines
+            if not machine["answers"]
+        }
     for subject, cause in causes.items():
         yield Trouble(
             kind="machine",

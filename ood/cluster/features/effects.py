@@ -1,0 +1,214 @@
+"""Finds the machines on which a command has not taken effect.
+
+The response to every request that may concern other machines has a header with the path at which
+its client asks for them. That works alike for streams, for responses without a body and for
+requests that another machine carries out, and a command of many requests waits only once.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
+from http import HTTPStatus
+from typing import Any
+from urllib.parse import unquote, urlencode
+
+from twisted.internet.defer import Deferred, gatherResults
+from twisted.internet.task import deferLater
+from twisted.web.resource import IResource
+
+from ood.api.actions import NO_ACTIONS
+from ood.api.browser import SAFE_METHODS
+from ood.api.openapi.machines import EFFECT, EFFECT_QUERY
+from ood.api.operations import OPERATIONS
+from ood.api.problems import WebRequest
+from ood.api.requests import peek_body, read_query
+from ood.api.router import Route, Router
+from ood.api.types import EFFECT_HEADER, PREFIX
+from ood.cluster.features.parts import Cluster, Parts
+from ood.cluster.features.postponed import QUEUES, Command
+from ood.cluster.features.view.api import ClusterRouter
+from ood.cluster.store.codec import as_sent
+from ood.cluster.store.document import ClusterStore
+from ood.cluster.versions import is_first_series, spokesman, too_new
+from ood.common.leafresource import LeafResource
+from ood.errors import OodError, UnavailableError
+from ood.model.cluster import Machine
+from ood.model.hostnames import parse_name
+from ood.model.merge import shared_part
+from ood.model.problems import Trouble
+from ood.model.schema import MACHINE_SETTINGS
+from ood.model.schema.conditions import IF_UNCHANGED
+
+TOPIC = "effects"
+CONFIRM_SECONDS = 10.0
+"""Time for a machine to confirm a change, which usually takes milliseconds. It covers an election,
+and the time until a dead machine is known to be away.
+"""
+AWAY_SECONDS = 1.0
+"""Time for a machine that is known to be away, in case it has just come back."""
+POLL_SECONDS = 0.5
+ON_ONE_MACHINE = NO_ACTIONS | {
+    *("silence_problem", "unsilence_problem", "test_notifications", "renew_service"),
+    *("put_user", "remove_user", "dismiss_build", "make_backup", "check_backup"),
+    *("dump_database", "load_database", "replace_database"),
+    *("create_cluster", "join_cluster", "restore_cluster", "leave_cluster"),
+    *("invite_machine", "remove_machine"),
+}
+"""Operations that change nothing about the sites of other machines; any other one may."""
+DOCUMENT_PARTS = ("settings", "apps", "services")
+AWAY = "it doesn't answer, and catches up when it is back"
+
+
+class Effects:
+    """Asks the machines whether they have applied the present document and all queued commands."""
+
+    def __init__(self, cluster: Cluster, parts: Parts, store: ClusterStore) -> None:
+        self._members = cluster.members
+        self._shared = cluster.shared
+        self._clock = parts.clock
+        self._trouble = parts.controller.machines.trouble
+        self._store = store
+
+    async def everywhere(self, request: WebRequest) -> object:
+        app = read_query(request, EFFECT_QUERY)["app"]
+        machines = [machine for machine in self._members.machines.values() if not machine.witness]
+        work = [Deferred.fromCoroutine(self._reason(machine, app)) for machine in machines]
+        reasons = await gatherResults(work, consumeErrors=True)
+        found = zip(machines, reasons, strict=True)
+        return {
+            "notInEffect": [
+                {"machine": machine.name, "reason": reason} for machine, reason in found if reason
+            ]
+        }
+
+    async def here(self, request: WebRequest) -> object:
+        return {"reason": await self._reason_here(read_query(request, EFFECT_QUERY)["app"])}
+
+    async def _reason(self, machine: Machine, app: str | None) -> str:
+        """Return why a machine isn't up to date; empty once it has confirmed that it is."""
+        if not self._shared.majority:  # nothing was stored, and this machine has done its part
+            return "" if machine.name == self._members.me else AWAY
+        end = self._clock.seconds() + CONFIRM_SECONDS
+        while True:
+            left = end - self._clock.seconds() if self._answers(machine) else 0.0
+            try:
+                return await self._ask(machine, app, max(left, AWAY_SECONDS))
+            except OodError as error:
+                if error.http_status != HTTPStatus.SERVICE_UNAVAILABLE:
+                    return error.message
+                if not self._answers(machine):
+                    return AWAY
+                if self._clock.seconds() >= end:
+                    return error.message
+            await deferLater(self._clock, POLL_SECONDS)
+
+    def _answers(self, machine: Machine) -> bool:
+        return machine.name in {self._members.me, *self._members.answering}
+
+    async def _ask(self, machine: Machine, app: str | None, seconds: float) -> str:
+        """:raises UnavailableError: the machine may be up to date in a moment."""
+        if machine.name == self._members.me:
+            reason = await self._reason_here(app)
+        elif is_first_series(machine):
+            reason = await self._reason_of_first_series(machine, app, seconds)
+        else:
+            path = f"/cluster/{TOPIC}/here{_query(app)}"
+            reason = (await self._members.ask(machine.name, "GET", path, seconds=seconds))["reason"]
+        for queue in () if reason else QUEUES:
+            for command in map(
+                Command.from_key, await self._shared.read(f"{queue}{machine.name}/")
+            ):
+                if app == command.app:
+                    raise UnavailableError(f"it has yet to {command}")
+        return reason
+
+    async def _reason_here(self, name: str | None) -> str:
+        await self._store.catch_up()
+        unread = self._store.unread
+        for subject in unread.keys if name is None else {name} & unread.keys.keys():
+            if not subject or unread.apps[subject].get("running"):
+                return f"its version of ood can't read {unread.describe(subject)}; update it"
+        app = self._store.document.apps.get(name or "")
+        return "; ".join(self._trouble(name)) if name and app and app.running else ""
+
+    async def _reason_of_first_series(
+        self, machine: Machine, app: str | None, seconds: float
+    ) -> str:
+        """Compare the documents: ood 0.1 shows its own only as part of a backup."""
+        path = f"{PREFIX}/cluster/backup"
+        theirs = (await self._members.ask(machine.name, "GET", path, seconds=seconds))["document"]
+        await self._store.catch_up()
+        ours = as_sent(shared_part(self._store.document))
+        if app is None and all(theirs.get(key) == ours.get(key) for key in DOCUMENT_PARTS):
+            return ""
+        if app and theirs.get("apps", {}).get(app) == ours.get("apps", {}).get(app):
+            return ""
+        if unknown := too_new(shared_part(self._store.document)):
+            return f"its version of ood can't read {', '.join(unknown)}; update it"
+        raise UnavailableError("it still has an earlier configuration")
+
+    def troubles(self) -> Iterator[Trouble]:
+        """A source for the list of problems: machines that are too old for the document."""
+        me, unread = self._members.me, self._store.unread
+        causes = {}
+        if self._store.fault:
+            causes[me] = f"follows no changes: {self._store.fault}"
+        elif unread.keys:
+            keys = ", ".join(map(unread.describe, unread.keys))
+            causes[me] = f"can't read {keys}, and keeps the earlier state"
+        old = [name for name, found in self._members.machines.items() if is_first_series(found)]
+        tells = old and spokesman(self._members) == me
+        if tells and (keys := ", ".join(too_new(shared_part(self._store.document)))):
+            causes |= dict.fromkeys(old, f"can't read {keys}, and follows no changes")
+        for name, cause in causes.items():
+            text = f"The version of ood on {name} {cause}. Update it."
+            yield Trouble(kind="version", subject=name, cause=text, command="ood cluster")
+
+
+def _query(app: str | None) -> str:
+    return "" if app is None else f"?{urlencode({'app': app})}"
+
+
+def _matcher(*names: str) -> Router:
+    """Return a router that only serves to recognize these operations."""
+    unused: Any = None
+    return Router((operation, unused) for operation in OPERATIONS if operation.name in names)
+
+
+class EffectHeader(LeafResource):
+    """Adds the header to the responses of ``inner``."""
+
+    def __init__(self, cluster: Cluster, inner: IResource) -> None:
+        self._members = cluster.members
+        self._inner = inner
+        self._exempt = _matcher(*ON_ONE_MACHINE)
+        self._settings = _matcher("change_settings")
+
+    def render(self, request: WebRequest) -> Any:
+        if self._concerns_others(request):
+            app = None
+            segments = request.path.decode().removeprefix(PREFIX).split("/")
+            if segments[1:2] == ["apps"]:
+                with suppress(IndexError, ValueError):
+                    app = parse_name(unquote(segments[2]))
+            request.setHeader(EFFECT_HEADER, EFFECT.path + _query(app))
+        return self._inner.render(request)  # type: ignore[no-untyped-call]
+
+    def _concerns_others(self, request: WebRequest) -> bool:
+        if request.method in {*SAFE_METHODS, b"OPTIONS"} or len(self._members.machines) < 2:
+            return False
+        if self._settings.knows(request):
+            return bool(peek_body(request).keys() - {*MACHINE_SETTINGS, IF_UNCHANGED})
+        return not self._exempt.knows(request)
+
+
+def connect(cluster: Cluster, parts: Parts, store: ClusterStore) -> None:
+    effects, root = Effects(cluster, parts, store), parts.api.root
+    cluster.routes.mount(TOPIC, Router([(Route("GET", "/here"), effects.here)]))
+    root.inner = ClusterRouter([(EFFECT, effects.everywhere)], EffectHeader(cluster, root.inner))
+    balancer = root.mounts["services"]
+    balancer = replace(balancer, resource=EffectHeader(cluster, balancer.resource))
+    root.mounts = {**root.mounts, "services": balancer}
+    parts.problems.add("the machines' versions", effects.troubles)

@@ -1,0 +1,93 @@
+"""What members that run ood 0.1 can read.
+
+Such a member ignores all changes once the document has a key or a value that it doesn't know, so
+none is stored while the cluster has one. Later versions need no list: see :mod:`.store.codec`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from ood.errors import ConflictError
+from ood.interfaces import IMembers
+from ood.model.cluster import Machine
+from ood.model.document import Document, to_plain
+from ood.model.notify import ALL
+
+FIRST_SERIES = "0.1."
+FIRST_APP_KEYS = frozenset(
+    """
+    accessLog allow answers args autorestart balance basicAuth basicAuthPaths bodyLimit cache
+    cacheControl clientCa compress cpuLimit cronRestart cwd default deny dependsOn directory
+    domains env errorPages expBackoffRestartDelay failTimeout fallback frontend group handoff
+    hangTimeout headers healthInterval healthPath healthTimeout hsts https idleTimeout
+    ignoreWatch index instances interpreter killTimeout listenTimeout machines maintenance
+    maintenanceAllow maxFails maxMemoryRestart maxRestarts memoryLimit minUptime node nodeArgs
+    nodeChoice onPush openPorts origins overlap partOf port precompressed rateLimit
+    rateLimitAllow rateLimitBurst redirects redirectsFile ref release requestBuffering
+    requestHeaders requestId responseTimeout restartDelay rewrites root routes rules running
+    schedule script shared source spare sticky stopSignal timezone tls type upstreams user
+    waitReady wakeOnChecks watch
+    """.split()  # noqa: SIM905 - a line for each would fill two pages
+)
+FIRST_SETTINGS_KEYS = frozenset(
+    """
+    accessLog acmeAgreeTos acmeCaFile acmeChallenges acmeDirectory acmeDnsHook acmeEabKeyFile
+    acmeEabKid acmeEmail acmePreferredChain acmeProfile apiPort apiTls backupDaily backupMonthly
+    backupTo backupWeekly balancerEngine buildTimeout cacheSize edges errorPages httpPort
+    httpsPort metricsAccess nodeMirror notify proxyProtocol trustedProxies
+    """.split()  # noqa: SIM905 - the same
+)
+FIRST_TARGET_KEYS = frozenset({"command", "webhook", "events", "apps"})
+FIRST_EVENTS = (
+    *("worker", "death", "errored", "recovered", "restart"),
+    *("deploy", "configured", "certificate", "backup", "health"),
+)
+
+
+def is_first_series(machine: Machine) -> bool:
+    """Whether a machine runs ood 0.1, which names its version only once it has joined."""
+    return not machine.version or machine.version.startswith(FIRST_SERIES)
+
+
+def spokesman(members: IMembers) -> str | None:
+    """Return the machine that does what only one should, and what ood 0.1 doesn't do."""
+    machines = members.machines
+    able = (name for name in members.answering if not is_first_series(machines[name]))
+    return min(able, default=None)
+
+
+def too_new(document: Document, before: Document | None = None) -> list[str]:
+    """Name what ood 0.1 can't read in ``document``, unless ``before`` already has it."""
+    before = before or Document()
+    changed = [name for name, app in document.apps.items() if app is not before.apps.get(name)]
+    known = set(_unknown(before, changed))
+    return [text for text in dict.fromkeys(_unknown(document, changed)) if text not in known]
+
+
+def _unknown(document: Document, apps: Iterable[str]) -> Iterator[str]:
+    for key in sorted(to_plain(document.settings).keys() - FIRST_SETTINGS_KEYS):
+        yield f"the setting {key}"
+    for target in document.settings.notify:
+        if to_plain(target).keys() - FIRST_TARGET_KEYS:
+            yield f"notifications by {target.kind}"
+        yield from (
+            f"the events {kind}" for kind in target.events if kind not in (*FIRST_EVENTS, ALL)
+        )
+    for name in apps:
+        if name in document.apps:
+            for key in sorted(to_plain(document.apps[name]).keys() - FIRST_APP_KEYS):
+                yield f"the setting {key} of {name}"
+
+
+def check_readable(machines: Iterable[Machine], before: Document, after: Document) -> None:
+    """Check that a change leaves all ``machines`` able to follow the document.
+
+    :raises ConflictError: one of them couldn't.
+    """
+    old = ", ".join(sorted(machine.name for machine in machines if is_first_series(machine)))
+    if old and (unknown := too_new(after, before)):
+        raise ConflictError(
+            f"the version of ood on {old} doesn't know {', '.join(unknown)}",
+            f"update ood on {old} first; see: ood cluster",
+        )

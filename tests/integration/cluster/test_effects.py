@@ -1,0 +1,163 @@
+"""A command names the machines that it hasn't reached, whatever their version."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from functools import partial
+
+from ood.cluster.versions import FIRST_APP_KEYS, FIRST_EVENTS, FIRST_SETTINGS_KEYS
+from tests.integration.cluster.case import MachinesCase
+from tests.support.container import ROOT
+from tests.support.forks import PYTHON
+from tests.support.http import Answer, Client
+from tests.support.machines import Machine
+from tests.support.ood import PROGRAMS, wait_until
+
+RELEASED = "0c35fca3"
+"""The last release of ood 0.1."""
+HOST = "shop.localhost"
+SERVER = """
+require('http').createServer((request, response) => {
+  const headers = request.url === '/cached' ? {'Cache-Control': 'public, max-age=3600'} : {};
+  response.writeHead(200, headers).end(`${process.pid} ${Math.random()}`);
+}).listen(process.env.PORT);
+"""
+KNOWN = """
+import json
+from ood.events import KINDS
+from ood.model.schema import APP_KEYS, SETTINGS_KEYS
+print(json.dumps([sorted(APP_KEYS), sorted(SETTINGS_KEYS), sorted(KINDS)]))
+"""
+
+
+class RollingUpgradeTests(MachinesCase):
+    """server1 runs the released ood 0.1, the others this version."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.old, self.new, self.other = self.machines.values()
+        archive = subprocess.run(
+            ["git", "archive", RELEASED, "ood"], cwd=ROOT, capture_output=True, check=False
+        )
+        if archive.returncode:
+            self.skipTest("the history has no releases")
+        code = self.old.directory / "released"
+        code.mkdir()
+        subprocess.run(["tar", "-x", "-C", code], input=archive.stdout, check=True)
+        self.released = ("env", f"PYTHONPATH={code}", PYTHON)
+        twistd = (*self.released, str(PROGRAMS / "twistd"), "-n", "--pidfile=", "ood")
+        start = self.old.popen
+        self.as_released = self.patch(
+            self.old, "_started", lambda log: start(*twistd, stdout=log, stderr=log)
+        )
+        self.machines.form()
+
+    def answer(self, machine: Machine, path: str = "/") -> Answer:
+        with self.machines.client.network(), Client(80, HOST, machine.address) as client:
+            return client.ask(path)
+
+    def cached(self, machine: Machine) -> bytes:
+        return self.answer(machine, "/cached").body
+
+    def cut_off(self, machine: Machine) -> None:
+        self.machines.part({machine.name}, {*self.names} - {machine.name})
+        wait_until(lambda: not self.new.sees(*self.names), f"{machine.name} is missed")
+        staying = {*self.names} - {machine.name}
+
+        def settled() -> bool:
+            machines = self.new.api("/cluster")["machines"]
+            return {found["name"] for found in machines if found["answering"]} == staying
+
+        wait_until(settled, "the others go on")
+
+    def heal(self) -> None:
+        self.machines.heal()
+        for machine in self.machines.values():
+            wait_until(partial(machine.sees, *self.names), f"{machine.name} sees all machines")
+
+    def assertMisses(self, machine: Machine, *command: str) -> None:
+        done = self.new.run(*command)
+        self.assertEqual(done.returncode, 3, done.stderr)
+        (line,) = done.stderr.splitlines()
+        self.assertIn(f"Not in effect on {machine.name}: it doesn't answer", line)
+
+    def test_commands_take_effect_everywhere_or_say_where_not(self) -> None:
+        site = self.new.directory / "site"
+        site.mkdir()
+        (site / "package.json").write_text('{"name": "shop", "version": "1.0.0"}')
+        (site / "server.js").write_text(SERVER)
+        self.new.ood("init", "shop", str(site), "--user", "nobody", "--domain", HOST)
+        self.new.ood("config", "-a", "shop", "-s", "cache", "true")
+        self.new.ood("start", "shop")
+        self.check_list_of_released_keys()
+        self.check_new_settings_are_refused_and_stop_works()
+        self.check_events_of_the_old_machine_arrive()
+        self.check_missed_commands_are_made_up_for(self.old)
+        self.check_upgrade_allows_new_settings()
+        self.check_missed_commands_are_made_up_for(self.old)
+        self.check_missed_stop_is_named_and_made_up_for()
+
+    def check_list_of_released_keys(self) -> None:
+        listed = [sorted(keys) for keys in (FIRST_APP_KEYS, FIRST_SETTINGS_KEYS, FIRST_EVENTS)]
+        self.assertEqual(json.loads(self.old.shell(*self.released, "-c", KNOWN)), listed)
+
+    def check_new_settings_are_refused_and_stop_works(self) -> None:
+        for command in (
+            ("config", "-a", "shop", "-s", "processLimit", "500"),
+            ("config", "-s", "audit", "false"),
+            ("config", "-s", "notify", '[{"command": ["/bin/true"], "events": ["problem"]}]'),
+        ):
+            done = self.new.run(*command)
+            self.assertEqual(done.returncode, 1, done.stderr)
+            self.assertIn("update ood on server1 first", done.stderr)
+        self.new.ood("stop", "shop")
+        self.assertEqual(self.answer(self.old).status, 503)
+        self.old.ood("start", "shop")
+        self.assertEqual(self.answer(self.other).status, 200)
+
+    def check_events_of_the_old_machine_arrive(self) -> None:
+        token = (self.new.home / "api-token").read_text().strip()
+        headers = {"Authorization": f"Bearer {token}"}
+
+        def events() -> bytes:
+            with self.new.network(), Client(2016, "127.0.0.1:2016") as client:
+                path = "/api/v1/events?kinds=worker&last=100&seconds=1"
+                return client.ask(path, headers=headers).body
+
+        wait_until(lambda: b'"machine":"server1"' in events(), "its events are passed on")
+
+    def check_missed_commands_are_made_up_for(self, machine: Machine) -> None:
+        wait_until(lambda: self.cached(machine) == self.cached(machine), "the page is cached")
+        before = self.cached(machine)
+        self.cut_off(machine)
+        self.assertMisses(machine, "cache", "clear", "shop")
+        self.assertEqual(self.cached(machine), before)
+        self.new.ood("config", "-s", "metricsAccess", "token")  # concerns only this machine
+        self.heal()
+        wait_until(lambda: self.cached(machine) != before, "its cache is cleared")
+
+    def check_upgrade_allows_new_settings(self) -> None:
+        self.old.stop()
+        self.as_released.restore()
+        self.old.start()
+        self.heal()
+
+        def versions() -> set[str]:
+            return {machine["version"] for machine in self.new.api("/cluster")["machines"]}
+
+        wait_until(lambda: len(versions()) == 1, "its new version is known")
+        self.new.ood("config", "-s", "audit", "false")
+        self.assertIs(self.old.api("/settings")["audit"], False)
+        wait_until(lambda: self.answer(self.old).status == 200, "the site runs there")
+
+    def check_missed_stop_is_named_and_made_up_for(self) -> None:
+        self.cut_off(self.other)
+        self.assertMisses(self.other, "stop", "shop")
+        self.assertEqual(self.answer(self.other).status, 200)
+        again = self.new.run("--json", "stop", "shop")
+        (missed,) = json.loads(again.stderr)["notInEffect"]
+        self.assertEqual((again.returncode, missed["machine"]), (3, "server3"))
+        self.heal()
+        wait_until(lambda: self.answer(self.other).status == 503, "it has stopped there")
+        self.new.ood("stop", "shop")
