@@ -131,7 +131,8 @@ class Postponed(BackgroundService):
         except OodError as error:
             self.log.warn("can't {command} yet: {error}", command=str(command), error=str(error))
             self._due.add(command)
-            self._failed[command] = error.message
+            if not isinstance(error, UnavailableError):  # a missing machine is a problem already
+                self._failed[command] = error.message
         finally:
             self._busy.discard(command)
 

@@ -160,6 +160,25 @@ class AwayTests(AppsCase):
         self.restarted(two)
         await until(lambda: not files.exists())
 
+    async def test_missed_cache_clear_and_signal_are_carried_out(self) -> None:
+        one, two = await self.begin_two()
+        await one.controller.configure("shop", {"cache": True})
+        await one.controller.clear_cache("shop", "/news")
+        self.shared.majority = False  # the command then waits in memory
+        await one.controller.send_signal("shop", "SIGHUP")
+        self.shared.majority = True
+        again = self.restarted(two)
+        await until(lambda: not [key for key in self.shared.values if key.startswith("queued/")])
+        self.assertEqual(again.caches.cleared, [("shop", "")])
+        self.assertEqual(again.program().signals, ["SIGHUP"])
+
+    async def test_commands_for_a_removed_machine_are_dropped(self) -> None:
+        one, _ = await self.begin_two()
+        await one.controller.restart("shop")
+        self.assertIn("later/b/restart/shop", self.shared.values)
+        await one.member.channel.roster.remove("b")
+        await until(lambda: "later/b/restart/shop" not in self.shared.values)
+
     async def test_machine_without_a_majority_refuses_to_build(self) -> None:
         """A machine without a majority refuses to build a release it could not commit."""
         one, _ = await self.begin_two()

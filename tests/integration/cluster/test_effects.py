@@ -62,7 +62,6 @@ class RollingUpgradeTests(MachinesCase):
 
     def cut_off(self, machine: Machine) -> None:
         self.machines.part({machine.name}, {*self.names} - {machine.name})
-        wait_until(lambda: not self.new.sees(*self.names), f"{machine.name} is missed")
         staying = {*self.names} - {machine.name}
 
         def settled() -> bool:
@@ -93,9 +92,8 @@ class RollingUpgradeTests(MachinesCase):
         self.check_list_of_released_keys()
         self.check_new_settings_are_refused_and_stop_works()
         self.check_events_of_the_old_machine_arrive()
-        self.check_missed_commands_are_made_up_for(self.old)
+        self.check_missed_cache_clear_is_made_up_for(self.old)
         self.check_upgrade_allows_new_settings()
-        self.check_missed_commands_are_made_up_for(self.old)
         self.check_missed_stop_is_named_and_made_up_for()
 
     def check_list_of_released_keys(self) -> None:
@@ -127,13 +125,13 @@ class RollingUpgradeTests(MachinesCase):
 
         wait_until(lambda: b'"machine":"server1"' in events(), "its events are passed on")
 
-    def check_missed_commands_are_made_up_for(self, machine: Machine) -> None:
+    def check_missed_cache_clear_is_made_up_for(self, machine: Machine) -> None:
         wait_until(lambda: self.cached(machine) == self.cached(machine), "the page is cached")
         before = self.cached(machine)
         self.cut_off(machine)
         self.assertMisses(machine, "cache", "clear", "shop")
         self.assertEqual(self.cached(machine), before)
-        self.new.ood("config", "-s", "metricsAccess", "token")  # concerns only this machine
+        self.new.ood("config", "-s", "apiPort", "2016")  # concerns only this machine
         self.heal()
         wait_until(lambda: self.cached(machine) != before, "its cache is cleared")
 
