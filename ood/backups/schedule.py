@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from datetime import datetime
 from pathlib import Path
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from twisted.logger import Logger
 
@@ -26,6 +26,7 @@ class Schedule:
     :param record: state of the backups.
     :param seed: determines the time of the nightly backup.
     :param possible: returns whether restic is installed.
+    :param ready: waits until a backup may begin.
     :param make: creates a backup.
     :param check: tests the newest backup.
     """
@@ -44,12 +45,15 @@ class Schedule:
         make: Callable[[], Awaitable[object]],
         check: Callable[[], Awaitable[object]],
         wall: Callable[[], datetime],
+        ready: Callable[[], Awaitable[None]] = lambda: succeed(None),
     ) -> None:
         self._clock = clock
         self._file = record
         self._events = events
         self._schedule = plan.nightly(seed)
         self._possible = possible
+        self._ready = ready
+        self._is_waiting = False
         self._make = make
         self._check = check
         self._wall = wall
@@ -88,9 +92,15 @@ class Schedule:
             self._begin()
 
     def _begin(self) -> None:
-        self._background.run("the backup", self._run())
+        if not self._is_waiting:
+            self._background.run("the backup", self._run())
 
     async def _run(self) -> None:
+        self._is_waiting = True
+        try:
+            await self._ready()
+        finally:
+            self._is_waiting = False
         try:
             await self._make()
         except OodError as error:

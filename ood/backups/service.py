@@ -11,7 +11,7 @@ from threading import Event
 from typing import TypeVar
 
 from msgspec.structs import replace
-from twisted.internet.defer import Deferred, DeferredLock
+from twisted.internet.defer import Deferred, DeferredLock, succeed
 from twisted.internet.interfaces import IReactorProcess, IReactorTime
 from zope.interface import implementer
 
@@ -57,6 +57,7 @@ class Backups(TaskService):
     :param status_of: returns an app's state.
     :param seed: determines the time of the nightly backups.
     :param runs_here: returns whether an app runs on this machine of a cluster.
+    :param ready: waits until this machine's data is known to be current, for the nightly work.
     :param actions: the history, for the nightly work; the API records the rest.
     :param users_changed: called after the web page's users were restored.
     """
@@ -76,6 +77,7 @@ class Backups(TaskService):
         in_thread: InThread,
         users_changed: Callable[[], None] = lambda: None,
         runs_here: Callable[[App], bool] = lambda _: True,
+        ready: Callable[[], Awaitable[None]] = lambda: succeed(None),
         wall: Callable[[], datetime] = wall_time,
         locked: SiteLock = nullcontext,
         actions: ActionLog | None = None,
@@ -108,6 +110,7 @@ class Backups(TaskService):
             self._context.record,
             events,
             seed=seed,
+            ready=ready,
             possible=is_installed,
             make=lambda: self._scheduled("make_backup", "Make a backup", backup.make),
             check=lambda: self._scheduled(

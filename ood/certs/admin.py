@@ -82,7 +82,7 @@ class CertificateAdmin:
         wanted = name in self._manager.plan.public
         agreed = self._manager.settings is not None and self._manager.settings.acme_agree_tos
         next_try = datetime.fromtimestamp(entry.next_try, self._manager.now().tzinfo)
-        problem = (self._manager.acme_problem if agreed else TERMS) if wanted else ""
+        problem = (self._manager.order_problem(name) if agreed else TERMS) if wanted else ""
         more: dict[str, Any] = {
             "apps": self._manager.plan.apps_of([name]),
             "trouble": problem or (entry.problem if wanted else ""),

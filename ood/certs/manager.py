@@ -197,6 +197,10 @@ class CertificateManager:
             from_file = self.names_from_files()
             self.acme.service.want(name for name in self.plan.public if not covers(from_file, name))
 
+    def order_problem(self, name: str) -> str:  # noqa: ARG002 - it matters in a cluster
+        """Return why no certificate can be ordered for a name; empty if nothing is in the way."""
+        return self.acme_problem
+
     async def reload_ca(self) -> None:
         """Start the CA if its settings have become valid."""
         if self.acme_problem or self._ca_files_changed():

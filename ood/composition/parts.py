@@ -449,6 +449,7 @@ class Parts:
             seed=base.secret("backups"),
             in_thread=deferToThread,
             runs_here=self.controller.machines.runs_here,
+            ready=self.controller.machines.until_member,
             locked=self.controller.locked,
             users_changed=lambda: self.api.users.read(),  # noqa: PLW0108 - made later
         )

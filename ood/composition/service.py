@@ -272,5 +272,6 @@ def _connect(
         api=parts.api,
         history=parts.history,
         problems=parts.problems,
+        permit=parts.monitor.set_permits,
     )
     cluster.connect(shared)

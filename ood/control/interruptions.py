@@ -15,6 +15,7 @@ from twisted.application.service import Service
 from ood.common.clock import stamp, wall_time
 from ood.common.paths import UPLOADS_DIRECTORY
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
+from ood.common.rights import RightLostError
 from ood.data.core.copies import before_failures
 from ood.errors import OodError, without_logins
 from ood.interfaces import IStore
@@ -102,7 +103,8 @@ class Interruptions(Service):
         try:
             yield note
         except BaseException as error:
-            is_cut = self._active[name].migrated and not isinstance(error, OodError)
+            has_failed = isinstance(error, OodError) and not isinstance(error, RightLostError)
+            is_cut = self._active[name].migrated and not has_failed
             if is_cut or self._is_stopping:
                 self._interrupted[name] = self._active[name]
             elif not self.has_migrated(name):

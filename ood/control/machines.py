@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from shlex import quote
 from signal import Signals
@@ -12,6 +12,7 @@ from typing import Any, Protocol, TypeVar
 import msgspec
 from zope.interface import implementer
 
+from ood.common.rights import Right, check_rights, holding
 from ood.control.parts import Parts, changed
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.interfaces import IApp, IApps
@@ -56,8 +57,11 @@ class Cluster(Protocol):
     @property
     def placement(self) -> Placement: ...
 
-    async def lock(self, name: str) -> Callable[[], None]:
-        """Lock an app's releases; return a function that unlocks them."""
+    async def lock(self, name: str) -> Right:
+        """Acquire the right to change an app's releases and data."""
+
+    async def until_member(self) -> None:
+        """Wait until this machine is known to be in the cluster."""
 
     async def restart(self, name: str, candidate: App | None) -> None:
         """Restart one machine at a time, so that either all or none are restarted."""
@@ -125,6 +129,8 @@ class Machines:
         if self.cluster is None:
             await self.restart_here(name, candidate)
         else:
+            if candidate is not None:
+                check_rights()
             await self.cluster.restart(name, candidate)
             app = self._store.document.apps.get(name)
             if candidate is None and app is not None and app.cache:
@@ -173,16 +179,17 @@ class Machines:
 
     @asynccontextmanager
     async def alone(self, name: str) -> AsyncIterator[None]:
-        """Lock an app's releases on other machines.
+        """Lock an app's releases on other machines; see :mod:`ood.common.rights`.
 
         :raises ConflictError: another machine already holds the lock.
         """
-        unlock = None if self.cluster is None else await self.cluster.lock(name)
-        try:
+        with nullcontext() if self.cluster is None else holding(await self.cluster.lock(name)):
             yield
-        finally:
-            if unlock is not None:
-                unlock()
+
+    async def until_member(self) -> None:
+        """Wait until this machine's data is known not to be left over from a cluster."""
+        if self.cluster is not None:
+            await self.cluster.until_member()
 
     async def purge(self, name: str) -> None:
         """Remove all traces of a deleted app from other machines."""

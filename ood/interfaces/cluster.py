@@ -24,7 +24,11 @@ class Lease(Protocol):
     """An exclusive right of one machine.
 
     :ivar held: false once the connection to the majority is lost.
+    :ivar ends: the earliest time on the monotonic clock at which another machine can have it.
     """
+
+    @property
+    def ends(self) -> float: ...
 
     @property
     def held(self) -> bool: ...
@@ -74,8 +78,11 @@ class IShared(Interface):
         both with :meth:`watch`. Returns a function that removes it.
         """
 
-    def alone(what: str) -> Deferred[Lease]:
-        """Acquire the cluster-wide lease for a task. Cancel the Deferred to stop waiting."""
+    def alone(what: str, seconds: int | None = None) -> Deferred[Lease]:
+        """Acquire the cluster-wide lease for a task. Cancel the Deferred to stop waiting.
+
+        :param seconds: how long it lasts without a majority; by default, as an announcement does.
+        """
 
 
 class IMembers(Interface):

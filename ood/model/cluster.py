@@ -58,11 +58,13 @@ class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         nothing can be changed.
     :ivar machines: all members, by name.
     :ivar removed: whether the others have removed the machine that was asked.
+    :ivar waiting: whether it has reached no majority since it booted, so that some sites wait.
     """
 
     majority: bool
     machines: tuple[MachineStatus, ...]
     removed: bool = False
+    waiting: bool = False
 
 
 class Invitation(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

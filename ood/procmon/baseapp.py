@@ -126,6 +126,12 @@ class BaseApp(ABC):
         """Return the dependencies that the app's first workers must wait for."""
         return []
 
+    @property
+    def awaited(self) -> str:
+        """What new processes have to wait for in a cluster; empty if they may start."""
+        permits = self.context.permits
+        return "" if permits is None else permits.awaited(self.name)
+
     def converge(self, document: Document, hosts: join.Hosts) -> None:
         """Apply ``document`` to this app; do nothing if nothing has changed."""
         wanted = document.apps[self.name], hosts

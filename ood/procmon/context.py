@@ -17,6 +17,7 @@ from ood.interfaces import IEdge
 from ood.procmon.crashes.stacks import Stacks
 from ood.procmon.fdstore.store import FdStore
 from ood.procmon.logs import Logs
+from ood.procmon.permits import Permits
 from ood.procmon.upgrade import InheritedWorkers
 from ood.system.command import NodeRuntime
 from ood.system.confinement.confiner import Confiner
@@ -39,6 +40,7 @@ class MonitorContext:
     :ivar inherited: the service's own environment.
     :ivar guard: path of the guard's entry file, once it is installed.
     :ivar edge: the proxy, once it is set.
+    :ivar permits: None on a standalone machine.
     :ivar public_ports: ports for clients' connections.
     :ivar taken_ports: ports that workers listen on.
     :ivar machine: returns the resources for new workers.
@@ -59,6 +61,7 @@ class MonitorContext:
     inherited: Mapping[str, str] = field(default_factory=lambda: os.environ)
     guard: str = ""
     edge: IEdge | None = None
+    permits: Permits | None = None
     public_ports: frozenset[int] = frozenset()
     taken_ports: set[int] = field(default_factory=set)
     machine: Callable[[], Machine] = machine

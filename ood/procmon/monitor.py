@@ -28,6 +28,7 @@ from ood.procmon.endpoints.hosts import HostsByApp
 from ood.procmon.endpoints.pool import EndpointPool
 from ood.procmon.jobs.app import JobApp
 from ood.procmon.leftovers import Leftovers
+from ood.procmon.permits import Permits
 from ood.procmon.rebalancer import Rebalancer
 from ood.procmon.scaler import Scaler
 from ood.procmon.shares import MemoryShares
@@ -78,6 +79,9 @@ class ProcessMonitor(Service):
     def set_edge(self, edge: IEdge) -> None:
         """Set the proxy, which takes connections back from workers."""
         self._context.edge = edge
+
+    def set_permits(self, permits: Permits) -> None:
+        self._context.permits = permits
 
     def _reserved(self, app: str) -> ReservedRequests:
         edge = self._context.edge

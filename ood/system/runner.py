@@ -15,6 +15,7 @@ from ood.common.background import to_the_end
 from ood.common.clock import Condition
 from ood.common.descriptors import file_with
 from ood.common.lines import Lines
+from ood.common.rights import check_rights, guarded
 from ood.common.system import SYSTEM_PATH
 from ood.errors import OodError
 from ood.system import accounts
@@ -112,6 +113,7 @@ class Runner:
         :param memory_bytes: memory limit of all its processes together.
         :param on_start: called with its process id.
         :raises WorkerError: it can't be started.
+        :raises RightLostError: it was ended, because the caller has lost a right.
         """
         changes, written = Condition(self._clock), _LineSplitter(on_line)
         process = RootProcess()
@@ -129,16 +131,18 @@ class Runner:
             nonlocal greedy
             if not process.exited and memory_bytes is not None:
                 greedy = sum(one.memory_bytes for one in family.alive()) > memory_bytes
-            return process.exited or greedy
+            return process.exited or greedy or any(right.lost for right in rights)
 
-        try:
-            on_start(pid)
-            deadline = self._clock.seconds() + seconds
-            pause = None if memory_bytes is None else MEMORY_LOOK_SECONDS
-            in_time = await changes.until(over, deadline, pause)
-        finally:
-            await to_the_end(self._end(family, process, changes))
+        with guarded(pid, changes.notify) as rights:
+            try:
+                on_start(pid)
+                deadline = self._clock.seconds() + seconds
+                pause = None if memory_bytes is None else MEMORY_LOOK_SECONDS
+                in_time = await changes.until(over, deadline, pause)
+            finally:
+                await to_the_end(self._end(family, process, changes))
         written.end()
+        check_rights(rights)
         fault = _fault(process, in_time, seconds)
         if greedy and memory_bytes is not None:
             fault = f"used more than {memory_bytes / 1e9:.1f} GB of memory"

@@ -49,8 +49,8 @@ class Connection:
             return Deferred()  # the caller is dead too
         return done
 
-    def alone(self, what: str) -> Deferred[Any]:
-        return self._shared.alone(what)
+    def alone(self, what: str, seconds: int | None = None) -> Deferred[Any]:
+        return self._shared.alone(what, seconds)
 
 
 class ClusterMachines:

@@ -19,6 +19,7 @@ from ood.certs.store import DirectoryStore
 from ood.errors import NotFoundError, UnavailableError
 from ood.interfaces import Certificate
 from ood.model.document import App, Document, Settings
+from ood.problems.known import Certificates
 from tests.certs.ca import EPOCH
 from tests.certs.machines import ClusterMachines
 from tests.certs.pki import make_pair, write_pair
@@ -82,6 +83,18 @@ class SharingTests(SynchronousTestCase):
             self.assertEqual(names, {f"{SHOP}.pem", "old.example.com.pem", "other.example.com.pem"})
             self.assertEqual((acme / f"{SHOP}.pem").read_bytes(), newer)
         self.assertEqual(self.find("one"), self.find("two"))
+
+    def test_missing_majority_is_reported_once_a_certificate_is_due(self) -> None:
+        self.keep("one")
+        self.machines.shared.majority = False
+        part = self.start("one")
+        app = App(cwd="/", port=3001, domains=(SHOP,), running=True)
+        settings = Settings(https_port=443, acme_agree_tos=True)
+        part.converge(Document(settings=settings, apps={"shop": app}))
+        self.assertEqual([status.trouble for status in part.loaded()], [""])
+        self.clock.advance(61 * DAY)
+        (problem,) = Certificates(self.clock, part.loaded, lambda _: True, self.now)()
+        self.assertIn("can't be renewed: no certificates are ordered while a maj", problem.cause)
 
     def test_issuing_journals_are_merged(self) -> None:
         for machine, name in (("one", "a.example.com"), ("two", "b.example.com")):

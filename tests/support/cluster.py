@@ -13,6 +13,8 @@ from ood.interfaces import IMembers, IShared
 from ood.model.cluster import Machine
 
 Changed = Callable[[Mapping[str, "bytes | None"]], None]
+FAR_SECONDS = 2.0**31
+"""A time that no test's clock reaches."""
 
 
 def _no_majority() -> UnavailableError:
@@ -24,6 +26,10 @@ class _Lease:
         self._values = values
         self._what = what
         self.held = True
+
+    @property
+    def ends(self) -> float:
+        return FAR_SECONDS if self.held else 0.0
 
     def release(self) -> None:
         if self.held:
@@ -92,7 +98,7 @@ class SharedValues:
             if concerned:
                 changed(concerned)
 
-    def alone(self, what: str) -> Deferred[Any]:
+    def alone(self, what: str, seconds: int | None = None) -> Deferred[Any]:
         waiting: Deferred[Any] = Deferred(
             lambda one: one in self._waiting.get(what, []) and self._waiting[what].remove(one)
         )

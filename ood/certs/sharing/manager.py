@@ -12,6 +12,7 @@ from twisted.internet.defer import Deferred, fail
 from twisted.internet.task import deferLater
 
 from ood.certs.context import CertificateContext
+from ood.certs.core.schedule import RenewalState, renewal_state
 from ood.certs.fromfiles import FileCertificate
 from ood.certs.manager import CertificateManager
 from ood.certs.sharing.answers import SharedAnswers, SharedResponder
@@ -33,6 +34,7 @@ LEASE_CHECK_SECONDS = 1.0
 """Interval at which the ordering machine checks that it still holds the lease."""
 BACKOFF_SECONDS = 60.0
 """Time for which a machine that can't order lets others try."""
+NO_MAJORITY = "no certificates are ordered while a majority of the cluster's machines is missing"
 
 
 Ask = Callable[[str, str, str], "Deferred[CertificateStatus]"]
@@ -103,6 +105,13 @@ class SharedCertificateManager(CertificateManager):
             reason = "this machine can't reach a majority of its cluster"
             return fail(UnavailableError(reason, "nothing can be changed until it can"))
         return self._replica.save()
+
+    def order_problem(self, name: str) -> str:
+        """Also report a missing majority, from the day on which the certificate is due."""
+        issued = self.issued.by_name.get(name)
+        validity = None if issued is None else issued.leaf.validity
+        is_due = renewal_state(validity, self.now().timestamp()) is not RenewalState.VALID
+        return NO_MAJORITY if is_due and not self._shared.majority else super().order_problem(name)
 
     def is_ours(self, address: str) -> bool:
         """Whether an IP address leads to any of the machines."""

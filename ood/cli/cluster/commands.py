@@ -85,7 +85,7 @@ async def status(session: CommandContext) -> None:
         output.say()
         for line in _explain_status(status):
             output.sentence(line)
-    if not (status["majority"] and all(one["answering"] for one in machines)):
+    if status["removed"] or not (status["majority"] and all(one["answering"] for one in machines)):
         raise DegradedError
 
 
@@ -105,13 +105,20 @@ def _explain_status(status: Value) -> list[str]:
     needed = len(machines) // 2 + 1
     if status["removed"]:
         return [
-            "The other machines have removed this one. Its sites keep running. "
-            f"To make it standalone: {LEAVE}"
+            "The other machines have removed this one, so it runs no sites. "
+            f"To make it standalone, with the sites and data that it had: {LEAVE}"
+        ]
+    if status.get("waiting") and not status["majority"]:
+        return [
+            f"This machine has reached no majority of the {count(len(machines), 'machine')} since "
+            "it started. Sites with data here, jobs and floating addresses wait until it does.",
+            f"If the others are gone for good, or have removed it: {LEAVE}",
         ]
     if not status["majority"]:
         return [
             f"This machine can't reach a majority of the {count(len(machines), 'machine')}. Its "
-            "sites keep running, but nothing can be changed until it can.",
+            "sites keep running, but until it can, nothing can be changed, no job runs and no "
+            "certificate is renewed.",
             f"If the others have removed it: {LEAVE}",
         ]
     unreachable = [one["name"] for one in machines if not one["answering"]]

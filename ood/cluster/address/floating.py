@@ -107,7 +107,7 @@ class FloatingAddresses(BackgroundService):
         self._keepalived = Keepalived(reactor, clock, directory)
         self._stored: dict[str, StoredAddress] = {}
         self._peers: dict[str, Peer] = {}
-        self._known = False
+        self._known = self._is_removed = False
         self._problems: dict[str, OodError] = {}
 
     def startService(self) -> None:
@@ -118,7 +118,7 @@ class FloatingAddresses(BackgroundService):
             self._members.subscribe(self.converge),
         )
         periodic = Periodic(self._clock, CHECK_SECONDS, self.converge)
-        periodic.start()
+        periodic.now()
         self.on_stop(periodic.stop)
 
     @deferred
@@ -129,6 +129,13 @@ class FloatingAddresses(BackgroundService):
         stopping = Deferred.fromCoroutine(keepalived)
         await super().stopService()
         await stopping
+
+    def permit(self, *, is_member: bool, is_removed: bool) -> None:
+        """Take addresses only as a confirmed member, and give them up after a removal."""
+        self._is_removed = is_removed
+        self._keepalived.permit(may_start=is_member)
+        if self.running:
+            self.converge()
 
     async def give_up(self) -> None:
         """Release all addresses to other machines now."""
@@ -151,6 +158,9 @@ class FloatingAddresses(BackgroundService):
     def converge(self) -> None:
         """Apply the shared data to keepalived."""
         machines = self._members.machines
+        if self._is_removed:
+            self._keepalived.configure("")
+            return
         if self._machine.witness or not self._known or self._machine.name not in machines:
             return  # until the shared data is known, nothing changes
         bindings = self._bindings()

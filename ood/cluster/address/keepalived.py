@@ -88,6 +88,7 @@ class Keepalived:
         self._clock = clock
         self._directory = directory
         self._wanted = ""
+        self._may_start = True
         self._process: RunningProcess | None = None
         self._failed = False
         self._changed = Waiters()
@@ -131,6 +132,12 @@ class Keepalived:
             self._wanted = text
             self._changed.release()
 
+    def permit(self, *, may_start: bool) -> None:
+        """Set whether keepalived may be started; one that is running continues."""
+        if may_start != self._may_start:
+            self._may_start = may_start
+            self._changed.release()
+
     async def _run(self) -> None:
         while True:
             before = self.problem
@@ -160,7 +167,7 @@ class Keepalived:
             return
         if self._write() and process is not None:
             os.kill(process.pid, signal.SIGHUP)
-        if process is None:
+        if process is None and self._may_start:
             failed, self._failed = self._failed, False
             self._process = self._spawn()
             if failed:

@@ -16,6 +16,7 @@ from ood.api.router import Route, Router
 from ood.cluster.address.floating import FloatingAddresses, MachineAddresses
 from ood.cluster.features.parts import Cluster, Parts
 from ood.cluster.membership.memberfile import read_membership
+from ood.cluster.membership.standing import State
 from ood.common.background import deferred
 from ood.common.paths import KEEPALIVED_DIRECTORY, MEMBER_FILE
 from ood.errors import ConflictError, NotFoundError, UnavailableError
@@ -45,6 +46,13 @@ def connect(cluster: Cluster, parts: Parts) -> None:
         port=parts.http_port,
         belongs=(home / MEMBER_FILE).exists,
     )
+
+    def permit() -> None:
+        state = cluster.standing.state
+        floating.permit(is_member=state is State.MEMBER, is_removed=state is State.REMOVED)
+
+    permit()
+    cluster.standing.subscribe(permit)
     floating.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
     parts.first.insert(0, floating.give_up)
     cluster.problem_sources.append(floating.problems)

@@ -15,7 +15,7 @@ from shlex import quote
 from typing import Any
 
 from msgspec import structs
-from twisted.internet.defer import CancelledError, Deferred, DeferredList, gatherResults
+from twisted.internet.defer import Deferred, DeferredList, TimeoutError, gatherResults
 from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
@@ -26,12 +26,16 @@ from ood.api.types import PREFIX
 from ood.cluster.features.dispatcher import ClusterDispatcher
 from ood.cluster.features.local import LocalApps
 from ood.cluster.features.parts import Cluster, Parts
+from ood.cluster.features.permits import rights_of
 from ood.cluster.features.placement import Placement
 from ood.cluster.features.postponed import CLEAR_CACHE, PURGE, RESTART, Command, Postponed
 from ood.cluster.membership.client import WORK_SECONDS_MAX
 from ood.cluster.membership.members import is_gone, while_answering
+from ood.cluster.membership.standing import State
+from ood.cluster.rights.leased import RIGHT_SECONDS
 from ood.common.background import BackgroundService
 from ood.common.clock import stamp, wall_time
+from ood.common.rights import Right
 from ood.control.machines import RemoteRequest
 from ood.errors import ConflictError, InvalidError, OodError, ReleaseError, UnavailableError
 from ood.model.cluster import runs_on
@@ -68,6 +72,8 @@ class ClusterApps(BackgroundService):
         super().__init__()
         self._members = cluster.members
         self._shared = cluster.shared
+        self._standing = cluster.standing
+        self._rights = rights_of(cluster, parts)
         self._clock = parts.clock
         self._store = parts.store
         self._data = parts.data
@@ -161,23 +167,40 @@ class ClusterApps(BackgroundService):
 
     # -- the verbs
 
-    async def lock(self, name: str) -> Callable[[], None]:
+    async def until_member(self) -> None:
+        await self._standing.until_member()
+
+    async def lock(self, name: str) -> Right:
+        if self._standing.state is State.REMOVED:
+            raise UnavailableError("the other machines have removed this one", "see: ood cluster")
         if not self._shared.majority:
             reason = "this machine is cut off from the majority of the cluster"
             raise UnavailableError(f"{reason}, so nothing can be changed", "see: ood cluster")
-        waiting = self._shared.alone(f"deploy/{name}")
-        timer = self._clock.callLater(LOCK_SECONDS_MAX, waiting.cancel)
-        try:
-            lease = await waiting
-        except CancelledError:
-            if timer.active():
-                raise
+        right = await self._acquire(name, LOCK_SECONDS_MAX)
+        if right is None and any(map(self._is_away, self._members.machines)):
+            right = await self._acquire(name, RIGHT_SECONDS)  # the holder may have failed
+        if right is None:
             reason = f"{name} is already being deployed from another machine"
-            raise ConflictError(reason, "wait until that has finished") from None
-        finally:
-            if timer.active():
-                timer.cancel()
-        return lease.release
+            hint = f"wait until that has finished, or for {RIGHT_SECONDS} s after it was cut short"
+            raise ConflictError(reason, hint)
+        try:
+            await self._standing.confirm()  # the last holder has changed the document
+        except BaseException:
+            right.release()
+            raise
+        return right
+
+    async def _acquire(self, name: str, seconds: float) -> Right | None:
+        """Return the right to change an app; None if another machine keeps it.
+
+        :raises OodError: etcd grants no leases, as without a majority or when it is full.
+        """
+        what = f"deploy/{name}"
+        try:
+            return await self._rights.acquire(what).addTimeout(seconds, self._clock)
+        except TimeoutError:
+            await self._shared.put({what: None})  # changes nothing, but fails with etcd's reason
+        return None
 
     async def prepare(self, name: str, app: App, warn: Callable[[str], None]) -> Sequence[str]:
         if app.release is not None:

@@ -14,7 +14,16 @@ from twisted.internet.threads import deferToThread
 from twisted.logger import Logger
 
 from ood.cluster.etcd.gateway import url
-from ood.cluster.features import address, apps, balancer, certificates, databases, effects, visitors
+from ood.cluster.features import (
+    address,
+    apps,
+    balancer,
+    certificates,
+    databases,
+    effects,
+    permits,
+    visitors,
+)
 from ood.cluster.features.channel import Channel
 from ood.cluster.features.lifecycle.admin import Admin
 from ood.cluster.features.lifecycle.admission import admit
@@ -24,6 +33,7 @@ from ood.cluster.features.lifecycle.rollover import Rollover
 from ood.cluster.features.parts import Cluster, Parts
 from ood.cluster.features.view import api, problems
 from ood.cluster.membership.memberfile import read_membership
+from ood.cluster.membership.standing import CheckedStanding
 from ood.cluster.store.document import ClusterStore
 from ood.cluster.versions import check_readable
 from ood.common.home import Home
@@ -31,7 +41,7 @@ from ood.errors import StartupError
 from ood.model.cluster import ETCD_CLIENTS_PORT
 from ood.store.file import FileStore
 
-FEATURES = (address, apps, balancer, certificates, databases, api, problems, visitors)
+FEATURES = (permits, address, apps, balancer, certificates, databases, api, problems, visitors)
 """Modules with a function ``connect(cluster, parts)``."""
 
 
@@ -87,6 +97,16 @@ class ClusterPart(Service):
         self.store.check = lambda *change: check_readable(
             channel.members.machines.values(), *change
         )
+        self._standing = CheckedStanding(
+            clock,
+            link.directory,
+            link.shared,
+            channel.roster,
+            channel.members,
+            catch_up=self.store.catch_up,
+            votes=membership.runs_etcd,
+            is_leaving=lambda: self.admin.leaving,
+        )
         self._etcd = self._rollover = None
         if membership.runs_etcd:
             self._etcd = managed_etcd(reactor, clock, home, membership)
@@ -105,6 +125,7 @@ class ClusterPart(Service):
             link,
             channel,
             store=self.store,
+            standing=self._standing,
             rollover=self._rollover,
             close=self.close,
             renew=renew,
@@ -118,11 +139,16 @@ class ClusterPart(Service):
         if self._rollover is not None:
             self._rollover.mount(self._channel.routes)
             services = (*services, self._rollover)
-        for service in (self, self._link.values, *services):
+        for service in (self, self._link.values, *services, self._standing):
             service.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
         members, routes = self._channel.members, self._channel.routes
         cluster = Cluster(
-            members, self._link.shared, routes, [self._problems], catch_up=self.store.catch_up
+            members,
+            self._link.shared,
+            routes,
+            [self._problems],
+            catch_up=self.store.catch_up,
+            standing=self._standing,
         )
         for feature in FEATURES:
             try:
@@ -132,6 +158,7 @@ class ClusterPart(Service):
         effects.connect(cluster, parts, self.store)  # last, to see requests before other features
 
     def _problems(self) -> Iterator[str]:
+        yield from self._standing.problems()
         if self._etcd is not None and self._etcd.problem:
             yield f"etcd is not running: {self._etcd.problem}"
 

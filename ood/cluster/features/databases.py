@@ -27,6 +27,7 @@ from ood.api.problems import WebRequest, answer
 from ood.api.router import Route, Router
 from ood.cluster.features.parts import Cluster, Parts
 from ood.cluster.membership.client import accept_upgrade
+from ood.cluster.membership.standing import State
 from ood.common.atomic import replace_file
 from ood.common.background import Background, BackgroundService
 from ood.common.paths import CLUSTER_DIRECTORY
@@ -178,6 +179,7 @@ class SharedDatabases(BackgroundService):
         super().__init__()
         self._members = cluster.members
         self._shared = cluster.shared
+        self._standing = cluster.standing
         self._store = parts.store
         self._databases = parts.databases
         self._reactor = parts.reactor
@@ -199,6 +201,7 @@ class SharedDatabases(BackgroundService):
         self.on_stop(
             self._shared.watch(KEYS, self._shared_changed),
             self._shared.subscribe(self._share_soon),
+            self._standing.subscribe(self._share_soon),
         )
 
     def stopService(self) -> Deferred[None]:
@@ -228,7 +231,8 @@ class SharedDatabases(BackgroundService):
 
     def _share_soon(self) -> None:
         """Announce databases that predate the cluster."""
-        if self._complete and self._shared.majority and not len(self._background):
+        is_member = self._standing.state is State.MEMBER and self._shared.majority
+        if self._complete and is_member and not len(self._background):
             self._background.run("sharing databases", self._share())
 
     async def _share(self) -> None:
@@ -400,6 +404,8 @@ class SharedDatabases(BackgroundService):
         login = next((one for one in self._databases.of(app) if one.engine == engine), None)
         if login is None:
             raise NotFoundError(f"{app} has no database in {engine} on {self._members.me}")
+        if self._standing.state in {State.WAITING, State.REMOVED}:
+            raise UnavailableError(f"{self._members.me} has reached no majority since it started")
         if len(self._forwarded) >= FORWARDED_MAX:
             raise UnavailableError(f"{self._members.me} has {FORWARDED_MAX} connections already")
         endpoint = HostnameEndpoint(self._reactor, login.host, login.port, timeout=CONNECT_SECONDS)

@@ -18,6 +18,7 @@ from twisted.logger import Logger
 
 from ood.cluster.features.parts import Cluster, Parts
 from ood.cluster.features.releases import Provisioner, SharedReleases
+from ood.cluster.membership.standing import State
 from ood.common.background import BackgroundService
 from ood.common.clock import Condition
 from ood.control.machines import Machines
@@ -64,6 +65,7 @@ class LocalApps(BackgroundService):
     def __init__(self, cluster: Cluster, parts: Parts, machines: Machines) -> None:
         super().__init__()
         self._members = cluster.members
+        self._standing = cluster.standing
         self._clock = parts.clock
         self._store = parts.store
         self._apps = parts.apps
@@ -96,13 +98,16 @@ class LocalApps(BackgroundService):
         self.on_stop(
             self._store.subscribe(lambda _: self._follow()),
             self._members.subscribe(self._recheck),
+            self._standing.subscribe(self._recheck),
         )
         self._follow()
 
     # -- placement
 
     def runs_here(self, app: App) -> bool:
-        me = self._members.me  # keeps running apps even after its removal
+        if self._standing.state is State.REMOVED:
+            return False
+        me = self._members.me  # a machine that is leaving keeps its apps
         return runs_on(app, self._members.machines.get(me) or Machine(name=me, address=""))
 
     def runs_elsewhere(self, app: App) -> bool:
@@ -117,7 +122,7 @@ class LocalApps(BackgroundService):
 
     def here(self, name: str, app: App) -> App:
         """Adapt an app's configuration to what this machine can run now."""
-        if app.type == PROXY:
+        if app.type == PROXY and self._standing.state is not State.REMOVED:
             return app
         if not self.runs_here(app):
             self._active.pop(name, None)

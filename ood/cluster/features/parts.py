@@ -13,6 +13,7 @@ from ood.api.members import MemberRoutes
 from ood.api.site import Api
 from ood.balancer.part import BalancerPart
 from ood.certs.part import CertificatesPart
+from ood.cluster.membership.standing import Standing
 from ood.common.home import Home
 from ood.control.controller import Controller
 from ood.control.machines import Apps
@@ -24,6 +25,7 @@ from ood.events import EventBus
 from ood.interfaces import IAppData, IHistory, IMembers, IShared, IStore
 from ood.problems.service import Problems
 from ood.procmon.logs import Logs
+from ood.procmon.permits import Permits
 
 
 @dataclass(frozen=True)
@@ -39,6 +41,7 @@ class Parts:
     :ivar data: apps' data on this machine.
     :ivar databases: the sites' databases on this machine.
     :ivar history: apps' statistics on this machine.
+    :ivar permit: sets whom the process monitor asks before it starts processes.
     """
 
     reactor: Any
@@ -62,6 +65,7 @@ class Parts:
     api: Api
     history: IHistory
     problems: Problems
+    permit: Callable[[Permits], None]
 
 
 async def _up_to_date() -> None:
@@ -75,6 +79,7 @@ class Cluster:
     :ivar routes: for requests of other machines, besides the API; features add theirs.
     :ivar problem_sources: functions that describe this machine's problems; features add theirs.
     :ivar catch_up: returns when this machine has applied the cluster's present document.
+    :ivar standing: whether this machine may act as a member.
     """
 
     members: IMembers
@@ -82,3 +87,4 @@ class Cluster:
     routes: MemberRoutes
     problem_sources: list[Callable[[], Iterable[str]]] = field(default_factory=list)
     catch_up: Callable[[], Awaitable[None]] = _up_to_date
+    standing: Standing = field(default_factory=Standing)

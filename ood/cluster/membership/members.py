@@ -21,6 +21,7 @@ from zope.interface import implementer
 
 from ood.cluster.membership.client import Client
 from ood.cluster.membership.identity import Identity
+from ood.cluster.membership.probe import Verdict, probe
 from ood.cluster.membership.roster import Entry, Roster
 from ood.cluster.membership.tls import ClientTls
 from ood.common.background import TaskService, deferred
@@ -87,6 +88,7 @@ class Members(TaskService):
     ) -> None:
         super().__init__()
         self._reactor = reactor
+        self._clock = clock
         self._shared = shared
         self._identity = identity
         self._roster = roster
@@ -149,6 +151,10 @@ class Members(TaskService):
 
     def upgrade(self, machine: str, path: str) -> Deferred[Side]:
         return self.tracked(lambda: self._client.upgrade(machine, path))
+
+    def probe(self, machine: str) -> Deferred[Verdict]:
+        """Find out whether a machine accepts this one."""
+        return self.tracked(lambda: probe(self._clock, *self._connector(machine)))
 
     def _connector(
         self, host: str

@@ -106,6 +106,10 @@ class Roster:
         """Whether the key with this pin belongs to a machine of the cluster."""
         return pin in self.pins
 
+    def excludes_me(self, entries: Mapping[str, Entry]) -> bool:
+        """Whether a list of machines lacks this one; another one may have its name by now."""
+        return bool(entries) and all(entry.pin != self._identity.pin for entry in entries.values())
+
     @asynccontextmanager
     async def changing(self) -> AsyncIterator[Lease]:
         """Lock the list against changes by others."""
@@ -182,9 +186,9 @@ class Roster:
 
     def _new_entry(self, entries: Mapping[str, Entry]) -> Entry | None:
         """Return this machine's new entry; None if it is up to date, or was removed."""
-        listed = entries.get(self.me.name)
-        if listed.pin != self._identity.pin if listed else entries:
+        if self.excludes_me(entries):
             return None
+        listed = entries.get(self.me.name)
         certificate = self._identity.certificate
         serials = dict.fromkeys(
             [*(listed.serials if listed else ()), f"{certificate.serial_number:x}"]
@@ -206,16 +210,10 @@ class Roster:
     def _machines_changed(self, values: Mapping[str, bytes | None]) -> None:
         # The first notification is a full snapshot, and supersedes the entries from the file.
         before = self.entries if self._known else {}
-        was_listed = self.me.name in self.entries or not self._known
         self._known = True
         gone = {key.removeprefix(MACHINES) for key in values}
         kept = {name: entry for name, entry in before.items() if name not in gone}
         self._replace({**kept, **read_entries(values)})
-        if was_listed and self.entries and self.me.name not in self.entries:
-            self.log.warn(
-                "this machine was removed from the cluster; "
-                "to make it standalone: ood cluster leave --force"
-            )
         self.update_entry()
 
     def _replace(self, entries: Mapping[str, Entry]) -> None:

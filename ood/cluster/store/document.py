@@ -18,6 +18,7 @@ from ood.cluster.store.codec import ALL_READ, DocumentCodec, Unread
 from ood.cluster.store.values import Value, Values
 from ood.common.atomic import replace_file
 from ood.common.background import BackgroundService, InThread, Pending
+from ood.common.rights import check_rights
 from ood.errors import ConflictError, InvalidError, OodError, StoreError, UnavailableError
 from ood.interfaces import IStore
 from ood.model.conflicts import check_conflicts
@@ -173,6 +174,7 @@ class ClusterStore(BackgroundService):
                 self.check(shared.document, wanted)
                 unread = shared.unread.after(shared.document, wanted)
                 values = {DOCUMENT: self._codec.encode(wanted, unread)}
+                check_rights()
                 written = await self._values.change(values, {DOCUMENT: shared.revision}, end)
                 if isinstance(written, int):
                     return new, Shared(written, wanted, unread)

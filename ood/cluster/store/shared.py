@@ -128,7 +128,7 @@ class Shared(Service):
     async def _announce(self, name: str, value: bytes) -> None:
         while True:
             try:
-                lease = await self._set(name, value)
+                lease = await self._set(name, value, LEASE_SECONDS)
                 if lease is not None:
                     await lease.keep()
             except CancelledError:
@@ -137,22 +137,26 @@ class Shared(Service):
                 self.log.failure("announcing {name} failed; retrying", name=name)
             await deferLater(self._values.clock, PAUSE_SECONDS)
 
-    def alone(self, what: str) -> Deferred[Lease]:
-        return self._run(self._acquire(LOCKS + what))
+    def alone(self, what: str, seconds: int | None = None) -> Deferred[Lease]:
+        return self._run(self._acquire(LOCKS + what, seconds or LEASE_SECONDS))
 
-    async def _acquire(self, name: str) -> Lease:
+    async def _acquire(self, name: str, seconds: int) -> Lease:
         while True:
             await self._until_free(self._values.key(name))
-            lease = await self._set(name, b"", m.is_at(self._values.key(name), 0))
+            lease = await self._set(name, b"", seconds, m.is_at(self._values.key(name), 0))
             if lease is not None:
                 _ = self._run_detached(lease.keep())
                 return lease
             await deferLater(self._values.clock, PAUSE_SECONDS)
 
-    async def _set(self, name: str, value: bytes, *conditions: dict[str, Any]) -> EtcdLease | None:
+    async def _set(
+        self, name: str, value: bytes, seconds: int, *conditions: dict[str, Any]
+    ) -> EtcdLease | None:
         values, key = self._values, self._values.key(name)
         sealed = values.sealed(name, value)
-        return await _set_with_lease(values.client, values.clock, key, sealed, conditions)
+        return await _set_with_lease(
+            values.client, values.clock, key, sealed, conditions, seconds=seconds
+        )
 
     async def _until_free(self, key: bytes) -> None:
         free: Deferred[None] = Deferred()
@@ -172,15 +176,23 @@ class EtcdLease:
     """A lease that is kept alive; a :class:`~ood.interfaces.Lease`.
 
     :param number: the lease's ID in etcd.
+    :param seconds: its time to live.
     :param requested: on the monotonic clock; the lease expires here no later than in etcd.
     """
 
-    def __init__(self, client: Client, clock: IReactorTime, number: int, requested: float) -> None:
+    def __init__(
+        self, client: Client, clock: IReactorTime, number: int, seconds: int, requested: float
+    ) -> None:
         self._client = client
         self._clock = clock
         self._number = number
-        self._ends = requested + LEASE_SECONDS
+        self._seconds = seconds
+        self._ends = requested + seconds
         self._pause: Deferred[None] | None = None
+
+    @property
+    def ends(self) -> float:
+        return self._ends
 
     @property
     def held(self) -> bool:
@@ -210,7 +222,7 @@ class EtcdLease:
         except FAILURES:
             return  # there is time for another attempt, or the lease ends
         if self.held:  # else it was released meanwhile
-            self._ends = now + LEASE_SECONDS if alive else 0.0
+            self._ends = now + self._seconds if alive else 0.0
 
     async def end(self) -> None:
         """Revoke the lease in etcd; if that fails, it expires by itself."""
@@ -225,7 +237,9 @@ async def _set_with_lease(
     clock: IReactorTime,
     key: bytes,
     value: bytes,
-    conditions: Collection[dict[str, Any]] = (),
+    conditions: Collection[dict[str, Any]],
+    *,
+    seconds: int,
 ) -> EtcdLease | None:
     """Set ``key`` with a lease; return the lease, None if the key can't be set now.
 
@@ -233,10 +247,10 @@ async def _set_with_lease(
     """
     requested = clock.seconds()
     try:
-        number = await client.grant(LEASE_SECONDS)
+        number = await client.grant(seconds)
     except FAILURES:
         return None
-    lease, done = EtcdLease(client, clock, number, requested), False
+    lease, done = EtcdLease(client, clock, number, seconds, requested), False
     try:
         done = (await client.txn(conditions, [m.put(key, value, number)])).succeeded
     except FAILURES:

@@ -21,6 +21,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from ood.common.background import to_the_end
+from ood.common.rights import check_rights
 from ood.data import namedfiles
 from ood.data.appdata.release import ASIDE as SET_ASIDE
 from ood.data.appdata.store import rescue
@@ -231,7 +232,9 @@ class Restoration:
             for target in self._targets:
                 await self._keep(target)
             for target in self._targets:
+                check_rights()
                 await self._overwrite_databases(target)
+            check_rights()
             self._commit(targets)
         except BaseException as error:
             left = await to_the_end(self._undo(targets))

@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, nullcontext
 from shlex import quote
 
+from ood.common.rights import check_rights
 from ood.deploy.releases import drizzle
 from ood.deploy.releases.databases import Provided
 from ood.deploy.releases.steps import Steps
@@ -167,6 +168,7 @@ class ReleaseCommands:
         try:
             async with data, self._tables.watched("the release command", is_push=is_push):
                 for title, command in commands.items():
+                    check_rights()
                     steps.begin(f"running the release command ({title})")
                     with _input(step.schema if step else None) as stdin:
                         output = await steps.run(

@@ -13,6 +13,7 @@ from zope.interface import implementer
 from ood.common.background import deferred
 from ood.common.clock import stamp, wall_time
 from ood.common.recordfile import RecordFile
+from ood.common.rights import Right
 from ood.common.waiting import Obstacle
 from ood.errors import OodError
 from ood.interfaces import IApp
@@ -22,8 +23,9 @@ from ood.model.status import AppStatus, JobRun, JobStatus
 from ood.procmon.baseapp import BaseApp
 from ood.procmon.context import MonitorContext
 from ood.procmon.core.join import Hosts
-from ood.procmon.crashes.record import Death, describe_seconds
+from ood.procmon.crashes.record import CrashFacts, Death, describe_seconds
 from ood.procmon.jobs.timetable import JobRecord, Timetable
+from ood.procmon.permits import Permits
 from ood.procmon.report import basic_status, worker_status
 from ood.procmon.workers.launcher import Launcher
 from ood.procmon.workers.worker import Worker, WorkerOwner
@@ -32,6 +34,7 @@ WATCHED_SECONDS = 5.0
 """How long a command that starts a job waits for its end, to report the result of a short one."""
 STOP_SLACK_SECONDS = 10.0
 """Time allowed beyond killTimeout for SIGKILL and reaping."""
+CUT_OFF = "was stopped, because this machine lost the majority of the cluster"
 
 
 @implementer(IApp)
@@ -52,6 +55,8 @@ class JobApp(BaseApp, WorkerOwner):
         self._launcher = Launcher(self)
         self._run: Worker | None = None
         self._queued = False
+        self._right: Right | None = None
+        self._claiming = self._ordered = False
         self._skipped = ""
         self._record = RecordFile(self._file("jobs"), JobRecord)
         self._timetable = Timetable(context.clock, self._record, self._due, wall)
@@ -89,14 +94,21 @@ class JobApp(BaseApp, WorkerOwner):
     def _reconfigure(self, settings: App, hosts: Hosts) -> None:
         """Leave the current run alone, unless the job is stopped."""
         self._apply(settings, hosts)
-        self._run = self._run or self._launcher.adopt_inherited(0, self)
+        permits = self.context.permits
+        if self._run is None:
+            self._run = self._launcher.adopt_inherited(0, self)
+            if self._run is not None and permits is not None:
+                self._right = permits.resume_run(self.name)
+                self._guard()
         self._launcher.end_inherited(self.context.inherited_workers.take_rest(self.name))
         self._timetable.converge(settings)
         if not settings.running:
             self._stop()
+        elif self._record.record.owed:
+            self._begin(scheduled=True)
 
     def _stop(self) -> None:
-        run, self._run, self._queued = self._run, None, False
+        run, self._run, self._queued, self._ordered = self._run, None, False, False
         if run is not None:
             self._record_run("stopped", self.context.clock.seconds() - run.started)
             run.stop(drain=False)
@@ -108,7 +120,8 @@ class JobApp(BaseApp, WorkerOwner):
         changes, now = self.changes, self.context.clock.seconds()
         if self.settings.running:
             await changes.until(
-                lambda: self._run is None and not self._queued, now + WATCHED_SECONDS
+                lambda: self._run is None and not self._queued and not self._claiming,
+                now + WATCHED_SECONDS,
             )
             if self.failure is not None:
                 raise self.failure
@@ -132,16 +145,71 @@ class JobApp(BaseApp, WorkerOwner):
 
     def _due(self) -> None:
         if self._run is None:
-            self.run_now()
+            self._begin(scheduled=True)
             return
         self._skipped = "a run was skipped: the previous one has not finished yet"
         self.log(self._skipped)
 
     def run_now(self) -> None:
         """Start a run, unless one is in progress; one that is being stopped has to end first."""
+        self._begin(scheduled=False)
+
+    def _begin(self, *, scheduled: bool) -> None:
         if self._run is not None or not self.settings.running:
             return
         self._skipped, self.failure = "", None
+        permits = self.context.permits
+        if permits is None:
+            self._record.change(owed=False)  # it may have left a cluster
+            self._launch()
+            return
+        if scheduled:
+            self._record.change(owed=True)
+        else:
+            self._ordered = True
+        if not self._claiming:
+            self._claiming = True
+            self.context.background.run(f"starting {self.name}", self._claim(permits))
+
+    async def _claim(self, permits: Permits) -> None:
+        """Start a run once this machine has the right to, unless another one has done it."""
+
+        def is_wanted(last: datetime | None) -> bool:
+            is_due = self._record.record.owed and (not last or self._timetable.was_due_since(last))
+            return self.settings.running and (self._ordered or is_due)
+
+        try:
+            right = await permits.claim_run(self.name, is_wanted)
+        finally:
+            self._claiming = False
+        self._ordered = False
+        if self.settings.running:  # else ood may be stopping, and the next one owes the run
+            self._record.change(owed=False)
+        if right is not None:
+            self._release()
+            self._right = right
+            if self.settings.running:
+                self._launch()
+        self.changed()
+
+    def _guard(self) -> None:
+        if self._right is not None and self._run is not None:
+            self._right.guard(self._run.pid, self._right_lost)
+
+    def _right_lost(self) -> None:
+        run, self._run = self._run, None
+        if run is not None:
+            seconds = self.context.clock.seconds() - run.started
+            facts = CrashFacts(release=self.settings.release or "", cwd=self.settings.cwd)
+            self._failed(Death(self._wall(), 0, None, CUT_OFF, seconds, evidence=facts))
+            run.stop(drain=False)
+
+    def _release(self) -> None:
+        right, self._right = self._right, None
+        if right is not None:
+            right.release()
+
+    def _launch(self) -> None:
         self._queued = bool(self._launcher.workers)
         if self._queued:
             return
@@ -149,6 +217,7 @@ class JobApp(BaseApp, WorkerOwner):
             self._run = self._launcher.launch(0, self.settings, self)
         except OodError as error:
             self._failed(self.start_failure(0, error))
+        self._guard()
 
     def failed(self, worker: Worker, death: Death) -> None:  # noqa: ARG002 - there is just one
         """Handle the end of a run, which succeeded if its exit status is 0."""
@@ -179,7 +248,9 @@ class JobApp(BaseApp, WorkerOwner):
         if not self._launcher.workers:
             self._launcher.close()
             if self._queued:
-                self.run_now()
+                self._launch()
+        if not self._launcher.workers:
+            self._release()
         if self.gone:
             self._stop_tracing()
             self._when_gone()
@@ -192,9 +263,10 @@ class JobApp(BaseApp, WorkerOwner):
 
     def status(self) -> AppStatus:
         next_run = self._timetable.next_run
+        awaited = self.awaited if self._claiming and self.settings.running else ""
         return msgspec.structs.replace(
             basic_status(self, self._state(), 0),
-            trouble=(self._skipped,) if self._skipped else (),
+            trouble=tuple(filter(None, (self._skipped, awaited and f"a run waits for {awaited}"))),
             workers=tuple(map(worker_status, self.workers)),
             job=JobStatus(
                 schedule=self.settings.schedule or "",

@@ -45,11 +45,13 @@ class JobRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     :ivar schedule: the last cron expression and time zone.
     :ivar since: the last check; runs that became due later have to be started.
     :ivar last: the last finished run.
+    :ivar owed: whether a run is due, but waits for the cluster.
     """
 
     schedule: str | None = None
     since: datetime | None = None
     last: JobRun | None = None
+    owed: bool = False
 
 
 class Timetable:
@@ -81,6 +83,10 @@ class Timetable:
             return None
         return next_time(self._app.schedule, self._now())
 
+    def was_due_since(self, since: datetime) -> bool:
+        schedule, now = self._app.schedule, self._now()
+        return schedule is not None and due(schedule, since.astimezone(now.tzinfo), now)
+
     def _now(self) -> datetime:
         return self._wall().astimezone(find_zone(self._app.timezone))
 
@@ -89,7 +95,7 @@ class Timetable:
         self._app = app
         self.stop()
         if app.schedule is None or not app.running:
-            self._record.change(schedule=None, since=None)
+            self._record.change(schedule=None, since=None, owed=False)
             return
         times = f"{app.schedule} {app.timezone or ''}".rstrip()
         if self._record.record.schedule != times:

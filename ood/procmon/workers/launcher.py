@@ -142,6 +142,8 @@ class Launcher:
         :param held: whether it gets no requests yet, even if it is online.
         :raises OodError: it can't be started; no process is left.
         """
+        if held and (awaited := self.app.awaited):  # slots and jobs wait by themselves
+            raise WorkerError(f"it waits for {awaited}", "see: ood cluster")
         self.serial += 1
         record = self._record(instance, settings, held=held)
         try:

@@ -167,6 +167,8 @@ class Slot(WorkerOwner):
         existing = self._launcher.adopt_inherited(self.instance, self) or self._spare.take()
         if existing is not None:
             self.put(existing)
+        elif awaited := self._app.awaited:
+            self._wait_for(awaited)
         elif self._waits_for_dependencies():
             return
         elif self._is_blocked():
@@ -221,9 +223,12 @@ class Slot(WorkerOwner):
             self._app.log(f"worker {self.instance} waits for {', '.join(missing)}")
         if not missing or self._dependency_deadline is None or now >= self._dependency_deadline:
             return False
-        self.state, self.reason = "launching", f"waits for {', '.join(missing)}"
-        self._timer = clock.callLater(DEPENDENCY_POLL_SECONDS, self.fill)
+        self._wait_for(", ".join(missing))
         return True
+
+    def _wait_for(self, what: str) -> None:
+        self.state, self.reason = "launching", f"waits for {what}"
+        self._timer = self._app.context.clock.callLater(DEPENDENCY_POLL_SECONDS, self.fill)
 
     def retire(self) -> None:
         """Drain the worker, and leave the slot empty."""

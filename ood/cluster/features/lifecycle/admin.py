@@ -21,11 +21,13 @@ from ood.cluster.features.lifecycle.admission import remove_vote
 from ood.cluster.features.lifecycle.documents import standalone_document, without_machine
 from ood.cluster.features.lifecycle.link import Link, change_document
 from ood.cluster.features.lifecycle.rollover import PRESENT, Rollover
+from ood.cluster.features.permits import JOBS
 from ood.cluster.features.postponed import QUEUES
 from ood.cluster.features.visitors import AT
 from ood.cluster.membership.invitations import INVITATIONS
 from ood.cluster.membership.members import is_gone
 from ood.cluster.membership.roster import MACHINES, REMOVED
+from ood.cluster.membership.standing import Standing, State
 from ood.cluster.store.document import ClusterStore
 from ood.cluster.store.shared import SHARED
 from ood.common.atomic import replace_file
@@ -50,7 +52,7 @@ from ood.store.file import encode
 SEE = "see: ood cluster"
 ANSWER_SECONDS = 2.0
 """Timeout for a response from a machine that is being removed."""
-MACHINE_KEYS = (MACHINES, REMOVED, INVITATIONS, AT, PRESENT, *QUEUES)
+MACHINE_KEYS = (MACHINES, REMOVED, INVITATIONS, AT, PRESENT, JOBS, *QUEUES)
 """Keys that describe this cluster's machines and are meaningless in another cluster."""
 
 log = Logger()
@@ -73,6 +75,7 @@ class Admin:
         channel: Channel,
         *,
         store: ClusterStore,
+        standing: Standing,
         rollover: Rollover | None,
         close: Callable[[], Awaitable[None]],
         renew: Callable[[], Deferred[None]],
@@ -82,6 +85,7 @@ class Admin:
         self._channel = channel
         self._me = link.membership.machine
         self._store = store
+        self._standing = standing
         self._rollover = rollover
         self._close = close
         self._renew = renew
@@ -95,14 +99,14 @@ class Admin:
     @property
     def _removed(self) -> bool:
         """Whether this machine is known to have been removed from the cluster."""
-        machines = self._channel.members.machines
-        return bool(machines) and self._me.name not in machines
+        return self._standing.state is State.REMOVED
 
     def status(self) -> ClusterStatus:
         answering, here = self._channel.members.answering, self._me.name
         return ClusterStatus(
             majority=self._link.values.mirror.has_quorum,
             removed=self._removed,
+            waiting=self._standing.state is State.WAITING,
             machines=tuple(
                 MachineStatus(
                     **msgspec.structs.asdict(machine),

@@ -1,0 +1,106 @@
+"""Keeps a machine whose knowledge may be stale from starting jobs, and sites that have data on it.
+
+``jobs/APP`` holds the start of a job's last run, and names its lock. A job that was given several
+machines runs on each of them, with ``jobs/APP/MACHINE``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import datetime, timedelta
+
+from twisted.internet.task import deferLater
+from twisted.logger import Logger
+
+from ood.cluster.features.parts import Cluster, Parts
+from ood.cluster.membership.joining import CLOCK_SECONDS_MAX
+from ood.cluster.membership.standing import State
+from ood.cluster.rights.leased import Rights
+from ood.common.clock import wall_time
+from ood.common.paths import CLUSTER_DIRECTORY
+from ood.common.rights import Right, check_rights
+from ood.errors import OodError
+from ood.model.apptypes import JOB
+
+JOBS = "jobs/"
+RETRY_SECONDS = 2.0
+"""Pause before a run is claimed again."""
+MAJORITY = "a majority of the cluster's machines"
+
+
+def connect(cluster: Cluster, parts: Parts) -> None:
+    """Make the process monitor ask before it starts processes."""
+    parts.permit(ClusterPermits(cluster, parts))
+
+
+def rights_of(cluster: Cluster, parts: Parts) -> Rights:
+    """Return a source of rights that stops with the service."""
+    rights = Rights(parts.reactor, parts.clock, cluster.shared, parts.home.path / CLUSTER_DIRECTORY)
+    rights.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
+    return rights
+
+
+class ClusterPermits:
+    """See :class:`~ood.procmon.permits.Permits`."""
+
+    log = Logger()
+
+    def __init__(self, cluster: Cluster, parts: Parts) -> None:
+        self._me = cluster.members.me
+        self._shared = cluster.shared
+        self._standing = cluster.standing
+        self._clock = parts.clock
+        self._store = parts.store
+        self._databases = parts.databases
+        self._rights = rights_of(cluster, parts)
+        self._failures: dict[str, str] = {}
+
+    def awaited(self, name: str) -> str:
+        app, state = self._store.document.apps.get(name), self._standing.state
+        if app is not None and app.type == JOB:
+            is_ready = state is State.MEMBER and self._shared.majority
+            return self._failures.get(name, "") if is_ready else MAJORITY
+        if app is None or state is State.MEMBER:
+            return ""
+        has_data = len(app.machines) == 1 or app.shared or self._databases.stored(name)
+        return "" if state is State.WAITING and not has_data else MAJORITY
+
+    def _key(self, name: str) -> str:
+        app = self._store.document.apps.get(name)
+        is_single = app is None or len(app.machines) == 1
+        return f"{JOBS}{name}" if is_single else f"{JOBS}{name}/{self._me}"
+
+    def resume_run(self, name: str) -> Right:
+        return self._rights.resume(self._key(name))
+
+    async def claim_run(self, name: str, wanted: Callable[[datetime | None], bool]) -> Right | None:
+        while True:
+            await self._standing.until_member()
+            if self._shared.majority:
+                try:
+                    right = await self._claim(self._key(name), wanted)
+                except OodError as error:
+                    self._failures[name] = f"the cluster: {error.message}"
+                else:
+                    self._failures.pop(name, None)
+                    return right
+            await deferLater(self._clock, RETRY_SECONDS)
+
+    async def _claim(self, key: str, wanted: Callable[[datetime | None], bool]) -> Right | None:
+        right, is_granted = await self._rights.acquire(key), False
+        try:
+            await self._standing.confirm()
+            if wanted(_last_run((await self._shared.read(key)).get(key))):
+                await self._shared.put({key: wall_time().isoformat().encode()})
+                check_rights([right])
+                is_granted = True
+        finally:
+            if not is_granted:
+                right.release()
+        return right if is_granted else None
+
+
+def _last_run(value: bytes | None) -> datetime | None:
+    """Decode the start of a run; one that a wrong clock has put into the future doesn't count."""
+    last = None if value is None else datetime.fromisoformat(value.decode())
+    return last if last and last < wall_time() + timedelta(seconds=CLOCK_SECONDS_MAX) else None

@@ -1,0 +1,227 @@
+"""Whether this machine may act as a member: being cut off isn't the same as being out.
+
+A member stays one through a loss of the majority. But while a machine was off, the others may have
+removed it, or given its sites to another one. So it has to hear from them first.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from enum import Enum
+from math import inf
+from pathlib import Path
+from typing import cast
+
+import msgspec
+from twisted.internet.defer import Deferred, FirstError, gatherResults
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
+from twisted.logger import Logger
+
+from ood.cluster.membership.members import Members
+from ood.cluster.membership.probe import Verdict
+from ood.cluster.membership.roster import MACHINES, Roster, read_entries
+from ood.common.background import BackgroundService, completed
+from ood.common.clock import Condition
+from ood.common.recordfile import RecordFile
+from ood.common.waiting import Waiters
+from ood.errors import StoreError, UnavailableError
+from ood.interfaces import IShared
+from ood.system import processes
+
+STANDING_FILE = "standing.json"
+BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+PAUSE_SECONDS = 2.0
+"""Pause between attempts to hear from the others."""
+PATIENCE_SECONDS = 15.0
+"""Time to wait for a majority if another machine answers: etcd may have to catch up first."""
+LEAVE = "sudo ood cluster leave --force"
+REMOVED = f"this machine was removed from the cluster and runs no sites; to go on alone: {LEAVE}"
+
+
+class State(Enum):
+    """:cvar ASKING: ood has just started, and no attempt to hear from the others has ended yet.
+    :cvar WAITING: it hasn't heard from a majority since the machine booted.
+    """
+
+    ASKING = "asking"
+    WAITING = "waiting"
+    MEMBER = "member"
+    REMOVED = "removed"
+
+
+class Standing:
+    """This machine's state in the cluster."""
+
+    def __init__(self, state: State = State.MEMBER) -> None:
+        self.state = state
+        self._subscribers: list[Callable[[], None]] = []
+        self._changed = Waiters()
+
+    def subscribe(self, changed: Callable[[], None]) -> Callable[[], None]:
+        self._subscribers.append(changed)
+        return lambda: self._subscribers.remove(changed)
+
+    def set(self, state: State) -> None:
+        self.state = state
+        for changed in tuple(self._subscribers):
+            changed()
+        self._changed.release()
+
+    async def until_member(self) -> None:
+        while self.state is not State.MEMBER:
+            await self._changed.wait()
+
+    async def confirm(self) -> None:
+        """Confirm with a majority that this is a member, and bring its document up to date.
+
+        :raises OodError: it can't be confirmed.
+        """
+
+    def problems(self) -> Iterator[str]:
+        if self.state is State.REMOVED:
+            yield REMOVED
+        elif self.state is State.WAITING:
+            yield (
+                "it has reached no majority since it started, so sites with data here, jobs and "
+                f"floating addresses wait; if the other machines are gone for good: {LEAVE}"
+            )
+
+
+class _Record(msgspec.Struct, frozen=True):
+    """:ivar boot: the last boot during which this machine was a member; None: not recorded yet.
+    :ivar acquainted: pins of the machines that are known to have had this one on their list.
+    """
+
+    boot: str | None = None
+    removed: bool = False
+    acquainted: frozenset[str] = frozenset()
+
+
+def this_boot() -> str:
+    """Identify the time since the machine, or its container, has started."""
+    first = processes.read(1)
+    return f"{BOOT_ID.read_text('ascii').strip()} {first.started if first else ''}"
+
+
+class CheckedStanding(Standing, BackgroundService):
+    """:param directory: ``$OOD_HOME/cluster``.
+    :param catch_up: applies the cluster's current document.
+    :param votes: whether the machines are etcd's members, so that changes need most of them.
+    :param is_leaving: whether this machine is removing itself, and keeps its sites.
+    """
+
+    log = Logger()
+
+    def __init__(
+        self,
+        clock: IReactorTime,
+        directory: Path,
+        shared: IShared,
+        roster: Roster,
+        members: Members,
+        *,
+        catch_up: Callable[[], Deferred[None]],
+        votes: bool,
+        is_leaving: Callable[[], bool],
+        boot: Callable[[], str] = this_boot,
+    ) -> None:
+        BackgroundService.__init__(self)
+        self._clock = clock
+        self._shared = shared
+        self._roster = roster
+        self._members = members
+        self._catch_up = catch_up
+        self._votes = votes
+        self._is_leaving = is_leaving
+        self._boot = boot()
+        self._changes = Condition(clock)
+        self._file = RecordFile(directory / STANDING_FILE, _Record)
+        is_removed = self._file.record.removed or roster.excludes_me(roster.entries)
+        Standing.__init__(self, State.REMOVED if is_removed else State.ASKING)
+
+    def startService(self) -> None:
+        super().startService()  # type: ignore[no-untyped-call]
+        self.on_stop(self._members.subscribe(self._members_changed))
+        self._members_changed()
+        self._background.run("confirming this machine's membership", self._keep_confirming())
+        self._background.run("asking the other machines", self._keep_asking())
+
+    def _become(self, state: State) -> None:
+        if state is self.state or self._is_leaving():
+            return
+        if state is State.MEMBER:
+            self._file.change(boot=self._boot, removed=False)
+        elif state is State.REMOVED:
+            self._file.change(boot="", removed=True)
+            self.log.warn("{problem}", problem=REMOVED)
+        self.set(state)
+        self._changes.notify()
+
+    # -- with a majority
+
+    def _members_changed(self) -> None:
+        entries = self._roster.entries
+        if self._roster.excludes_me(entries):
+            self._become(State.REMOVED)
+        else:
+            met = {entries[name].pin for name in self._members.answering}
+            self._file.change(acquainted=(self._file.record.acquainted | met) & self._roster.pins)
+        self._changes.notify()
+
+    async def confirm(self) -> None:
+        if self._roster.excludes_me(read_entries(await self._shared.read(MACHINES))):
+            raise UnavailableError("the other machines have removed this one", "see: ood cluster")
+        await completed(self._catch_up())
+
+    async def _keep_confirming(self) -> None:
+        def is_due() -> bool:
+            is_listed = not self._roster.excludes_me(self._roster.entries)
+            return self.state is not State.MEMBER and self._shared.majority and is_listed
+
+        while True:
+            await self._changes.until(is_due, inf, PATIENCE_SECONDS)
+            try:
+                await self.confirm()
+                self._become(State.MEMBER)
+            except UnavailableError as error:
+                self.log.debug("{error}", error=str(error))
+            except StoreError:  # it can't follow the document, as the store reports, but is listed
+                self._become(State.MEMBER)
+            await deferLater(self._clock, PAUSE_SECONDS)
+
+    # -- without one
+
+    async def _keep_asking(self) -> None:
+        patient_until = self._clock.seconds() + PATIENCE_SECONDS
+        while True:
+            await self._changes.until(lambda: not self._shared.majority, inf, PATIENCE_SECONDS)
+            verdicts = await self._ask()
+            if not self._shared.majority:
+                self._conclude(verdicts, is_patient=self._clock.seconds() < patient_until)
+            await deferLater(self._clock, PAUSE_SECONDS)
+
+    async def _ask(self) -> Mapping[str, Verdict]:
+        """Return the other machines' verdicts by their pins."""
+        entries = self._roster.entries
+        others = {entry.pin: name for name, entry in entries.items() if name != self._members.me}
+        asked = [self._members.probe(name) for name in others.values()]
+        try:
+            return dict(zip(others, await gatherResults(asked, consumeErrors=True), strict=True))
+        except FirstError as error:
+            raise cast(Exception, error.subFailure.value) from None
+
+    def _conclude(self, verdicts: Mapping[str, Verdict], *, is_patient: bool) -> None:
+        refusing = {pin for pin, verdict in verdicts.items() if verdict is Verdict.REFUSES}
+        # A machine that was off when this one joined refuses it, too, but those are a minority.
+        if refusing & self._file.record.acquainted or 2 * len(refusing) > len(verdicts) + 1:
+            self._become(State.REMOVED)
+        elif self.state in {State.ASKING, State.WAITING}:
+            heard = {*verdicts.values()} - {Verdict.SILENT}
+            is_alone = not heard or (heard == {Verdict.ACCEPTS} and not is_patient)
+            self._become(State.MEMBER if is_alone and self._may_go_alone() else State.WAITING)
+
+    def _may_go_alone(self) -> bool:
+        """Whether this machine is merely cut off, or the others can decide nothing without it."""
+        is_needed = len(self._roster.entries) <= (2 if self._votes else 1)
+        return is_needed or self._file.record.boot in {None, self._boot}

@@ -1,0 +1,1 @@
+"""Exclusive rights of a machine, and the end of its work when it loses them."""

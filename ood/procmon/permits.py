@@ -1,0 +1,24 @@
+"""What a machine of a cluster has to ask before it starts an app's processes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import datetime
+from typing import Protocol
+
+from ood.common.rights import Right
+
+
+class Permits(Protocol):
+    def awaited(self, name: str) -> str:
+        """Return what an app's new processes have to wait for; empty if they may start."""
+
+    async def claim_run(self, name: str, wanted: Callable[[datetime | None], bool]) -> Right | None:
+        """Wait for the right to run a job, and record the run for all machines.
+
+        :param wanted: called with the start of the last run on any machine, once the document is
+            known to be current. If it returns False, the result is None.
+        """
+
+    def resume_run(self, name: str) -> Right:
+        """Return the right for a run that an earlier ood has started."""

@@ -1,0 +1,96 @@
+"""A job in a cluster runs each of its times once, wherever it is."""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from types import SimpleNamespace
+from typing import Any, cast
+
+from twisted.application.service import MultiService
+
+from ood.api.members import MemberRoutes
+from ood.cluster.features import permits
+from ood.cluster.features.parts import Cluster
+from ood.cluster.rights import leased
+from ood.model.document import App, Document
+from ood.procmon.endpoints.hosts import HostsByApp
+from ood.procmon.jobs.app import JobApp
+from tests.procmon.machine import MachineTestCase
+from tests.procmon.test_jobs import EVENING, HOUR
+from tests.support.cluster import Members, SharedValues
+
+
+class JobTests(MachineTestCase):
+    """A job that runs at four in the morning, on the machine ``one``."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.patch(permits, "wall_time", self.now)
+        self.patch(leased.LeasedRight, "guard", lambda *_: lambda: None)  # the processes are fakes
+        self.shared = SharedValues()
+        app = App(
+            type="job",
+            cwd=str(self.home),
+            script="server.js",
+            running=True,
+            schedule="0 4 * * *",
+            timezone="UTC",
+            machines=("one",),
+        )
+        self.document = Document(apps={"report": app})
+        parts = SimpleNamespace(
+            reactor=None,
+            clock=self.clock,
+            home=SimpleNamespace(path=self.home),
+            service=MultiService(),
+            store=SimpleNamespace(document=self.document),
+            databases=None,
+        )
+        cluster = Cluster(Members("one", {}), self.shared, MemberRoutes())
+        self.context.permits = permits.ClusterPermits(cluster, cast(Any, parts))
+        self.job = self.begin()
+        self.addCleanup(self.end)
+
+    def now(self) -> datetime:
+        return EVENING + timedelta(seconds=self.clock.seconds())
+
+    def begin(self) -> JobApp:
+        app, hosts = self.document.apps["report"], HostsByApp(self.document).of("report")
+        job = JobApp(self.context, "report", app, hosts, wall=self.now)
+        job.converge(self.document, hosts)
+        return job
+
+    def end(self) -> None:
+        self.job.end()
+        for node in self.machine.nodes:
+            node.protocol.exited or node.exit()
+        self.clock.pump([1] * 10)
+
+    def test_run_that_another_machine_has_made_is_not_missed(self) -> None:
+        self.job.end()
+        self.clock.advance(6 * HOUR + 1)
+        self.shared.values["jobs/report"] = self.now().isoformat().encode()
+        self.job = self.begin()
+        self.assertEqual(self.machine.nodes, [])
+        self.clock.advance(24 * HOUR)
+        self.assertEqual(len(self.machine.nodes), 1)
+
+    def test_run_waits_for_a_majority_even_across_a_restart(self) -> None:
+        self.shared.majority = False
+        self.clock.advance(6 * HOUR + 1)
+        self.assertIn("waits for a majority", self.job.status().trouble[0])
+        self.job.end()
+        self.job = self.begin()
+        self.assertEqual(self.machine.nodes, [])
+        self.shared.majority = True
+        self.clock.pump([permits.RETRY_SECONDS] * 3)
+        self.assertEqual((len(self.machine.nodes), self.job.status().trouble), (1, ()))
+
+    def test_run_keeps_its_lock_until_it_ends(self) -> None:
+        self.job.run_now()
+        other = self.shared.alone("jobs/report")
+        self.clock.pump([1] * 3)
+        self.assertNoResult(other)
+        self.machine.nodes[0].exit()
+        self.clock.pump([1] * 3)
+        self.successResultOf(other)

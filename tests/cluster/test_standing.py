@@ -1,0 +1,118 @@
+"""Whether a machine may act as a member, decided over real TLS."""
+
+from __future__ import annotations
+
+from twisted.internet.defer import Deferred, succeed
+
+from ood.cluster.membership import standing as module
+from ood.cluster.membership.probe import Verdict
+from ood.cluster.membership.standing import CheckedStanding, State
+from tests.cluster.support import ChannelCase, Member, until
+from tests.support.cluster import SharedValues
+
+
+class StandingTests(ChannelCase):
+    def setUp(self) -> None:
+        super().setUp()
+        self.patch(module, "PAUSE_SECONDS", 0.01)
+        self.caught_up = 0
+
+    def catch_up(self) -> Deferred[None]:
+        self.caught_up += 1
+        return succeed(None)
+
+    def standing(self, member: Member, shared: SharedValues, boot: str) -> CheckedStanding:
+        standing = CheckedStanding(
+            member.clock,
+            member.directory,
+            shared,
+            member.channel.roster,
+            member.members,
+            catch_up=self.catch_up,
+            votes=True,
+            is_leaving=lambda: False,
+            boot=lambda: boot,
+        )
+        standing.setServiceParent(member.service)
+        return standing
+
+    async def stopped_member(self, *names: str) -> list[Member]:
+        """Form a cluster whose last machine was confirmed, and is stopped now."""
+        members = await self.start(*names)
+        standing = self.standing(members[-1], self.shared, "first")
+        await standing.until_member()
+        self.stale = dict(self.shared.values)
+        await members[-1].stop()
+        return members
+
+    def without_majority(self, member: Member, boot: str) -> CheckedStanding:
+        """Start a machine that knows only what it knew when it stopped."""
+        shared, current = SharedValues(), self.shared
+        shared.values, shared.majority = dict(self.stale), False
+        self.shared = self.own = shared
+        self.returned = self.again(member)
+        self.shared = current
+        return self.standing(self.returned, shared, boot)
+
+    async def assertBecomes(self, standing: CheckedStanding, state: State) -> None:
+        await until(lambda: standing.state is not State.ASKING)
+        self.assertIs(standing.state, state)
+
+    async def test_booted_machine_waits_until_a_majority_has_updated_its_document(self) -> None:
+        one, two, three = await self.stopped_member("one", "two", "three")
+        for member in (one, two):
+            await member.stop()
+        standing = self.without_majority(three, "second")
+        await self.assertBecomes(standing, State.WAITING)
+        self.assertIn("leave --force", next(standing.problems()))
+        self.own.majority = True
+        await standing.until_member()
+        self.assertEqual(self.caught_up, 2)
+
+    async def test_restart_of_ood_on_a_lone_survivor_keeps_it_a_member(self) -> None:
+        one, two, three = await self.stopped_member("one", "two", "three")
+        for member in (one, two):
+            await member.stop()
+        await self.assertBecomes(self.without_majority(three, "first"), State.MEMBER)
+
+    async def test_one_of_two_machines_boots_without_the_other(self) -> None:
+        one, two = await self.stopped_member("one", "two")
+        await one.stop()
+        await self.assertBecomes(self.without_majority(two, "second"), State.MEMBER)
+
+    async def test_one_of_two_machines_waits_if_the_other_is_in_a_new_cluster(self) -> None:
+        one, two = await self.stopped_member("one", "two")
+        await one.stop()
+        self.shared = SharedValues()
+        self.make("other", one.machine).start()
+        standing = self.without_majority(two, "second")
+        self.assertIs(await self.returned.members.probe("one"), Verdict.STRANGER)
+        await self.assertBecomes(standing, State.WAITING)
+
+    async def test_removed_machine_is_told_by_one_other_and_remembers_it(self) -> None:
+        one, two, three = await self.stopped_member("one", "two", "three")
+        await one.channel.roster.remove("three")
+        await two.stop()
+        standing = self.without_majority(three, "first")
+        await until(lambda: standing.state is State.REMOVED)
+        for member in (one, self.returned):
+            await member.stop()
+        self.assertIs(self.without_majority(three, "first").state, State.REMOVED)
+
+    async def test_refusal_by_a_machine_that_missed_the_join_is_no_removal(self) -> None:
+        one, two = await self.start("one", "two")
+        self.stale = before = dict(self.shared.values)
+        await two.stop()
+        three = self.make("three")
+        await one.channel.roster.add(three.machine, three.identity.pin)
+        three.start()
+        await self.standing(three, self.shared, "first").until_member()
+        after = dict(self.shared.values)
+        for member in (one, three):
+            await member.stop()
+        self.stale = before
+        self.without_majority(two, "first")
+        self.stale = after
+        standing = self.without_majority(three, "first")
+        self.assertIs(await self.returned.members.probe("two"), Verdict.REFUSES)
+        await self.assertBecomes(standing, State.WAITING)
