@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cluster.features.lifecycle.documents import (
     check_apps_choice,
     founding_document,
     standalone_document,
+    surviving_document,
     with_local_apps,
     without_machine,
 )
@@ -18,6 +20,7 @@ from ood.model.cluster import Machine
 from ood.model.document import App, Document
 
 ONE = Machine(name="one", address="10.0.0.1")
+TWO = Machine(name="two", address="10.0.0.2")
 WITNESS = Machine(name="three", address="10.0.0.3", witness=True)
 
 
@@ -90,3 +93,38 @@ class OwnAppsTests(SynchronousTestCase):
         self.assertEqual(machines(standalone_document(shared, WITNESS)), {})
         left = {"everywhere": (), "here": ("one",), "only": ("one",)}
         self.assertEqual(machines(without_machine(shared, "two")), left)
+
+
+class SurvivorTests(SynchronousTestCase):
+    """Two machines leave a cluster without a majority, and form a new one."""
+
+    def setUp(self) -> None:
+        self.before = document(
+            everywhere=App(type="proxy", port=3001, running=True),
+            first=App(port=3002, machines=("one",), running=True),
+            second=App(port=3003, machines=("two",), running=True),
+            lost=App(port=3004, machines=("three",), running=True),
+        )
+        own, former = surviving_document(self.before, ONE)
+        self.founded = founding_document(own, ONE, lambda _, app: app, former=former)
+        self.own, self.former = surviving_document(self.before, TWO)
+
+    def test_apps_of_other_machines_are_kept_stopped_and_stay_theirs(self) -> None:
+        self.assertEqual(machines(self.founded), machines(self.before))
+        running = {name for name, app in self.founded.apps.items() if app.running}
+        self.assertEqual(running, {"everywhere", "first"})
+
+    def test_second_survivor_brings_its_apps_back_to_life(self) -> None:
+        both = with_local_apps(self.founded, self.own, TWO, root=True, former=self.former)
+        lost = replace(self.before.apps["lost"], running=False)
+        self.assertEqual(both, self.before.with_app("lost", lost))
+        renamed = replace(TWO, name="new")
+        both = with_local_apps(self.founded, self.own, renamed, root=True, former=self.former)
+        self.assertEqual(both.apps["second"].machines, ("new",))
+
+    def test_app_that_has_run_on_both_sides_is_a_conflict(self) -> None:
+        moved = self.founded.with_app("second", App(port=3003, machines=("one",), running=True))
+        started = self.own.with_app("first", self.before.apps["first"])
+        for shared, own in ((moved, self.own), (self.founded, started)):
+            with self.assertRaises(ConflictError):
+                with_local_apps(shared, own, TWO, root=True, former=self.former)

@@ -23,8 +23,9 @@ from ood.cluster.etcd.external import (
 )
 from ood.cluster.etcd.files import EtcdFiles
 from ood.cluster.etcd.gateway import Credentials, NoAnswerError, RefusedError, url
+from ood.cluster.etcd.space import NO_SPACE, SpaceWatcher
 from ood.cluster.membership.identity import Identity
-from ood.errors import UnavailableError
+from ood.errors import StoreError, UnavailableError
 from tests.support.etcd import ADDRESS, MISSING, Etcds, clock, patiently, run, until
 from tests.support.gate import Gate
 from tests.support.ports import free_ports
@@ -230,3 +231,20 @@ class ThreeMembers(EtcdCase):
         await three.process.stopService()
         await patiently(lambda: client.txn([], [m.put(b"key", b"1")]))
         self.assertEqual(len(await client.members()), 2)
+
+
+class SpaceTests(EtcdCase):
+    async def test_space_alarm_is_named_and_ended_only_in_an_etcd_that_ood_runs(self) -> None:
+        values = self.etcds.values("one")
+        await values.change({"x": b"1"})
+        (member,) = await self.client.members()
+        await self.client.alarms("ACTIVATE", memberID=member.ID, alarm=NO_SPACE)
+        external = SpaceWatcher(self.client, clock, repairs=False)
+        await external.check()
+        self.assertIn("etcd's database is full", external.problem)
+        error = await self.assertFailure(run(values.change({"x": b"2"})), StoreError)
+        self.assertIn("space", error.message)
+        await SpaceWatcher(self.client, clock, repairs=True).check()
+        await values.change({"x": b"2"})
+        await external.check()
+        self.assertEqual(external.problem, "")

@@ -88,14 +88,33 @@ async def invite(session: CommandContext) -> None:
 async def leave(session: CommandContext, *, force: bool) -> None:
     with session.waiting("leaving the cluster"):
         floating = await _floating(session) if force else []
+        elsewhere = await _apps_elsewhere(session) if force else set()
         path = f"/cluster/leave?force={str(force).lower()}"
         answer = await session.client.ask("POST", path)
         await _wait_for_restart(session, answer, lambda status: status is None)
+    apps = (await session.client.ask("GET", "/apps"))["apps"] if elsewhere else ()
+    stopped = [app["name"] for app in apps if app["name"] in elsewhere]
     if session.output.json:
-        session.output.value({"left": True})
+        session.output.value({"left": True, **({"stopped": stopped} if stopped else {})})
     else:
         session.output.say("This machine has left the cluster; its sites keep running.")
         _show_floating(session, floating, "machines of the old cluster may still have it")
+        if stopped:
+            session.output.sentence(
+                f"{', '.join(stopped)}: stopped here, because the data is on other machines. They "
+                "continue there when those join a new cluster with --apps keep."
+            )
+
+
+async def _apps_elsewhere(session: CommandContext) -> set[str]:
+    """Return the names of the apps that run only on other machines."""
+    status = await session.client.ask("GET", "/apps")
+    here = {machine["name"] for machine in status.get("machines", ()) if machine["here"]}
+    return {
+        app["name"]
+        for app in status["apps"]
+        if here and here.isdisjoint(machine["name"] for machine in app["machines"])
+    }
 
 
 async def _floating(session: CommandContext) -> list[str]:

@@ -25,6 +25,8 @@ ANSWER_SECONDS = 2.0
 """Timeout before the next endpoint is tried; responses usually take milliseconds."""
 CHANGE_MEMBERS_SECONDS = 8.0
 """Maximum time that etcd takes to agree on a membership change."""
+MAINTENANCE_SECONDS = 120.0
+"""Time to compact or rewrite a database of 2 GB, which is etcd's quota."""
 AVOIDED_SECONDS = 10.0
 """Time for which a failed endpoint is tried last."""
 
@@ -164,6 +166,30 @@ class Client:
         return await self._ask(
             path, message, m.MembersReply, seconds=CHANGE_MEMBERS_SECONDS, idempotent=False
         )
+
+    # -- maintenance
+
+    async def status(self) -> m.StatusReply:
+        """Return a member's state; unlike :meth:`alarms`, this writes nothing to its log."""
+        return await self._ask("/v3/maintenance/status", {}, m.StatusReply)
+
+    async def alarms(self, action: str = "GET", **alarm: Any) -> tuple[m.Alarm, ...]:
+        """List the alarms, or ``ACTIVATE`` or ``DEACTIVATE`` one."""
+        message = {"action": action, **alarm}
+        return (await self._ask("/v3/maintenance/alarm", message, m.AlarmsReply)).alarms
+
+    async def compact(self, revision: int) -> None:
+        """Drop the history before ``revision``.
+
+        :raises RefusedError: it has been dropped already.
+        """
+        message = {"revision": revision, "physical": True}
+        await self._ask("/v3/kv/compaction", message, m.RangeReply, seconds=MAINTENANCE_SECONDS)
+
+    async def defragment(self, endpoint: str) -> None:
+        """Shrink a member's database; the member doesn't answer meanwhile."""
+        path, seconds = "/v3/maintenance/defragment", MAINTENANCE_SECONDS
+        await self._ask(path, {}, m.RangeReply, seconds=seconds, endpoints=[endpoint])
 
     # -- endpoints
 

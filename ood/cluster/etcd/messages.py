@@ -102,6 +102,24 @@ class MembersReply(msgspec.Struct, frozen=True):
     member: Member | None = None
 
 
+class Alarm(msgspec.Struct, frozen=True):
+    """:ivar alarm: NOSPACE or CORRUPT."""
+
+    memberID: int = 0
+    alarm: str = ""
+
+
+class AlarmsReply(msgspec.Struct, frozen=True):
+    alarms: tuple[Alarm, ...] = ()
+
+
+class StatusReply(msgspec.Struct, frozen=True):
+    """:ivar errors: includes the alarms of all members, as text."""
+
+    header: Header = Header()
+    errors: tuple[str, ...] = ()
+
+
 class KeptAliveReply(msgspec.Struct, frozen=True):
     result: LeaseReply
 

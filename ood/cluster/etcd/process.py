@@ -100,9 +100,11 @@ class Options:
             "client-transport-security": security,
             "peer-transport-security": security,
             "pre-vote": True,  # a machine that was cut off doesn't cause an election
-            # These two options have no dedicated keys in the file.
+            # These options have no dedicated keys in the file.
             "ClientTLSInfo": {"CRLFile": REVOKED},
-            "PeerTLSInfo": {"CRLFile": REVOKED},
+            # A peer's connections may come from another address than the one in its certificate.
+            # Comparing them would prove nothing, since each member issues its own certificate.
+            "PeerTLSInfo": {"CRLFile": REVOKED, "SkipClientSANVerify": True},
             "auto-compaction-mode": "periodic",
             "auto-compaction-retention": HISTORY_KEPT,
             "snapshot-count": SNAPSHOT_CHANGES,

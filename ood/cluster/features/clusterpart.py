@@ -14,6 +14,7 @@ from twisted.internet.threads import deferToThread
 from twisted.logger import Logger
 
 from ood.cluster.etcd.gateway import url
+from ood.cluster.etcd.space import SpaceWatcher
 from ood.cluster.features import (
     address,
     apps,
@@ -107,6 +108,8 @@ class ClusterPart(Service):
             votes=membership.runs_etcd,
             is_leaving=lambda: self.admin.leaving,
         )
+        self._space = SpaceWatcher(link.client, clock, repairs=membership.runs_etcd)
+        self._space.setServiceParent(link.values)  # type: ignore[no-untyped-call]
         self._etcd = self._rollover = None
         if membership.runs_etcd:
             self._etcd = managed_etcd(reactor, clock, home, membership)
@@ -161,6 +164,8 @@ class ClusterPart(Service):
         yield from self._standing.problems()
         if self._etcd is not None and self._etcd.problem:
             yield f"etcd is not running: {self._etcd.problem}"
+        if self._space.problem:
+            yield self._space.problem
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]

@@ -4,11 +4,20 @@ from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from shutil import which
 from subprocess import PIPE
 
 from tests.integration.cluster.case import SITE, MachinesCase
 from tests.support.machines import Machine
 from tests.support.ood import wait_until
+
+OLD_ETCD = """#!/bin/sh
+[ -e FLAG ] && [ $1 != --version ] || exec REAL "$@"
+echo '{"level":"fatal","msg":"discovery failed",' \\
+    '"error":"incompatible with current running cluster"}' >&2
+exit 1
+"""
+"""While the file FLAG exists, it ends as an etcd does that is older than its cluster."""
 
 
 class LifeTests(MachinesCase):
@@ -76,6 +85,14 @@ class JoinTests(MachinesCase):
         The apps that the machine then brings along leave with it again, without interruption.
         """
         one, two = self.machines.values()
+        too_old = two.directory / "programs" / "too-old"
+        too_old.parent.mkdir()
+        program = too_old.with_name("etcd")
+        program.write_text(
+            OLD_ETCD.replace("FLAG", str(too_old)).replace("REAL", str(which("etcd")))
+        )
+        program.chmod(0o755)
+        two.environment["PATH"] = f"{program.parent}:{two.environment['PATH']}"
         one.start()
         two.start()
         one.add_script("shop", SITE, "--port", "3001")
@@ -86,6 +103,11 @@ class JoinTests(MachinesCase):
         join = ("cluster", "join", "server1", "--token", token)
 
         self.assertIn("--apps keep or remove", two.run(*join).stderr)
+        too_old.touch()
+        refused = two.run(*join, "--apps", "keep").stderr
+        self.assertIn("etcd --version", refused)
+        self.assertNotIn("firewalls", refused)
+        too_old.unlink()
         rules = "tcp dport 2019 drop; tcp sport 2019 drop"
         hook = "type filter hook input priority 0"
         two.shell("nft", f"table inet wall {{ chain input {{ {hook}; {rules}; }}; }}")

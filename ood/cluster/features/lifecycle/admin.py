@@ -18,7 +18,12 @@ from ood.certs.sharing.files import keep_shared_files
 from ood.cluster.etcd.messages import after_prefix
 from ood.cluster.features.channel import Channel
 from ood.cluster.features.lifecycle.admission import remove_vote
-from ood.cluster.features.lifecycle.documents import standalone_document, without_machine
+from ood.cluster.features.lifecycle.documents import (
+    standalone_document,
+    surviving_document,
+    without_machine,
+)
+from ood.cluster.features.lifecycle.former import write_former
 from ood.cluster.features.lifecycle.link import Link, change_document
 from ood.cluster.features.lifecycle.rollover import PRESENT, Rollover
 from ood.cluster.features.permits import JOBS
@@ -191,6 +196,9 @@ class Admin:
                 "if they are gone for good: ood cluster leave --force",
             )
         document = standalone_document(self._store.document, machine)
+        if not (has_quorum or removed):
+            document, former = surviving_document(self._store.document, machine)
+            await deferToThread(write_former, self._home, former)
         if has_quorum and len(self._machines) > 1:
             self.leaving = True
             self._link.client.endpoints = (

@@ -6,6 +6,7 @@ from collections.abc import Callable, Collection
 
 import msgspec
 
+from ood.cluster.features.lifecycle.former import NO_FORMER, Former
 from ood.control.checks import single_machine_reason
 from ood.errors import Choice, ConflictError, Fault, InvalidError, QuestionError
 from ood.model.apptypes import PROXY
@@ -45,18 +46,23 @@ def without(document: Document, names: Collection[str]) -> Document:
     return msgspec.structs.replace(document, apps=apps)
 
 
-def with_local_apps(shared: Document, local: Document, machine: Machine, *, root: bool) -> Document:
+def with_local_apps(
+    shared: Document, local: Document, machine: Machine, *, root: bool, former: Former = NO_FORMER
+) -> Document:
     """Add the apps of ``machine`` to a cluster's document.
 
     :param root: whether ood runs as root there.
-    :raises ConflictError: an app of that name exists already.
+    :param former: the cluster that the machine has left; its apps may be on both sides.
+    :raises ConflictError: another app of that name exists already.
     :raises InvalidError: there is another conflict, such as equal ports.
     """
-    for name in local.apps.keys() & shared.apps.keys():
-        raise ConflictError(
-            f"the cluster also has an app {name}",
-            f"to use the cluster's: --apps {REMOVE}; to keep both, give one another name",
-        )
+    common = local.apps.keys() & shared.apps.keys()
+    reunited = {
+        name: _reunited(name, shared.apps[name], local.apps[name], machine, former)
+        for name in sorted(common)
+    }
+    before, shared = shared, msgspec.structs.replace(shared, apps={**shared.apps, **reunited})
+    local, absent = without(local, common), _absent(local, former)
     known = {one.id for one in shared.services}
     services = tuple(one for one in local.services if one.id not in known)
     new = msgspec.structs.replace(
@@ -67,9 +73,37 @@ def with_local_apps(shared: Document, local: Document, machine: Machine, *, root
         port = app.port
         if port in taken and port >= FIRST_APP_PORT:  # assigned by ood on each machine
             port = free_port(new)
-        new = new.with_app(name, msgspec.structs.replace(app, machines=(machine.name,), port=port))
-    check_change(shared, new, root=root)
+        machines = app.machines if name in absent else (machine.name,)
+        new = new.with_app(name, msgspec.structs.replace(app, machines=machines, port=port))
+    check_change(before, new, root=root)
     return new
+
+
+def _reunited(name: str, shared: App, local: App, machine: Machine, former: Former) -> App:
+    """Return the one app that a cluster and a joining machine have from a former cluster.
+
+    :raises ConflictError: they are different apps, or each side has run it with data of its own.
+    """
+    names = {former.machine, machine.name}
+    is_same = name in former.apps and shared.cwd == local.cwd
+    if is_same and names & {*shared.machines}:  # it has been waiting for this machine
+        machines = (machine.name if found in names else found for found in shared.machines)
+        app = shared if shared.running else msgspec.structs.replace(local, port=shared.port)
+        return msgspec.structs.replace(app, machines=tuple(dict.fromkeys(machines)))
+    ran_only_here = local.machines == (former.machine,)
+    was_started_here = name in former.elsewhere and local.running
+    if is_same and shared.source == local.source and not (ran_only_here or was_started_here):
+        return shared
+    raise ConflictError(
+        f"the cluster also has an app {name}",
+        f"to use the cluster's: --apps {REMOVE}; to keep both, give one another name",
+    )
+
+
+def _absent(document: Document, former: Former) -> dict[str, App]:
+    """Return the apps that are still waiting for the other machines of a former cluster."""
+    apps = document.apps.items()
+    return {name: app for name, app in apps if name in former.elsewhere and not app.running}
 
 
 def pinned_to(document: Document, machine: Machine) -> Document:
@@ -91,6 +125,7 @@ def founding_document(
     machine: Machine,
     placed: Callable[[str, App], App],
     writing: Collection[str] = (),
+    former: Former = NO_FORMER,
 ) -> Document:
     """Return the document of a cluster that begins with this machine; reads apps' files.
 
@@ -99,6 +134,7 @@ def founding_document(
 
     :param placed: returns an app with its real working directory.
     :param writing: the apps that have written to their own directories.
+    :param former: the cluster that the machine has left; apps of other machines remain theirs.
     """
 
     def stays(name: str, app: App) -> bool:
@@ -108,18 +144,34 @@ def founding_document(
             app.release is None or name in writing or bool(single_machine_reason(placed(name, app)))
         )
 
-    document = pinned_to(document, machine)
+    absent = _absent(document, former)
+    document = pinned_to(without(document, absent), machine)
     apps = {
         name: msgspec.structs.replace(app, machines=(machine.name,)) if stays(name, app) else app
         for name, app in document.apps.items()
     }
-    return msgspec.structs.replace(document, apps=apps)
+    return msgspec.structs.replace(document, apps={**apps, **absent})
 
 
 def standalone_document(document: Document, machine: Machine) -> Document:
     """Return the document for a machine that leaves its cluster, keeping the apps that it runs."""
     others = [name for name, app in document.apps.items() if not runs_on(app, machine)]
     return pinned_to(without(document, others), machine)
+
+
+def surviving_document(document: Document, machine: Machine) -> tuple[Document, Former]:
+    """Return the document for a machine that leaves a cluster without a majority.
+
+    It may be the last copy, so it keeps the apps of other machines, too: stopped, because their
+    data isn't here.
+    """
+    own = standalone_document(document, machine)
+    apps = {
+        name: own.apps.get(name) or msgspec.structs.replace(app, running=False)
+        for name, app in document.apps.items()
+    }
+    former = Former(machine.name, frozenset(apps), frozenset(apps.keys() - own.apps.keys()))
+    return msgspec.structs.replace(own, apps=apps), former
 
 
 def without_machine(document: Document, name: str) -> Document:

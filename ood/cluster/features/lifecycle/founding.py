@@ -8,6 +8,7 @@ import shutil
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
 from contextlib import asynccontextmanager
+from functools import partial
 from typing import Any
 
 import msgspec
@@ -37,6 +38,8 @@ from ood.cluster.features.lifecycle.documents import (
     with_local_apps,
     without,
 )
+from ood.cluster.features.lifecycle.former import NO_FORMER, Former, forget_former, read_former
+from ood.cluster.features.lifecycle.joinfaults import check_source_address, etcd_failure
 from ood.cluster.features.lifecycle.link import Link, change_document, managed_etcd
 from ood.cluster.features.lifecycle.machine import (
     address_towards,
@@ -54,6 +57,7 @@ from ood.cluster.store.codec import DocumentCodec
 from ood.cluster.store.document import DOCUMENT
 from ood.cluster.store.shared import SHARED
 from ood.cluster.store.values import new_key as new_secret
+from ood.cluster.versions import check_readable
 from ood.common.atomic import replace_file
 from ood.common.background import deferred
 from ood.common.clock import stamp
@@ -125,7 +129,8 @@ class Founder:
     async def create(self, order: NewCluster) -> bool:
         machine, document = _machine(order), self._store.document
         writing = [name for name, app in document.apps.items() if await self._writes(name, app)]
-        return await self._create(order, machine, document, {}, writing)
+        former = read_former(self._home)
+        return await self._create(order, machine, document, {}, writing=writing, former=former)
 
     async def _writes(self, name: str, app: App) -> bool:
         """Whether a released app keeps files in its own directory."""
@@ -160,14 +165,18 @@ class Founder:
         machine: Machine,
         document: Document,
         values: Mapping[str, bytes],
+        *,
         writing: Collection[str] = (),
+        former: Former = NO_FORMER,
     ) -> bool:
         """Create a cluster with ``document`` and other shared values.
 
-        :param writing: as in :func:`.founding_document`.
+        :param writing: as in :func:`.founding_document`, like ``former``.
         """
         await self._check(runs_etcd=not order.etcd)
-        document = await deferToThread(founding_document, document, machine, self._placed, writing)
+        document = await deferToThread(
+            founding_document, document, machine, self._placed, writing, former
+        )
         membership = Membership(
             machine=machine,
             etcd=endpoints(order.etcd) or (url(machine.address, ETCD_CLIENTS_PORT),),
@@ -197,11 +206,10 @@ class Founder:
 
     @deferred
     async def join(self, order: NewMember) -> bool:
-        local = self._store.document
-        check_apps_choice(local, order.apps, witness=order.witness)
+        check_apps_choice(self._store.document, order.apps, witness=order.witness)
         host, port = parse_member(order.host)
-        address = order.address or await deferToThread(address_towards, host, port)
-        machine = _machine(msgspec.structs.replace(order, address=address))
+        source = await deferToThread(address_towards, host, port)
+        machine = _machine(msgspec.structs.replace(order, address=order.address or source))
         machine = msgspec.structs.replace(machine, witness=order.witness)
         await self._check(runs_etcd=True)
         key = new_key()
@@ -231,17 +239,22 @@ class Founder:
             self._link(others) as link,
         ):
             try:
+                members = [entry.machine for entry in data.machines.values()]
+                if data.peers:
+                    check_source_address(machine, source, members)
                 await self._wait_for_etcd(etcd, lambda: self._promote(link, machine))
                 if order.apps == KEEP:
-                    root = os.geteuid() == 0
-                    await change_document(
-                        link.values,
-                        lambda shared: with_local_apps(shared, local, machine, root=root),
-                    )
+                    await change_document(link.values, partial(self._add_apps, machine, members))
                 return await self._become_member(membership, data.machines)
             except BaseException:
                 await self._withdraw(link, machine, pin, Token.parse(order.token))
                 raise
+
+    def _add_apps(self, machine: Machine, members: list[Machine], shared: Document) -> Document:
+        root, former = os.geteuid() == 0, read_former(self._home)
+        new = with_local_apps(shared, self._store.document, machine, root=root, former=former)
+        check_readable(members, shared, new)
+        return new
 
     async def _promote(self, link: Link, machine: Machine) -> None:
         """Promote this machine's etcd to a voting member once it has caught up."""
@@ -359,11 +372,7 @@ class Founder:
                 problem = etcd.problem if etcd else ""
                 if problem or self._clock.seconds() > end:
                     reason = problem and (last_message(self._directory / ETCD_DIRECTORY) or problem)
-                    raise UnavailableError(
-                        f"etcd can't be used: {reason or error.message}",
-                        "the machines must reach each other on TCP ports 2017 to 2019: check "
-                        "firewalls",
-                    ) from None
+                    raise etcd_failure(reason or error.message) from None
             await deferLater(self._clock, POLL_SECONDS)
 
     async def _become_member(self, membership: Membership, machines: Mapping[str, Entry]) -> bool:
@@ -374,6 +383,7 @@ class Founder:
         content = msgspec.json.encode(machines)
         await deferToThread(replace_file, self._directory / MACHINES_FILE, content)
         await deferToThread(write_membership, self._directory, membership)
+        await deferToThread(forget_former, self._home)
         try:
             await self._renew()
         except NewVersionError:

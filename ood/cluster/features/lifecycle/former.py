@@ -1,0 +1,42 @@
+"""What a machine remembers of a cluster that it left without a majority.
+
+It lets the survivors put their apps together again in a new cluster.
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from ood.common.atomic import replace_file
+from ood.common.home import Home
+
+FORMER_FILE = "former-cluster.json"
+
+
+class Former(msgspec.Struct, frozen=True):
+    """:ivar machine: this machine's name in that cluster.
+    :ivar apps: the names of all apps of that cluster.
+    :ivar elsewhere: those that ran only on other machines, and were stopped here.
+    """
+
+    machine: str = ""
+    apps: frozenset[str] = frozenset()
+    elsewhere: frozenset[str] = frozenset()
+
+
+NO_FORMER = Former()
+
+
+def read_former(home: Home) -> Former:
+    try:
+        return msgspec.json.decode((home.path / FORMER_FILE).read_bytes(), type=Former)  # noqa: TID251 - ood's own
+    except (OSError, msgspec.MsgspecError):
+        return NO_FORMER
+
+
+def write_former(home: Home, former: Former) -> None:
+    replace_file(home.path / FORMER_FILE, msgspec.json.encode(former))
+
+
+def forget_former(home: Home) -> None:
+    (home.path / FORMER_FILE).unlink(missing_ok=True)

@@ -1,0 +1,42 @@
+"""Names the reasons why a machine's etcd can't become a member."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from shlex import quote
+
+from ood.cluster.versions import is_first_series
+from ood.errors import ConflictError, OodError, UnavailableError
+from ood.model.cluster import Machine
+
+TOO_OLD = "incompatible with current running cluster"
+"""etcd's last words if all members have a newer minor version than it has."""
+
+
+def check_source_address(machine: Machine, source: str, members: Iterable[Machine]) -> None:
+    """Check that the members accept connections that come from another address than the machine's.
+
+    :raises ConflictError: the etcd of ood 0.1 doesn't.
+    """
+    old = ", ".join(member.name for member in members if is_first_series(member))
+    if old and source != machine.address:
+        raise ConflictError(
+            f"this machine connects from {source}, not from {machine.address}, which the version "
+            f"of ood on {old} doesn't accept",
+            f"update ood on {old} first, or join with --address {quote(source)}",
+        )
+
+
+def etcd_failure(reason: str) -> OodError:
+    """Return the error for an etcd that has exited, or doesn't get ready."""
+    if TOO_OLD in reason:
+        return ConflictError(
+            "the version of this machine's etcd is incompatible with the cluster's, which admits "
+            "no older one: Debian 12 has 3.4, Debian 13 has 3.5",
+            "compare etcd --version on both machines, and put the cluster's version from etcd.io "
+            "into /usr/local/bin here; or create the cluster on the machine with the oldest",
+        )
+    return UnavailableError(
+        f"etcd can't be used: {reason}",
+        "the machines must reach each other on TCP ports 2017 to 2019: check firewalls",
+    )
