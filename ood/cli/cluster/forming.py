@@ -113,7 +113,7 @@ async def _apps_elsewhere(session: CommandContext) -> set[str]:
     return {
         app["name"]
         for app in status["apps"]
-        if here and here.isdisjoint(machine["name"] for machine in app["machines"])
+        if here and here.isdisjoint(machine["name"] for machine in app.get("machines", ()))
     }
 
 

@@ -29,6 +29,25 @@ from ood.events import KINDS
 from ood.model.schema import APP_KEYS, SETTINGS_KEYS
 print(json.dumps([sorted(APP_KEYS), sorted(SETTINGS_KEYS), sorted(KINDS)]))
 """
+NEWER_SETTING = """
+import json, sys, zlib
+from pathlib import Path
+from twisted.internet.task import react
+from ood.cluster.features.lifecycle.link import Link
+from ood.cluster.membership.memberfile import read_membership
+from types import SimpleNamespace
+
+async def main(reactor, home):
+    values = Link(reactor, reactor, SimpleNamespace(path=home), read_membership(home)).values
+    stored = (await values.read("document", reactor.seconds() + 60))["document"]
+    document = json.loads(zlib.decompress(stored.content))
+    document["apps"]["shop"]["novelty"] = True
+    content = zlib.compress(json.dumps(document).encode())
+    await values.change({"document": content}, end=reactor.seconds() + 60)
+
+react(main, [Path(sys.argv[1])])
+"""
+"""Gives the shop a setting, as a later version of ood would."""
 
 
 class RollingUpgradeTests(MachinesCase):
@@ -94,6 +113,7 @@ class RollingUpgradeTests(MachinesCase):
         self.check_events_of_the_old_machine_arrive()
         self.check_missed_cache_clear_is_made_up_for(self.old)
         self.check_upgrade_allows_new_settings()
+        self.check_setting_of_a_later_version_holds_back_only_its_app()
         self.check_missed_stop_is_named_and_made_up_for()
 
     def check_list_of_released_keys(self) -> None:
@@ -148,6 +168,20 @@ class RollingUpgradeTests(MachinesCase):
         self.new.ood("config", "-s", "audit", "false")
         self.assertIs(self.old.api("/settings")["audit"], False)
         wait_until(lambda: self.answer(self.old).status == 200, "the site runs there")
+
+    def check_setting_of_a_later_version_holds_back_only_its_app(self) -> None:
+        self.new.shell(PYTHON, "-c", NEWER_SETTING, str(self.new.home))
+        held = self.new.run("cache", "clear", "shop")
+        self.assertEqual(held.returncode, 3, held.stderr)
+        self.assertIn("server3: its version of ood can't read the setting novelty", held.stderr)
+        self.new.run("config", "-s", "accessLog", "json")
+        self.assertEqual(self.other.api("/settings")["accessLog"], "json")
+
+        def listed() -> set[str]:
+            problems = self.new.api("/problems")["problems"]
+            return {problem["subject"] for problem in problems if problem["kind"] == "version"}
+
+        wait_until(lambda: listed() == {*self.names}, "it is a problem on each machine")
 
     def check_missed_stop_is_named_and_made_up_for(self) -> None:
         self.cut_off(self.other)

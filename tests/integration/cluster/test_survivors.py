@@ -18,7 +18,7 @@ class SurvivorTests(ClusterCase):
     def test_survivors_keep_all_apps_and_join_at_a_secondary_address(self) -> None:
         first, second, third = self.machines.values()
         for machine, name in ((first, "shop"), (second, "blog"), (third, "wiki")):
-            machine.add_script(name, SITE)
+            machine.add_script(name, SITE, "--domain", f"{name}.localhost")
         visitors = [
             self.visit(first.address, "shop.localhost"),
             self.visit(second.address, "blog.localhost"),
