@@ -156,7 +156,8 @@ class RollingUpgradeTests(MachinesCase):
         wait_until(lambda: self.cached(machine) != before, "its cache is cleared")
 
     def check_upgrade_allows_new_settings(self) -> None:
-        self.old.stop()
+        self.old.kill()
+        self.old.boot()
         self.as_released.restore()
         self.old.start()
         self.heal()
