@@ -227,6 +227,10 @@ class Controller:
         """Return the releases of an app in which commands run on this machine."""
         return self._deployments.commanded(name)
 
+    def is_switching(self, name: str) -> bool:
+        """Whether this machine is switching an app to a restored release and data."""
+        return self._parts.sites is not None and self._parts.sites.is_switching(name)
+
     def found_exclusive(self, name: str) -> None:
         """Record that an app's workers can't overlap, unless a user has set that explicitly."""
 

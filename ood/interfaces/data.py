@@ -392,6 +392,9 @@ class ISiteCopies(IOccasions):
         :raises OodError: the disk is full, so its successor wouldn't find that data.
         """
 
+    def is_switching(name: str) -> bool:
+        """Whether a site is being switched to restored content, which is complete as it is."""
+
     def former(name: str) -> App | None:
         """Return the last known settings of a site that was deleted or has moved away."""
 

@@ -71,6 +71,7 @@ class LocalApps(BackgroundService):
         self._apps = parts.apps
         self._data = parts.data
         self._purge_here = parts.controller.purge_here
+        self._is_switching = parts.controller.is_switching
         self._machines = machines
         self._caches = parts.edges.caches
         self.releases = SharedReleases(
@@ -139,9 +140,13 @@ class LocalApps(BackgroundService):
         if app.release is None or app.release == self._ready.get(name):
             return True
         if before is not None:
-            return app.release == before.release
+            return app.release == before.release or self._is_restored(name, app.release)
         # It ran this release before the service started.
         return self.releases.has(name, app.release)
+
+    def _is_restored(self, name: str, release: str) -> bool:
+        """Whether a release comes with its own data, which must not give way to the present one."""
+        return self._is_switching(name) and self.releases.has(name, release)
 
     def obstacle(self, name: str, app: App) -> str:
         """Return why this machine can't run an app's release; empty if it can."""
@@ -174,7 +179,9 @@ class LocalApps(BackgroundService):
         if app is None or app.release is None or app.type == PROXY or not self.runs_here(app):
             return False
         active = self._active.get(name)
-        return (active is None or active.release != app.release) and not self.obstacle(name, app)
+        if active is not None and active.release == app.release:
+            return False
+        return not (self._is_restored(name, app.release) or self.obstacle(name, app))
 
     async def _offer(self, name: str, app: App, release: str) -> None:
         """Offer a release that was created before the other machines joined."""

@@ -174,6 +174,10 @@ class SiteCopies(DataService):
             hint = remedy(error, f"check the owner of {self._copies.directory}")
             raise UnavailableError(reason, hint, 0) from None
 
+    def is_switching(self, name: str) -> bool:
+        work = self._replacer.journals.read(name)
+        return work is not None and work.state == COMMITTED
+
     def former(self, name: str) -> App | None:
         return self._copies.former(name)
 
