@@ -162,9 +162,10 @@ async def _with_effects(work: Work, session: CommandContext) -> None:
 
 async def _report_effects(session: CommandContext) -> None:
     if session.client.effects:
-        from ood.cli.cluster.effects import report_effects
+        from ood.cli.effects import report_effects
 
-        await report_effects(session)
+        if await report_effects(session.client, session.output):
+            session.invocation.is_incomplete = True
 
 
 def invocation_of(ctx: click.Context) -> Invocation:

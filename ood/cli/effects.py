@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import json
 
-from ood.cli.session import CommandContext
+from ood.cli.client import ApiClient
+from ood.cli.output import Output
+from ood.cli.progress import Progress
 from ood.errors import OodError
 
 ANSWER_SECONDS = 60.0
@@ -13,26 +15,26 @@ APPS_MAX = 5
 """Number of apps to ask about one by one; beyond it, one request covers all apps."""
 
 
-async def report_effects(session: CommandContext) -> None:
-    """Write a line for each such machine to stderr, and make the exit status say so."""
-    paths = sorted(session.client.effects)
+async def report_effects(client: ApiClient, output: Output) -> bool:
+    """Write a line for each such machine to stderr; return whether there is one."""
+    paths = sorted(client.effects)
     if len(paths) > APPS_MAX:
         paths = [paths[0].partition("?")[0]]
     missed = []
     try:
-        with session.waiting("waiting for the other machines"):
+        with Progress(output.err, client.clock, "waiting for the other machines"):
             for path in paths:
-                answer = await session.client.ask("GET", path, timeout=ANSWER_SECONDS, prefix="")
+                answer = await client.ask("GET", path, timeout=ANSWER_SECONDS, prefix="")
                 missed += [entry for entry in answer["notInEffect"] if entry not in missed]
     except OodError as error:
         missed.append({"machine": "", "reason": error.message})
     if not missed:
-        return
-    session.invocation.is_incomplete = True
-    session.output.flush()
-    if session.output.json:
-        session.output.err.write(json.dumps({"notInEffect": missed}) + "\n")
-        return
+        return False
+    output.flush()
+    if output.json:
+        output.err.write(json.dumps({"notInEffect": missed}) + "\n")
+        return True
     for entry in missed:
         lead = f"Not in effect on {entry['machine']}" if entry["machine"] else "Not confirmed"
-        session.output.remark(f"{lead}: {entry['reason']}")
+        output.remark(f"{lead}: {entry['reason']}")
+    return True
