@@ -95,7 +95,8 @@ class StaleMachineTests(RightsCase, ClusterCase):
     def test_nothing_happens_twice_when_a_machine_is_cut_off_off_or_removed(self) -> None:
         self.one, self.two, self.three = self.machines.values()
         self.one.ood("cluster", "address", ADDRESS)
-        self.three.add_script("diary", STARTED.format(path=str(self.notes / "diary")) + SITE)
+        diary = STARTED.format(path=str(self.notes / "diary")) + SITE
+        self.three.add_script("diary", diary, "--domain", "diary.localhost")
         self.add_shop(self.three)
         self.hold("report", self.three)
         self.add_job(self.three)
@@ -110,7 +111,7 @@ class StaleMachineTests(RightsCase, ClusterCase):
     def check_cut_ends_migration_and_job(self) -> None:
         one, three = self.one, self.three
         deploying = self.begin_migration(three)
-        visitor = self.visit(three.address, "diary")
+        visitor = self.visit(three.address, "diary.localhost")
         self.machines.part({"server3"}, {"server1", "server2"})
         self.change(one, "config", "-a", "report", "-s", "machines", "server1")
         self.change(one, "deploy", "shop")
