@@ -112,12 +112,17 @@ if TYPE_CHECKING:
 class EffectiveDocument:
     """:param overrides: command line options that replace settings, by their key.
     :param placed: returns an app with its real working directory.
+    :ivar is_out: whether this machine was removed from its cluster, so that all apps are stopped.
     """
 
     def __init__(self, overrides: Mapping[str, int], placed: Callable[[str, App], App]) -> None:
         self._overrides = overrides
         self._placed = placed
         self._known: dict[str, tuple[App, App]] = {}
+        self.is_out = False
+
+    def withdraw(self, *, is_out: bool) -> None:
+        self.is_out, self._known = is_out, {}
 
     def of(self, document: Document) -> Document:
         """Return the document with the options' ports and each app's real working directory."""
@@ -126,7 +131,8 @@ class EffectiveDocument:
         for name, app in document.apps.items():
             known = before.get(name)
             if known is None or known[0] is not app:
-                known = (app, self._placed(name, app))
+                wanted = msgspec.structs.replace(app, running=False) if self.is_out else app
+                known = (app, self._placed(name, wanted))
             self._known[name] = known  # same identity, so consumers see that nothing has changed
         apps = {name: placed for name, (_, placed) in self._known.items()}
         return msgspec.structs.replace(document, settings=settings, apps=apps)

@@ -166,23 +166,24 @@ def make_service(parts: Parts) -> OodService:
         parts.reactor, lambda: base.retries.add("replacing the helper", replace_helper)
     )
 
-    def converge(document: Document) -> None:
-        effective = parts.effective.of(document)
-        parts.confiner.hide(document)
-        parts.traffic.converge(effective)
-        parts.certificates.converge(effective.sites())
-        parts.edges.converge(effective.sites())
-        parts.intrusions.converge(effective)
-        for part in (parts.apps, parts.nodes, parts.balancer, parts.notifier, parts.backups):
-            part.converge(effective)
-        parts.audits.converge(document)
-
     store.subscribe(ConfigChangePublisher(parts.events, store.document))
-    store.subscribe(converge)
+    store.subscribe(partial(_converge, parts))
     _keep_saved(base.home.path, store, base.retries)
-    converge(store.document)
+    _converge(parts, store.document)
     parts.reactor.callWhenRunning(parts.notifier.startService)  # it stops after the other parts
     return service
+
+
+def _converge(parts: Parts, document: Document) -> None:
+    effective = parts.effective.of(document)
+    parts.confiner.hide(document)
+    parts.traffic.converge(effective)
+    parts.certificates.converge(effective.sites())
+    parts.edges.converge(effective.sites())
+    parts.intrusions.converge(effective)
+    for part in (parts.apps, parts.nodes, parts.balancer, parts.notifier, parts.backups):
+        part.converge(effective)
+    parts.audits.converge(document)
 
 
 def _keep_saved(home: Path, store: IStore, retries: Retries) -> None:
@@ -250,6 +251,11 @@ def _connect(
     """Connect the parts to their counterparts on other machines."""
     from ood.cluster.features import parts as cluster_parts  # noqa: PLC0415 - only members load it
 
+    def withdraw(is_out: bool) -> None:
+        if is_out != parts.effective.is_out:
+            parts.effective.withdraw(is_out=is_out)
+            _converge(parts, parts.store.document)
+
     shared = cluster_parts.Parts(
         reactor=parts.reactor,
         clock=parts.clock,
@@ -273,5 +279,6 @@ def _connect(
         history=parts.history,
         problems=parts.problems,
         permit=parts.monitor.set_permits,
+        withdraw=withdraw,
     )
     cluster.connect(shared)

@@ -91,6 +91,8 @@ class ClusterApps(BackgroundService):
         return self._local.runs_here(app)
 
     def leads(self, app: App) -> bool:
+        if self._standing.state is State.REMOVED:
+            return False
         return min(self._answering(app), default=None) == self._members.me
 
     def _machines(self, app: App) -> list[str]:

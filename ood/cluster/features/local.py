@@ -123,7 +123,7 @@ class LocalApps(BackgroundService):
 
     def here(self, name: str, app: App) -> App:
         """Adapt an app's configuration to what this machine can run now."""
-        if app.type == PROXY and self._standing.state is not State.REMOVED:
+        if app.type == PROXY:
             return app
         if not self.runs_here(app):
             self._active.pop(name, None)

@@ -42,6 +42,7 @@ class Parts:
     :ivar databases: the sites' databases on this machine.
     :ivar history: apps' statistics on this machine.
     :ivar permit: sets whom the process monitor asks before it starts processes.
+    :ivar withdraw: sets whether all apps are stopped here, whatever the document says.
     """
 
     reactor: Any
@@ -66,6 +67,7 @@ class Parts:
     history: IHistory
     problems: Problems
     permit: Callable[[Permits], None]
+    withdraw: Callable[[bool], None]
 
 
 async def _up_to_date() -> None:

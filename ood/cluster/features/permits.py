@@ -10,7 +10,6 @@ from collections.abc import Callable
 from datetime import datetime, timedelta
 
 from twisted.internet.task import deferLater
-from twisted.logger import Logger
 
 from ood.cluster.features.parts import Cluster, Parts
 from ood.cluster.membership.joining import CLOCK_SECONDS_MAX
@@ -29,8 +28,14 @@ MAJORITY = "a majority of the cluster's machines"
 
 
 def connect(cluster: Cluster, parts: Parts) -> None:
-    """Make the process monitor ask before it starts processes."""
+    """Make the process monitor ask before it starts processes; stop all after a removal."""
     parts.permit(ClusterPermits(cluster, parts))
+
+    def follow() -> None:
+        parts.withdraw(cluster.standing.state is State.REMOVED)
+
+    cluster.standing.subscribe(follow)
+    follow()
 
 
 def rights_of(cluster: Cluster, parts: Parts) -> Rights:
@@ -42,8 +47,6 @@ def rights_of(cluster: Cluster, parts: Parts) -> Rights:
 
 class ClusterPermits:
     """See :class:`~ood.procmon.permits.Permits`."""
-
-    log = Logger()
 
     def __init__(self, cluster: Cluster, parts: Parts) -> None:
         self._me = cluster.members.me
@@ -76,7 +79,7 @@ class ClusterPermits:
     async def claim_run(self, name: str, wanted: Callable[[datetime | None], bool]) -> Right | None:
         while True:
             await self._standing.until_member()
-            if self._shared.majority:
+            if self._shared.majority and self._rights.running:  # else the next ood owes the run
                 try:
                     right = await self._claim(self._key(name), wanted)
                 except OodError as error:

@@ -48,6 +48,7 @@ class JobTests(MachineTestCase):
         )
         cluster = Cluster(Members("one", {}), self.shared, MemberRoutes())
         self.context.permits = permits.ClusterPermits(cluster, cast(Any, parts))
+        parts.service.startService()
         self.job = self.begin()
         self.addCleanup(self.end)
 

@@ -7,6 +7,7 @@ from functools import partial
 from pathlib import Path
 
 from tests.integration.cluster.case import SITE, ClusterCase, MachinesCase
+from tests.support.http import Client
 from tests.support.machines import Machine
 from tests.support.ood import wait_until
 from tests.support.vrrp import ADDRESS, has_address
@@ -97,6 +98,10 @@ class StaleMachineTests(RightsCase, ClusterCase):
         self.one.ood("cluster", "address", ADDRESS)
         diary = STARTED.format(path=str(self.notes / "diary")) + SITE
         self.three.add_script("diary", diary, "--domain", "diary.localhost")
+        (self.source("flyer", "") / "index.html").write_text("old")
+        flyer = ("--static", str(self.notes / "flyer-source"), "--domain", "flyer.localhost")
+        self.three.ood("init", "flyer", *flyer)
+        self.three.ood("start", "flyer")
         self.add_shop(self.three)
         self.hold("report", self.three)
         self.add_job(self.three)
@@ -144,10 +149,12 @@ class StaleMachineTests(RightsCase, ClusterCase):
 
     def check_removed_machine_stays_out(self) -> None:
         one, three = self.one, self.three
+        self.assertEqual(self.flyer_status(), 200)
         three.stop()
         self.change(one, "cluster", "remove", "server3")
         three.start()  # during the same boot, so only the others can know better
         wait_until(lambda: three.api("/cluster")["removed"], "the others have told it")
+        wait_until(lambda: self.flyer_status() == 503, "it serves no files either")
         self.assertIdle(three)
         self.machines.part({"server3"}, {"server1", "server2"})
         three.kill()
@@ -159,6 +166,13 @@ class StaleMachineTests(RightsCase, ClusterCase):
         self.assertIdle(three)
         three.ood("cluster", "leave", "--force")
         wait_until(lambda: self.noted("diary") != self.diary, "it runs its site standalone")
+
+    def flyer_status(self) -> int:
+        with (
+            self.machines.client.network(),
+            Client(80, "flyer.localhost", self.three.address) as client,
+        ):
+            return client.ask().status
 
     def assertIdle(self, machine: Machine) -> None:
         self.assertEqual(self.noted("diary"), self.diary)
