@@ -129,7 +129,7 @@ class Machines:
         if self.cluster is None:
             await self.restart_here(name, candidate)
         else:
-            if candidate is not None:
+            if candidate not in (None, self._store.document.apps.get(name)):
                 check_rights()
             await self.cluster.restart(name, candidate)
             app = self._store.document.apps.get(name)

@@ -284,7 +284,8 @@ class LocalApps(BackgroundService):
             new: tuple[str, ...] = ()
             if machine != self._members.me:
                 new = await self._link_data(name, app)
-            if app.release is not None:
+            # Workers that aren't replaced by a trial have to be when the document names it.
+            if app.release is not None and (machine == self._members.me or not app.running):
                 self._ready[name] = app.release
         self.problems.pop(name, None)
         return new
@@ -327,6 +328,7 @@ class LocalApps(BackgroundService):
         if not self._apps.find(name).status().running:
             return
         if candidate is None:
+            self._ready.pop(name, None)
             self._apps.reconverge()
             await self._machines.restart_here(name, None)
             self.problems.pop(name, None)
@@ -334,6 +336,8 @@ class LocalApps(BackgroundService):
         if self.obstacle(name, candidate):
             return  # it is stopped here once the change is committed
         await self._machines.restart_here(name, self._provisioner.with_node(name, candidate))
+        if candidate.release is not None:
+            self._ready[name] = candidate.release
         if machine != self._members.me:
             trial = _Trial(candidate, machine, self._clock.seconds() + TRIAL_SECONDS)
             self._trials[name] = trial

@@ -121,6 +121,21 @@ class DeployTests(AppsCase):
         self.assertEqual(running(two, three), {first})
         await deploying
 
+    async def test_machine_that_missed_its_turn_starts_the_committed_release(self) -> None:
+        """A short cut can come between the copying of a release and the start of its workers."""
+        one, two = await self.begin("a", "b")
+        first = await self.shop(one)
+        one.program().held = Deferred()
+        deploying = self.deploy(one)
+        await until(lambda: one.program().waiting)
+        (new,) = set(copies(two)) - {first}
+        self.store.update(
+            lambda now: now.with_app("shop", structs.replace(now.apps["shop"], release=new))
+        )
+        await until(lambda: running(two) == {new})
+        one.program().held.callback(None)
+        await deploying
+
     async def test_one_at_a_time(self) -> None:
         """Two machines can't deploy the same app concurrently."""
         one, two = await self.begin("a", "b")
