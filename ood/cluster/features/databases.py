@@ -182,6 +182,7 @@ class SharedDatabases(BackgroundService):
         self._standing = cluster.standing
         self._store = parts.store
         self._databases = parts.databases
+        self._parts = parts
         self._reactor = parts.reactor
         self._clock = parts.clock
         self._path = parts.home.path / CLUSTER_DIRECTORY / FILE
@@ -214,8 +215,8 @@ class SharedDatabases(BackgroundService):
     # -- the cluster's state
 
     def _shared_changed(self, values: Mapping[str, bytes | None]) -> None:
-        before = self._known
-        self._known = {**before} if self._complete else {}
+        before, is_first = self._known, not self._complete
+        self._known = {} if is_first else {**before}
         self._complete = True
         for name, value in values.items():
             key = _key(name.removeprefix(KEYS))
@@ -228,6 +229,15 @@ class SharedDatabases(BackgroundService):
                 port.abort_all()
         self._open_ports()
         self._share_soon()
+        if is_first:
+            for app in {app for app, _ in self._known.keys() - before.keys()} & {*self.names()}:
+                self._background.run(f"restarting {app}", self._restart(app))
+
+    async def _restart(self, app: str) -> None:
+        """Replace workers that lack a database's login, as those from before a join do."""
+        with suppress(NotFoundError):
+            if self._parts.apps.find(app).status().workers:
+                await self._parts.controller.machines.restart_here(app, None)
 
     def _share_soon(self) -> None:
         """Announce databases that predate the cluster."""

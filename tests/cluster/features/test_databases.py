@@ -84,6 +84,7 @@ class DatabasesTests(ChannelCase):
             engine="lines", host=LOOPBACK, port=port, database="shop", user="shop", password="s"
         )
         self.troubles: dict[str, Any] = {}
+        self.restarts: list[tuple[str, str]] = []
         members = [self.make("one"), self.make("two")]
         self.databases = {one.machine.name: self.connect(one) for one in members}
         members[0].start()
@@ -96,6 +97,11 @@ class DatabasesTests(ChannelCase):
         home = member.directory / "home"
         (home / "cluster").mkdir(parents=True, exist_ok=True)
         databases = Databases(home / "databases.json", home, lambda: {"lines": cast(Any, Engine)})
+
+        async def restart_here(app: str, _: None) -> None:
+            self.restarts.append((member.machine.name, app))
+
+        running = SimpleNamespace(status=lambda: SimpleNamespace(workers=[0]))
         parts = SimpleNamespace(
             reactor=reactor,
             clock=member.clock,
@@ -103,6 +109,8 @@ class DatabasesTests(ChannelCase):
             service=member.service,
             store=self.store,
             databases=databases,
+            apps=SimpleNamespace(find=lambda _: running),
+            controller=SimpleNamespace(machines=SimpleNamespace(restart_here=restart_here)),
         )
         cluster = Cluster(member.members, self.shared, member.channel.routes)
         connect(cluster, cast(Parts, parts))
@@ -111,6 +119,16 @@ class DatabasesTests(ChannelCase):
 
     def port(self) -> int:
         return int(self.databases["two"].placeholders("shop")["{lines.port}"])
+
+    async def test_workers_from_before_a_join_are_restarted_with_the_login(self) -> None:
+        one, _ = await self.begin()
+        await self.databases["one"].keep("shop", self.login)
+        three = self.make("three")
+        self.connect(three)
+        await one.channel.roster.add(three.machine, three.identity.pin)
+        three.start()
+        await until(lambda: self.restarts)
+        self.assertEqual(self.restarts, [("three", "shop")])
 
     async def test_site_reaches_a_remote_database_through_a_local_port(self) -> None:
         """A site reaches a remote database through a local port that survives restarts."""
