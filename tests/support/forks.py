@@ -221,11 +221,15 @@ def _enter(pid: int) -> None:
 
 def _fork(jobs: socket.socket, tell: int, beside: int) -> bool:
     """Fork again. Only the child returns; the parent reports the child's exit status."""
-    if beside:
-        _enter(beside)
     signal.signal(signal.SIGCHLD, signal.SIG_DFL)
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGCHLD})
-    pid = os.fork()
+    try:
+        if beside:
+            _enter(beside)
+        pid = os.fork()
+    except OSError:  # the namespaces have just ended; the command counts as killed with them
+        jobs.send(NUMBER.pack(os.getpid()))
+        os._exit(1)
     if pid == 0:
         signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGCHLD})
         jobs.close()

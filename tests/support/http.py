@@ -35,11 +35,14 @@ class Client:
     :param port: the port to connect to.
     :param host: the default Host header.
     :param address: the address to connect to; by default the loopback addresses alternate.
+    :param seconds: the timeout.
     """
 
-    def __init__(self, port: int, host: str, address: str = "") -> None:
+    def __init__(
+        self, port: int, host: str, address: str = "", seconds: float = ANSWER_SECONDS
+    ) -> None:
         address = address or loopback(port)
-        self._connection = http.client.HTTPConnection(address, port, timeout=ANSWER_SECONDS)
+        self._connection = http.client.HTTPConnection(address, port, timeout=seconds)
         self._connection.auto_open = 0  # fail instead of reconnecting silently
         self._connection.connect()
         self._host = host

@@ -20,14 +20,14 @@ from tests.integration.promises.model import (
     Undo,
     describe,
 )
-from tests.integration.promises.plan import BESIDE, KILL, TWICE
+from tests.integration.promises.plan import BESIDE
 from tests.integration.promises.server import Server
 from tests.integration.promises.shapes import LINKED, plain_dump
 from tests.integration.promises.sites import Site
 from tests.integration.promises.terminal import Outcome, Terminal
 
 Action = Generator[None, Mapping[str, Observation], None]
-Backups = dict[str, Mapping[str, Sequence[State]]]
+Backups = dict[str, dict[str, Sequence[State]]]
 """By name of a backup and of a site, what it may hold; oldest first."""
 T = TypeVar("T")
 
@@ -41,6 +41,9 @@ class World:
     @property
     def place(self) -> str:
         return str(self.server.elsewhere / "backups")
+
+    def backups_of(self, site: str) -> dict[str, Sequence[State]]:
+        return {name: sites[site] for name, sites in self.backups.items() if site in sites}
 
 
 class Actions:
@@ -79,7 +82,7 @@ class Actions:
 
     def _assert_gone(self, outcome: Outcome) -> None:
         for app in self._site.shape.apps:
-            if outcome.ok and self._world.server.ask(app, "data").status == 200:
+            if outcome.ok and self._world.server.ask(self._site.machine, app, "data").status == 200:
                 raise BrokenPromiseError(f"{app} still answers after {outcome.command}")
 
     # -- new and old code
@@ -128,7 +131,7 @@ class Actions:
     def _switched(self, outcome: Outcome, *versions: int) -> Sequence[State]:
         """Return the states after a switch of releases; a kill can come between a site's apps."""
         wanted = self._running(*versions)
-        if not outcome.ok and self._terminal.trouble == KILL:
+        if not outcome.ok and self._terminal.killed:
             wanted += [state.only([store]) for state in wanted for store in state.stores]
         return self._allowed(outcome, wanted)
 
@@ -181,11 +184,11 @@ class Actions:
         try:
             reached = seen.expect(*self._allowed(outcome, [*self._variants(wanted)]))
             scopes = {seen.stores, *(state.stores for state in reached if state.stores)}
-            if commands and self._terminal.trouble != TWICE:
+            if commands and not self._terminal.repeated:
                 undo = Undo(commands, [before.only(stores) for stores in scopes])
         finally:
             self._history.replaced(before, undo)
-            if self._terminal.trouble == TWICE or len(commands) > 1:
+            if self._terminal.repeated or len(commands) > 1:
                 self._history.replaced(seen.saved_late(before.label), None)
         if seen.dropped and not commands:
             raise BrokenPromiseError(f"no undo is printed for {describe(seen.dropped)}")
@@ -304,31 +307,42 @@ class Actions:
         return self._run("backup", *(() if self._world.backups else ("--to", self._world.place)))
 
     def backup(self) -> Action:
-        known = self._terminal.backups() if self._terminal.interrupted else self._world.backups
+        yield from self._save(list(self._world.sites))
+
+    def _save(self, sites: Sequence[str]) -> Action:
+        """Make a backup, which has to contain ``sites``."""
+        backups, terminal = self._world.backups, self._terminal
+        known = {name for site in sites for name in self._world.backups_of(site)}
+        known |= terminal.backups().keys() if terminal.interrupted else set()
         outcome = self._back_up()
         seen = yield
         label = f"the backup of {self._when}"
-        states = {name: [site.saved(label), site.saved_late(label)] for name, site in seen.items()}
-        newest = next(iter(self._terminal.backups()), None)
-        if newest and newest not in known and newest not in self._world.backups and outcome.ok:
-            self._world.backups[newest] = states
+        newest = next(iter(terminal.backups()), None)
+        if newest and newest not in known and outcome.ok:
+            for site in sites:
+                states = [seen[site].saved(label), seen[site].saved_late(label)]
+                backups.setdefault(newest, {})[site] = states
         elif outcome.ok:
             raise BrokenPromiseError("the backup succeeded, but no new one is listed")
-        self._terminal.require(outcome)
+        terminal.require(outcome)
 
     def check_backup(self) -> Action:
         outcome = self._run("backup", "check")
         yield
         self._terminal.require(outcome)
 
+    def _own_backups(self) -> Mapping[str, set[str]]:
+        """Return the backups among which a restore of the site chooses."""
+        return self._terminal.backups()
+
     def _newest(self) -> tuple[Sequence[str], Sequence[State]]:
         """Return the options that select the newest backup of known content, and that content."""
-        name = list(self._world.backups)[-1]
-        listed = [key for key, sites in self._terminal.backups().items() if self._name in sites]
+        *_, (name, states) = self._world.backups_of(self._name).items()
+        listed = [key for key, sites in self._own_backups().items() if self._name in sites]
         # ood also makes backups of its own, and a command beside this one may.
         is_newest = listed[:1] == [name] and self._terminal.trouble != BESIDE
         options = () if is_newest else ("--at", name)
-        return options, self._world.backups[name][self._name]
+        return options, states
 
     def _restore(self, options: Sequence[str], states: Sequence[State]) -> Action:
         outcome = self._run("restore", self._name, *options, "--yes")
@@ -338,8 +352,12 @@ class Actions:
         yield from self._restore(*self._newest())
 
     def restore_older(self) -> Action:
-        name = self._choose(list(self._world.backups))
-        yield from self._restore(("--at", name), self._world.backups[name][self._name])
+        name, states = self._choose(list(self._world.backups_of(self._name).items()))
+        yield from self._restore(("--at", name), states)
+
+    def _run_where_it_was(self, *arguments: str) -> Outcome:
+        """Give a command for a deleted site."""
+        return self._run(*arguments)
 
     def _delete_and_restore(self, *options: str) -> tuple[Outcome, Sequence[State]]:
         at, states = self._newest()
@@ -347,12 +365,13 @@ class Actions:
         self._terminal.require(deleted)
         self._assert_gone(deleted)
         restore = ("restore", *self._site.shape.apps, *at, "--yes")
-        restored = self._run(*restore)
+        restored = self._run_where_it_was(*restore)
         if not restored.ok and self._site.shape.nested:
             self._site.register()
             return restored, [UNCHANGED]
         if not restored.ok and self._site.shape.directory and "--overwrite" in restored.text:
-            restored = self._run(*restore, "--overwrite")  # the files there are the site's own
+            # The files there are the site's own.
+            restored = self._run_where_it_was(*restore, "--overwrite")
         return restored, states
 
     def delete_and_restore(self) -> Action:

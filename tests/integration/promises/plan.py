@@ -16,6 +16,11 @@ STEPS = 30
 FOLLOW_UP = 0.65
 """Probability that a move is one of the usual reactions to the previous one."""
 KILL, FULL_DISK, TWICE, BESIDE = "kill", "full disk", "twice", "beside"
+POWER, CUT, BLACKOUT, ABSENT = "power failure", "cut", "blackout", "absent machine"
+STALL = "stall"
+"""Never planned: the host was so busy that the machines of a cluster missed each other."""
+KILLS = {KILL, POWER, CUT, BLACKOUT, STALL}
+"""Troubles that can end a command between any two of its steps."""
 TROUBLES: Mapping[str, int] = {"": 12, KILL: 3, FULL_DISK: 2, TWICE: 1, BESIDE: 3}
 """Weights of what else happens during a step."""
 
@@ -107,33 +112,40 @@ def plan(seed: int) -> Plan:
         shapes = (MONGODB_SITE, shapes[0])
     steps = [Step((Move("backup", shapes[0].name, 0),))]
     while len(steps) < STEPS:
-        offers = {shape: _possible(shape, steps) for shape in shapes}
-        steps.append(_step(chance, offers, steps[-1].moves[0]))
+        offers = {shape: possible(shape, steps) for shape in shapes}
+        steps.append(next_step(chance, offers, steps[-1].moves[0], MACHINE, TROUBLES))
         if steps[-1].moves[0].action == "new_machine":
             steps.append(Step((replace(steps[-1].moves[0], action="backup"),)))
     return Plan(shapes, tuple(steps))
 
 
-def _step(chance: random.Random, offers: Mapping[Shape, Weights], previous: Move) -> Step:
+def next_step(
+    chance: random.Random,
+    offers: Mapping[Shape, Weights],
+    previous: Move,
+    general: Weights,
+    troubles: Mapping[str, int],
+) -> Step:
+    """Choose a step from the actions on each site, and the ``general`` ones on the machine."""
     shape = next(shape for shape in offers if shape.name == previous.site)
     usual = [action for action in FOLLOW_UPS.get(previous.action, ()) if action in offers[shape]]
     if usual and chance.random() < FOLLOW_UP:
         action = chance.choice(usual)
     else:
         shape = chance.choice(list(offers))
-        action = _weighted(chance, MACHINE | offers[shape])
+        action = weighted(chance, general | offers[shape])
     move = Move(action, shape.name, chance.random())
-    trouble = _weighted(chance, TROUBLES)
+    trouble = weighted(chance, troubles)
     if action in UNTROUBLED or (trouble == TWICE and action not in REPEATABLE):
         return Step((move,))
     if trouble != BESIDE:
         return Step((move,), trouble, chance.random(), chance.random())
     other = chance.choice(list(offers))
-    if action in MACHINE:
+    if action in general:
         beside = "restart"
     elif other is not shape:
         weights = offers[other]
-        beside = _weighted(chance, {key: weights[key] for key in weights if key not in UNTROUBLED})
+        beside = weighted(chance, {key: weights[key] for key in weights if key not in UNTROUBLED})
     elif shape.part:  # a backup saves its apps one by one, and could catch them half changed
         return Step((move,))
     else:
@@ -141,7 +153,7 @@ def _step(chance: random.Random, offers: Mapping[Shape, Weights], previous: Move
     return Step((move, Move(beside, other.name, chance.random())), BESIDE)
 
 
-def _possible(shape: Shape, steps: Sequence[Step]) -> Weights:
+def possible(shape: Shape, steps: Sequence[Step]) -> Weights:
     """Return the actions that make sense for a site after ``steps``."""
     calm = [step for step in steps if step.trouble in {"", BESIDE}]
     done = {move.action for step in calm for move in step.moves if move.site == shape.name}
@@ -152,5 +164,5 @@ def _possible(shape: Shape, steps: Sequence[Step]) -> Weights:
     return {key: actions[key] for key in actions if key not in NEEDS or NEEDS[key] & done}
 
 
-def _weighted(chance: random.Random, weights: Mapping[str, float]) -> str:
+def weighted(chance: random.Random, weights: Mapping[str, float]) -> str:
     return chance.choices(list(weights), list(weights.values()))[0]

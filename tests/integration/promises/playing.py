@@ -5,19 +5,20 @@ from __future__ import annotations
 import statistics
 import subprocess
 import time
-from collections.abc import Callable, Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 
 from tests.integration.promises.actions import Action, Actions, World
 from tests.integration.promises.model import UNCHANGED, BrokenPromiseError, Data, Observation
-from tests.integration.promises.plan import FULL_DISK, KILL, MACHINE, Step, plan
-from tests.integration.promises.server import Server
+from tests.integration.promises.plan import FULL_DISK, KILL, KILLS, MACHINE, Move, Plan, Step, plan
+from tests.integration.promises.server import RECOVERY_SECONDS, Server
+from tests.integration.promises.shapes import Shape
 from tests.integration.promises.sites import PSQL, Site
 from tests.integration.promises.terminal import Terminal
 from tests.integration.transcript import Transcript
-from tests.support.machines import why_not
+from tests.support.machines import Machine, why_not
 from tests.support.ood import PATIENCE_SECONDS, wait_until
 
 PROGRAMS = {
@@ -31,8 +32,6 @@ ROOM_BYTES = (0, 64 << 10, 1 << 20, 8 << 20, 24 << 20)
 """Free space on a full disk: from nothing to enough for a part of the work."""
 FULL_SECONDS = 30
 """The disk gets room again after this time, because MariaDB waits for that."""
-RECOVERY_SECONDS = 180
-"""Time for a site to answer again after a kill or a full disk."""
 LOG_CHARACTERS = 3000
 
 
@@ -49,39 +48,66 @@ class Finding:
     report: str
 
 
-def cannot_play(seed: int) -> str:
-    """Return what this machine lacks for a seed; "" if nothing."""
-    stores = {store for shape in plan(seed).shapes for _, store in shape.places()}
-    needed = [program for store in sorted(stores) for program in PROGRAMS.get(store, ())]
-    return why_not("node", "npm", "restic", *needed)
+class Player:
+    """Plays one seed.
 
-
-def play(transcript: Transcript, goes_on: Callable[[int], bool]) -> Generator[Finding, None, None]:
-    """Play the transcript's seed, and yield the broken promises.
-
-    After one, the sites' present data counts as right. A site that stays down ends the seed.
-
-    :param goes_on: tells whether to play the step with this number; the first is 1.
+    :cvar programs: those that every seed needs.
     """
-    # The threads outlive the server: a machine ends with the thread that booted it.
-    with ThreadPoolExecutor() as threads, closing(Server()) as server:
-        yield from _Player(server, transcript, threads).play(goes_on)
 
+    programs: tuple[str, ...] = ("node", "npm", "restic")
 
-class _Player:
-    def __init__(self, server: Server, transcript: Transcript, threads: ThreadPoolExecutor) -> None:
-        self._server, self._transcript, self._threads = server, transcript, threads
-        self._plan = plan(transcript.seed)
-        self._sites = {shape.name: Site(server, shape) for shape in self._plan.shapes}
-        self._world = World(server, self._sites)
+    def __init__(self, transcript: Transcript) -> None:
+        self._transcript = transcript
+        self._plan = self.plan(transcript.seed)
+        self._threads = ThreadPoolExecutor()
+        self._server = self._new_server()
+        self._sites = {
+            shape.name: Site(self._server, shape, self._first_machine(shape))
+            for shape in self._plan.shapes
+        }
+        self._world = World(self._server, self._sites)
         self._durations: dict[str, float] = {}
         self._step = "setting up"
 
-    def play(self, goes_on: Callable[[int], bool]) -> Iterator[Finding]:
+    @staticmethod
+    def plan(seed: int) -> Plan:
+        return plan(seed)
+
+    @classmethod
+    def cannot_play(cls, seed: int) -> str:
+        """Return what this machine lacks for a seed; "" if nothing."""
+        stores = {store for shape in cls.plan(seed).shapes for _, store in shape.places()}
+        needed = [program for store in sorted(stores) for program in PROGRAMS.get(store, ())]
+        return why_not(*cls.programs, *needed)
+
+    def summary(self) -> str:
+        return f"{self._transcript.counts.total()} commands"
+
+    def _new_server(self) -> Server:
+        return Server()
+
+    def _first_machine(self, shape: Shape) -> Machine:
+        return self._server.machine
+
+    def _set_up(self) -> None:
+        self._server.start()
+        for site in self._sites.values():
+            site.add()
+
+    def play(self, goes_on: Callable[[int], bool]) -> Generator[Finding, None, None]:
+        """Yield the broken promises, and remove the server.
+
+        After one, the sites' present data counts as right. A site that stays down ends the seed.
+
+        :param goes_on: tells whether to play the step with this number; the first is 1.
+        """
+        # The threads outlive the server: a machine ends with the thread that booted it.
+        with self._threads, closing(self._server):
+            yield from self._findings(goes_on)
+
+    def _findings(self, goes_on: Callable[[int], bool]) -> Iterator[Finding]:
         try:
-            self._server.install()
-            for site in self._sites.values():
-                site.add()
+            self._set_up()
             for number, step in enumerate(self._plan.steps, 1):
                 if not goes_on(number):
                     return
@@ -90,7 +116,8 @@ class _Player:
                 self._transcript.note(self._step)
                 if reasons := self._play(step, f"step {number}"):
                     yield self._finding("; ".join(reasons))
-                    if not self._world.backups and step.moves[0].action != "new_machine":
+                    saved = all(map(self._world.backups_of, self._sites))
+                    if step.moves[0].action == "backup" and not saved:
                         return
                     for site in self._sites.values():
                         site.history.lose_track()
@@ -100,32 +127,35 @@ class _Player:
 
     def _finding(self, reason: str) -> Finding:
         report = self._transcript.failure(f"{self._step}: {reason}")
-        log = self._server.machine.log()[-LOG_CHARACTERS:]
+        logs = "".join(
+            f"\nservice of {name}:\n{machine.log()[-LOG_CHARACTERS:]}"
+            for name, machine in self._server.machines.items()
+            if machine.running
+        )
         self._transcript.note(f"  BROKEN: {reason}")
-        return Finding(self._transcript.seed, self._step, reason, f"{report}\nservice:\n{log}")
+        return Finding(self._transcript.seed, self._step, reason, report + logs)
+
+    def _actions(self, step: Step, move: Move, when: str) -> Actions:
+        terminal = Terminal(self._server, self._sites, self._transcript, step.trouble)
+        return Actions(self._world, terminal, self._sites[move.site], move.pick, when)
 
     def _play(self, step: Step, when: str) -> list[str]:
         """Run a step; return the promises that it broke."""
-        terminal = Terminal(self._server, self._sites, self._transcript, step.trouble)
-        actions: list[Action] = []
-        for move in step.moves:
-            possible = Actions(self._world, terminal, self._sites[move.site], move.pick, when)
-            actions.append(getattr(possible, move.action)())
+        actions: list[Action] = [
+            getattr(self._actions(step, move, when), move.action)() for move in step.moves
+        ]
         with ExitStack() as stack:
             written = {name: stack.enter_context(s.visited()) for name, s in self._sites.items()}
             commands = self._give(step, actions)
-            if step.trouble == KILL:
-                self._server.machine.start()
-        if terminal.interrupted:
-            wait_until(self._migrations_ended, "migrations have ended", RECOVERY_SECONDS)
-        errors = [command.exception() for command in commands]
+            self._recover(step)
+        self._settle(step)
+        reasons = [_reason(error) for command in commands if (error := command.exception())]
         patience = RECOVERY_SECONDS if step.trouble else PATIENCE_SECONDS
         seen = {}
         for name, site in self._sites.items():
-            before, site.data = site.data, self._read(site, patience, errors)
+            before, site.data = site.data, self._read(site, patience, reasons)
             stores = site.shape.all_stores
             seen[name] = Observation(stores, before, frozenset(written[name]), site.data)
-        reasons = [_reason(error) for error in errors if error]
         for action in actions:
             try:
                 with suppress(StopIteration):
@@ -135,7 +165,7 @@ class _Player:
         if step.trouble == FULL_DISK:
             for site in self._sites.values():
                 site.history.disk_was_full()
-        return reasons + _bystanders(step, seen)
+        return reasons + self._bystanders(step, seen)
 
     def _give(self, step: Step, actions: Sequence[Action]) -> list[Future[None]]:
         """Give the commands of a step, and cause its trouble meanwhile."""
@@ -144,6 +174,13 @@ class _Player:
         delay = step.moment * usual
         began = time.monotonic()
         commands = [self._threads.submit(next, action) for action in actions]
+        self._disturb(step, commands, delay)
+        wait(commands)
+        if not step.trouble:
+            self._durations[name] = time.monotonic() - began
+        return commands
+
+    def _disturb(self, step: Step, commands: Sequence[Future[None]], delay: float) -> None:
         if step.trouble == KILL:
             wait(commands, delay)
             self._server.machine.kill_service()
@@ -151,21 +188,34 @@ class _Player:
             wait(commands, delay * step.moment)  # early, to leave work that needs room
             with self._server.full_disk(ROOM_BYTES[int(step.room * len(ROOM_BYTES))]):
                 wait(commands, FULL_SECONDS)
-        wait(commands)
-        if not step.trouble:
-            self._durations[name] = time.monotonic() - began
-        return commands
+
+    def _recover(self, step: Step) -> None:
+        """End a step's trouble, while the clients still write."""
+        if step.trouble == KILL:
+            self._server.machine.start()
+
+    def _settle(self, step: Step) -> None:
+        """Wait for the work that has outlived a step's commands."""
+        if step.trouble in {*KILLS, FULL_DISK}:
+            wait_until(self._migrations_ended, "migrations have ended", RECOVERY_SECONDS)
 
     def _migrations_ended(self) -> bool:
-        return "migrate.js" not in self._server.machine.shell("ps", "axww")
+        machines = [machine for machine in self._server.machines.values() if machine.on]
+        return not any("migrate.js" in machine.shell("ps", "axww") for machine in machines)
 
-    def _read(self, site: Site, seconds: float, errors: Sequence[BaseException | None]) -> Data:
-        """Return a site's data as soon as it answers."""
+    def _look(self, site: Site) -> Data:
+        return site.read()
+
+    def _read(self, site: Site, seconds: float, reasons: Sequence[str]) -> Data:
+        """Return a site's data as soon as it answers.
+
+        :param reasons: the promises that the step has broken so far.
+        """
         answers: list[Data | BrokenPromiseError] = []
 
         def answers_now() -> bool:
             try:
-                answers[:] = [site.read()]
+                answers[:] = [self._look(site)]
             except BrokenPromiseError as error:
                 answers[:] = [error]
             return isinstance(answers[0], frozenset)
@@ -173,10 +223,24 @@ class _Player:
         with suppress(AssertionError):
             wait_until(answers_now, f"{site.name} answers", seconds)
         if isinstance(answers[0], BrokenPromiseError):
-            self._transcript.note(self._server.machine.run("status").stdout)
-            reasons = [*(_reason(error) for error in errors if error), str(answers[0])]
-            raise BrokenPromiseError("; ".join(reasons))
+            machine = site.machine if site.machine.on else self._server.machine
+            self._transcript.note(machine.run("status").stdout if machine.on else "")
+            raise BrokenPromiseError("; ".join([*reasons, str(answers[0])]))
         return answers[0]
+
+    def _meant(self, step: Step) -> set[str]:
+        """Return the sites that a step's actions judge."""
+        if step.moves[0].action == "new_machine":
+            return set(self._sites)
+        return {move.site for move in step.moves if move.action not in MACHINE}
+
+    def _bystanders(self, step: Step, seen: Mapping[str, Observation]) -> list[str]:
+        """Describe the changes of sites that no command was meant to change."""
+        others = [name for name in seen if name not in self._meant(step)]
+        changes = {name: seen[name].differences(UNCHANGED) for name in others}
+        return [
+            f"another site, {name}, has changed: {text}" for name, text in changes.items() if text
+        ]
 
 
 def _reason(error: BaseException) -> str:
@@ -184,12 +248,3 @@ def _reason(error: BaseException) -> str:
     if not isinstance(error, BrokenPromiseError):
         raise error
     return str(error)
-
-
-def _bystanders(step: Step, seen: dict[str, Observation]) -> list[str]:
-    """Describe the changes of sites that no command was meant to change."""
-    if step.moves[0].action == "new_machine":
-        return []
-    meant = {move.site for move in step.moves if move.action not in MACHINE}
-    changes = {name: seen[name].differences(UNCHANGED) for name in seen if name not in meant}
-    return [f"another site, {name}, has changed: {text}" for name, text in changes.items() if text]

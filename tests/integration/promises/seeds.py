@@ -6,7 +6,7 @@ from contextlib import closing
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from tests.integration.promises.playing import cannot_play, play
+from tests.integration.promises.playing import Player
 from tests.integration.transcript import Transcript
 
 NEIGHBOURS, DIRECTORIES, UPLOADS, PARTS, MARIADB = SEEDS = (2898, 110, 1630, 2647, 2762)
@@ -17,9 +17,11 @@ MONGODB, MONGODB_STEPS = -2670, 5
 
 
 class SeedCase(SynchronousTestCase):
+    player = Player
+
     def assert_promises_kept(self, seed: int, steps: int = STEPS) -> None:
-        if reason := cannot_play(seed):
+        if reason := self.player.cannot_play(seed):
             raise SkipTest(reason)
-        with closing(play(Transcript(seed), lambda step: step <= steps)) as findings:
+        with closing(self.player(Transcript(seed)).play(lambda step: step <= steps)) as findings:
             for finding in findings:
                 self.fail(finding.report)

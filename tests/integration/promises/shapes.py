@@ -42,6 +42,8 @@ class Shape:
     :ivar large: whether its database begins with a large BLOB or large object.
     :ivar confined: whether it keeps the confinement that a new site from a source gets.
     :ivar nested: whether it shares its directory, so that ood may refuse to replace its data.
+    :ivar settings: further settings of its apps.
+    :ivar spread: whether it runs on all machines of a cluster, rather than on one.
     """
 
     name: str
@@ -54,6 +56,8 @@ class Shape:
     confined: bool = True
     nested: bool = False
     static: bool = False
+    settings: tuple[tuple[str, str], ...] = ()
+    spread: bool = False
     apps: Mapping[str, tuple[str, ...]] = field(init=False, compare=False)
 
     def __post_init__(self) -> None:

@@ -6,8 +6,9 @@ import itertools
 import json
 import shutil
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from http import HTTPStatus
 from pathlib import Path
 
@@ -15,6 +16,8 @@ from tests.integration.promises import shapes
 from tests.integration.promises.model import BrokenPromiseError, Data, Entry, History, State
 from tests.integration.promises.server import Server
 from tests.integration.promises.shapes import CODE, ENGINES, LINKED, Shape
+from tests.support.http import Answer
+from tests.support.machines import Machine
 
 SOURCE = Path(__file__).parent / "site"
 PSQL = max(Path("/usr/lib/postgresql").glob("*/bin/psql"), default="psql")
@@ -28,13 +31,14 @@ FIRST_PAUSE_SECONDS, PAUSE_GROWTH = 0.05, 1.08
 class Site:
     """One site with all its apps.
 
+    :ivar machine: the machine that has its data.
     :ivar data: what it held after the last step.
     :ivar dumps: dumps of its database, with their content.
     :ivar versions: the versions of its code that work.
     """
 
-    def __init__(self, server: Server, shape: Shape) -> None:
-        self.shape, self.name = shape, shape.name
+    def __init__(self, server: Server, shape: Shape, machine: Machine) -> None:
+        self.shape, self.name, self.machine = shape, shape.name, machine
         self.data: Data = frozenset()
         self.history = History()
         self.dumps: list[tuple[Path, State]] = []
@@ -57,14 +61,14 @@ class Site:
         version = next(self._numbers)
         if not fault:
             self.versions.append(version)
-        target = self._server.reach(self.directory) if in_place else self.source
+        target = self.machine.reach(self.directory) if in_place else self.source
         target.mkdir(parents=True, exist_ok=True)
         (target / "package.json").unlink(missing_ok=True)
         for name, content in self._files(version, fault).items():
             (target / name).parent.mkdir(exist_ok=True)
             (target / name).write_text(content)
         if in_place:
-            self._server.machine.shell("chown", "-R", f"{OWNER}:", str(self.directory))
+            self.machine.shell("chown", "-R", f"{OWNER}:", str(self.directory))
         return version
 
     def _files(self, version: int, fault: str) -> dict[str, str]:
@@ -78,7 +82,7 @@ class Site:
         files = {path.name: path.read_text() for path in SOURCE.iterdir()}
         if not self.shape.built and fault != "build":
             del files["package.json"]
-        return files | {"site.json": json.dumps(settings)}
+        return files | {"site.json": json.dumps(settings | dict(self._server.site_settings))}
 
     def code(self, *versions: int) -> Data:
         stores = self.shape.code_stores
@@ -90,18 +94,20 @@ class Site:
         self.develop(in_place=bool(shape.directory))
         if LINKED in shape.stores:
             self.make_link_target()
-            self._server.reach(self.directory / LINKED).symlink_to(self.link_target)
+            self.machine.reach(self.directory / LINKED).symlink_to(self.link_target)
         self.register()
         self.create_tables()
+        ask = partial(self._server.ask, self.machine)
         for app, store in shape.places():
-            assert self._write(app, store, next(self._numbers)), f"{app} can't write to {store}"
+            number = next(self._numbers)
+            assert self._write(ask, app, store, number), f"{app} can't write to {store}"
         if shape.large and shape.database:
-            assert self._write(*shape.database, 0), f"{self.name} can't write a large value"
+            assert self._write(ask, *shape.database, 0), f"{self.name} can't write a large value"
         self.data = self.read()
 
     def register(self) -> None:
         """Add and start the apps, whose files exist."""
-        shape, ood = self.shape, self._server.machine.ood
+        shape, ood = self.shape, partial(self._server.ood, self.machine)
         for app, stores in shape.apps.items():
             if shape.static:
                 ood("init", app, "--static", str(self.directory))
@@ -110,37 +116,41 @@ class Site:
             engines = [store for store in stores if store in ENGINES]
             databases = ("--database", ",".join(engines) or "none")
             ood("init", app, *origin, "--env", f"SITE_APP={app}", *databases)
+            settings = dict(shape.settings)
+            settings |= {f"env.SITE_{engine.upper()}": f"{{{engine}.url}}" for engine in engines}
             if not shape.confined:
-                ood("config", "-a", app, "-s", "confine", "false")
-            for engine in engines:
-                ood("config", "-a", app, "-s", f"env.SITE_{engine.upper()}", f"{{{engine}.url}}")
+                settings["confine"] = "false"
             if shape.directory and shape.deployed:  # there, ood can't tell data from code
                 paths = ("data" if store == "sqlite" else store for store in stores)
-                ood("config", "-a", app, "-s", "shared", ",".join(paths))
+                settings["shared"] = ",".join(paths)
             if app != self.name:
-                ood("config", "-a", app, "-s", "partOf", self.name)
+                settings["partOf"] = self.name
+            options = [word for setting in settings.items() for word in ("-s", *setting)]
+            if options := [*options, *self._server.placement(app, self.machine)]:
+                ood("config", "-a", app, *options)
         ood("start", self.name)
 
     def make_link_target(self) -> None:
-        target = self._server.reach(self.link_target)
+        target = self.machine.reach(self.link_target)
         target.mkdir(parents=True, exist_ok=True)
         shutil.chown(target, OWNER, OWNER)
 
     def create_tables(self) -> None:
         for app in () if self.shape.static else self.shape.apps:
-            answer = self._server.ask(app, "setup", b"")
+            answer = self._server.ask(self.machine, app, "setup", b"")
             assert answer.status == HTTPStatus.OK, f"{app} can't create its tables: {answer}"
 
     # -- the clients
 
-    def read(self) -> Data:
+    def read(self, through: Machine | None = None) -> Data:
         """Return the versions that the site runs, and the acknowledged writes that it has.
 
+        :param through: the machine at which the visitor arrives; by default the site's own.
         :raises BrokenPromiseError: it doesn't answer.
         """
         entries = set()
         for app in self.shape.apps:
-            answer = self._server.ask(app, "data")
+            answer = self._server.ask(through or self.machine, app, "data")
             if answer.status != HTTPStatus.OK:
                 raise BrokenPromiseError(f"{app} answers {answer.status}: {answer.body[:200]!r}")
             found = answer.json()
@@ -151,9 +161,11 @@ class Site:
                     entries.add(Entry(f"{app}:{store}", number, intact))
         return frozenset(entries)
 
-    def _write(self, app: str, store: str, number: int) -> bool:
+    def _write(
+        self, send: Callable[[str, str, bytes], Answer], app: str, store: str, number: int
+    ) -> bool:
         query = f"write?store={store}&number={number}&times={shapes.repetitions(number)}"
-        answer = self._server.ask(app, query, shapes.text(number).encode())
+        answer = send(app, query, shapes.text(number).encode())
         if acknowledged := (answer.status, answer.body) == (HTTPStatus.OK, b"written"):
             self._acknowledged.add(number)
         return acknowledged
@@ -168,7 +180,7 @@ class Site:
             pause = FIRST_PAUSE_SECONDS
             for app, store in self._places:
                 number = next(self._numbers)
-                if self._write(app, store, number):
+                if self._write(self._server.visit, app, store, number):
                     written.add(Entry(f"{app}:{store}", number))
                 pause *= PAUSE_GROWTH
                 if over.wait(pause):

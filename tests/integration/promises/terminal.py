@@ -5,22 +5,24 @@ from __future__ import annotations
 import json
 import re
 import shlex
-import subprocess
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from subprocess import CompletedProcess, TimeoutExpired
 from typing import Any
 
 from ood.cli.main import DONE
 from ood.cli.session import DEGRADED
 from tests.integration.promises.model import BrokenPromiseError
-from tests.integration.promises.plan import FULL_DISK, KILL, TWICE
+from tests.integration.promises.plan import FULL_DISK, KILLS, STALL, TWICE
 from tests.integration.promises.server import Server
 from tests.integration.promises.sites import Site
 from tests.integration.transcript import Transcript
+from tests.support.machines import Machine
 
 COMMAND_SECONDS = 600
 """Only for hangs: several long runs may share a busy machine."""
+SUCCESS = {DONE, DEGRADED}
 UNDO = re.compile(r"ood (rollback \S+ (?:--copy [\w-]+|(?:[\w-]+ )?--data))")
 OLDER_DATA = re.compile(rf"For the data from before it: {UNDO.pattern}")
 """Advice on a copy that is older than the one that a rollback has chosen; not its undo."""
@@ -45,8 +47,12 @@ class Outcome:
         return [[*command.split(), "--yes"] for command in commands]
 
 
+def text_of(done: CompletedProcess[str]) -> str:
+    return " ".join((done.stdout + done.stderr).split())
+
+
 class Terminal:
-    """Runs the commands of one step.
+    """Runs the commands of one move.
 
     :ivar trouble: what else happens during the step.
     """
@@ -60,7 +66,21 @@ class Terminal:
     @property
     def interrupted(self) -> bool:
         """Whether a command may end anywhere in its work."""
-        return self.trouble in {KILL, FULL_DISK}
+        return self.killed or self.trouble == FULL_DISK
+
+    @property
+    def killed(self) -> bool:
+        """Whether a command may end without a chance to undo its work."""
+        return self.trouble in KILLS
+
+    @property
+    def repeated(self) -> bool:
+        """Whether a command may have been carried out twice."""
+        return self.trouble in {TWICE, STALL}
+
+    def _machine(self) -> Machine:
+        """Return the machine on which the next command is given."""
+        return self._server.machine
 
     def run(self, *arguments: str) -> Outcome:
         """Give a command; if the step says so, twice at once, where one success is a success.
@@ -73,20 +93,21 @@ class Terminal:
             first, second = threads.map(self._run, [arguments, arguments])
         return Outcome(first.command, first.ok or second.ok, f"{first.text} {second.text}")
 
+    def _execute(self, machine: Machine, arguments: Sequence[str]) -> CompletedProcess[str]:
+        try:
+            done = machine.run(*arguments, seconds=COMMAND_SECONDS)
+        except TimeoutExpired as error:
+            self._transcript.command(arguments, f"hangs after {error.stdout!r} {error.stderr!r}")
+            self._transcript.note(machine.shell("ps", "axfww"))
+            raise
+        result = f"status {done.returncode} on {machine.name}: {text_of(done)}"
+        self._transcript.command(arguments, result)
+        return done
+
     def _run(self, arguments: Sequence[str]) -> Outcome:
         command = f"ood {shlex.join(arguments)}"
-        try:
-            done = self._server.machine.run(*arguments, seconds=COMMAND_SECONDS)
-        except subprocess.TimeoutExpired as error:
-            self._transcript.command(arguments, f"hangs after {error.stdout!r} {error.stderr!r}")
-            self._transcript.note(self._server.machine.shell("ps", "axfww"))
-            raise
-        outcome = Outcome(
-            command,
-            done.returncode in {DONE, DEGRADED},
-            " ".join((done.stdout + done.stderr).split()),
-        )
-        self._transcript.command(arguments, f"status {done.returncode}: {outcome.text}")
+        done = self._execute(self._machine(), arguments)
+        outcome = Outcome(command, done.returncode in SUCCESS, text_of(done))
         if "Traceback (most recent call last)" in outcome.text:
             raise BrokenPromiseError(f"{command} crashed")
         if outcome.ok and not self.trouble:
@@ -107,13 +128,16 @@ class Terminal:
 
     def backups(self) -> dict[str, set[str]]:
         """Return the sites in each backup, newest first; nothing if ood can't tell now."""
-        listed = self._listed("backups", "backup", "list")
+        listed = self.listed_backups()
         return {backup["name"]: {site["name"] for site in backup["sites"]} for backup in listed}
+
+    def listed_backups(self) -> list[Any]:
+        return self._listed("backups", "backup", "list")
 
     def copies(self, app: str) -> list[str]:
         """Return the names of a site's copies, newest first."""
         return [copy["name"] for copy in self._listed("copies", "copies", app)]
 
     def _listed(self, key: str, *arguments: str) -> list[Any]:
-        done = self._server.machine.run("--json", *arguments, seconds=COMMAND_SECONDS)
+        done = self._machine().run("--json", *arguments, seconds=COMMAND_SECONDS)
         return [] if done.returncode else json.loads(done.stdout)[key]

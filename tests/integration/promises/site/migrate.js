@@ -1,8 +1,9 @@
+const { claim } = require("./claim");
 const { fault, damages } = require("./settings");
 const { open } = require("./stores");
 
-if (fault === "migration") {
-  open(damages).damage().then(() => {
-    throw new Error("this migration fails after it has changed every row");
-  });
-}
+claim("migration", async () => {
+  if (fault !== "migration") return;
+  await open(damages).damage();
+  throw new Error("this migration fails after it has changed every row");
+});

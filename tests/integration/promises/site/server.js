@@ -3,10 +3,12 @@
 // GET  /APP/data            {"version": 1, "stores": {STORE: {NUMBER: MD5}}}
 const http = require("http");
 const { buffer } = require("stream/consumers");
+const { claim } = require("./claim");
 const { app, fault, stores, version } = require("./settings");
 const { open } = require("./stores");
 
 if (fault === "start") throw new Error("this version doesn't start");
+claim("worker");
 
 const routes = {
   "/": async () => "up",

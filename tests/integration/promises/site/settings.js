@@ -2,4 +2,4 @@
 const site = require("./site.json");
 const app = process.env.SITE_APP;
 
-module.exports = { app, version: site.version, ...site.apps[app] };
+module.exports = { app, version: site.version, registry: site.registry, ...site.apps[app] };
