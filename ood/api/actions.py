@@ -26,7 +26,7 @@ from ood.common.leafresource import LeafResource
 from ood.errors import OodError
 from ood.model.actions import DATA_REPLACED, DONE, FAILED, INTERRUPTED
 from ood.model.copies import Gap
-from ood.model.schema.conditions import IF_UNCHANGED
+from ood.model.schema.conditions import IF_UNCHANGED, OVERWRITE
 
 NO_ACTIONS = frozenset(
     {
@@ -172,7 +172,7 @@ def _describe(
         return ": ".join(filter(None, (summary, ", ".join(parameters.values())))), apps
     words: defaultdict[str, object] = defaultdict(str, {**body, **parameters})
     words.update(
-        keys=", ".join(key for key in body if key != IF_UNCHANGED),
+        keys=", ".join(key for key in body if key not in {IF_UNCHANGED, OVERWRITE}),
         sites=", ".join(apps) or "all sites",
         on="on" if body.get("on") else "off",
         purged=" with its releases, data and logs" if purges else "",

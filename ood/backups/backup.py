@@ -147,6 +147,7 @@ class _Backup:
             except PartlySavedError as error:
                 gaps, failure = await context.data.gaps(name), error
             self._note_gaps(name, directory, gaps)
+            context.note_databases_elsewhere(name, directory)
             size: int = await context.in_thread(_size_of, directory)
             tags = (*site_tags(name, size, part_of), *([PARTIAL_TAG] if failure else []))
             await self._send(directory, tags, report)

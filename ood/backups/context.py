@@ -7,6 +7,7 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppres
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
+from shlex import quote
 from threading import Event
 from typing import Any
 
@@ -22,6 +23,7 @@ from ood.common.background import InThread, to_the_end
 from ood.common.paths import default_backup_location
 from ood.common.recordfile import RecordFile
 from ood.common.userfiles import remove_tree
+from ood.detect.core.databases import TITLES
 from ood.interfaces import IStore
 from ood.interfaces.data import ISiteData
 from ood.model.backups import RestoreOrder
@@ -42,12 +44,24 @@ SITE_FILE = "site.json"
 """The description of a site, in its snapshot."""
 GAPS_FILE = "backup-gaps.json"
 """What a snapshot lacks; earlier versions of ood didn't write it."""
+ELSEWHERE_FILE = "databases-elsewhere.json"
+"""The other machines of a cluster that had a site's databases, by engine; absent if none had."""
 
 
 class _Links(msgspec.Struct):
     """The link targets that a site's description lists as left out."""
 
     outside: tuple[str, ...] = ()
+
+
+class _Dump(msgspec.Struct):
+    engine: str
+
+
+class _Dumps(msgspec.Struct):
+    """The databases that a site's description lists."""
+
+    databases: tuple[_Dump, ...] = ()
 
 
 def write_gaps(directory: Path, gaps: Sequence[Gap]) -> None:
@@ -75,6 +89,8 @@ class Progress:
 @dataclass(frozen=True)
 class BackupContext:
     """:ivar runs_here: returns whether an app runs on this machine of a cluster.
+    :ivar check_here: raises an error if a site has to be restored on another machine.
+    :ivar elsewhere: returns the other machines that have a site's databases, by engine.
     :ivar stopping: set when ood stops.
     :ivar users_changed: called after the web page's users were restored.
     :ivar unanswering: waits for sites to answer; returns the state of those that don't.
@@ -90,6 +106,8 @@ class BackupContext:
     stopping: Event
     users_changed: Callable[[], None]
     runs_here: Callable[[App], bool]
+    check_here: Callable[[str], None]
+    elsewhere: Callable[[str], Mapping[str, str]]
     wall: Callable[[], datetime]
     locked: SiteLock
     unanswering: Callable[[Sequence[str]], Awaitable[Mapping[str, str]]]
@@ -128,6 +146,29 @@ class BackupContext:
         site = msgspec.json.decode((directory / SITE_FILE).read_bytes(), type=_Links)  # noqa: TID251 - ood's own record
         links = (Gap(app=snapshot.site, text=f"it has a link to {path}") for path in site.outside)
         return (*await self.data.gaps(snapshot.site), *links)
+
+    def note_databases_elsewhere(self, site: str, directory: Path) -> None:
+        if machines := self.elsewhere(site):
+            (directory / ELSEWHERE_FILE).write_bytes(msgspec.json.encode(machines))
+
+    def missing_databases(self, site: str, directory: Path) -> tuple[Gap, ...]:
+        """Return the databases that a fetched snapshot lacks because other machines had them."""
+        dumps = msgspec.json.decode((directory / SITE_FILE).read_bytes(), type=_Dumps)  # noqa: TID251 - ood's own record
+        machines = {**self.elsewhere(site)}  # earlier versions of ood recorded none
+        with suppress(FileNotFoundError):
+            recorded = (directory / ELSEWHERE_FILE).read_bytes()
+            machines |= msgspec.json.decode(recorded, type=dict[str, str])  # noqa: TID251 - ood's own record
+        return tuple(
+            Gap(
+                app=site,
+                text=f"its database in {TITLES.get(engine, engine)}, which only the backups of "
+                f"{machine} have",
+                hint=f"ood restore {quote(site)} --machine {quote(machine)}, with --from PLACE if "
+                "they are kept elsewhere",
+            )
+            for engine, machine in sorted(machines.items())
+            if all(dump.engine != engine for dump in dumps.databases)
+        )
 
     @asynccontextmanager
     async def temporary(self, name: str) -> AsyncIterator[Path]:

@@ -50,6 +50,8 @@ async def restore(order: RestoreOrder, context: BackupContext, progress: Progres
 async def _prepare(order: RestoreOrder, context: BackupContext) -> _Restore:
     if order.directory and len(order.sites) != 1:
         raise InvalidError([Fault("sites", "are not one site", "one, for a directory")])
+    for site in () if order.directory else order.sites:
+        context.check_here(site)
     place = order.place or context.place
     restic = await context.repositories.open(place, order.key)
     earlier = context.record.record.restore
@@ -144,6 +146,7 @@ class _Restore:
         progress(f"restoring the files of {saved.site}")
         await self._context.fetch(self._restic, saved, directory)
         time, gaps = stamp(saved.time), await self._context.gaps_in(saved, directory)
+        gaps += self._context.missing_databases(saved.site, directory)
         return Restored(time=time, sites=(saved.site,), times={saved.site: time}, gaps=gaps)
 
     async def run(self, progress: Progress) -> Restored:
@@ -218,10 +221,15 @@ class _Restore:
             self._refuse_partial(saved)
         async with context.locked(name), context.temporary("restore") as directory:
             await context.fetch(self._restic, saved, directory)
+            missing = context.missing_databases(name, directory)
+            if missing and not overwrite:
+                error = UnsafeError(f"this backup of {name} lacks {missing[0].text}")
+                error.hint = f"{missing[0].hint}; for its files alone, add --overwrite"
+                raise error
             self._results[name] = await context.data.load(
                 name, directory, spent=True, occasion=occasion, overwrite=overwrite
             )
-            self._note_done(saved, await context.gaps_in(saved, directory))
+            self._note_done(saved, (*await context.gaps_in(saved, directory), *missing))
 
     def _refuse_partial(self, saved: Snapshot) -> None:
         """:raises UnsafeError: a snapshot lacks its site's directory, which an earlier one has."""

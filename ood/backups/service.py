@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import nullcontext, suppress
 from datetime import datetime
 from functools import partial
@@ -58,6 +58,8 @@ class Backups(TaskService):
     :param seed: determines the time of the nightly backups.
     :param runs_here: returns whether an app runs on this machine of a cluster.
     :param ready: waits until this machine's data is known to be current, for the nightly work.
+    :param check_here: raises an error if a site has to be restored on another machine.
+    :param elsewhere: returns the other machines that have a site's databases, by engine.
     :param actions: the history, for the nightly work; the API records the rest.
     :param users_changed: called after the web page's users were restored.
     """
@@ -78,6 +80,8 @@ class Backups(TaskService):
         users_changed: Callable[[], None] = lambda: None,
         runs_here: Callable[[App], bool] = lambda _: True,
         ready: Callable[[], Awaitable[None]] = lambda: succeed(None),
+        check_here: Callable[[str], None] = lambda _: None,
+        elsewhere: Callable[[str], Mapping[str, str]] = lambda _: {},
         wall: Callable[[], datetime] = wall_time,
         locked: SiteLock = nullcontext,
         actions: ActionLog | None = None,
@@ -97,6 +101,8 @@ class Backups(TaskService):
             stopping=Event(),
             users_changed=users_changed,
             runs_here=runs_here,
+            check_here=check_here,
+            elsewhere=elsewhere,
             wall=wall,
             locked=locked,
             unanswering=partial(readiness.unanswering, clock, status_of),

@@ -91,12 +91,26 @@ async def now(session: CommandContext, to: str | None, key_file: str | None) -> 
         session.output.sentence(f"The backup is in {place}, but it is not complete:")
         report_gaps(session.invocation, status["gaps"])
         session.output.sentence("Backups will run every night.")
+    elif others := await _other_servers(session):
+        session.output.sentence(
+            f"This machine's sites and databases are saved in {place}. Backups will run every "
+            f"night. For those on {', '.join(others)}, run ood backup there."
+        )
     else:
         session.output.sentence(f"Everything is saved in {place}. Backups will run every night.")
     if status["sameMachine"]:
         session.output.advise(
             "That is on this machine. For an off-site copy: sudo ood backup --to sftp://USER@HOST/PATH"
         )
+
+
+async def _other_servers(session: CommandContext) -> list[str]:
+    """Return the other machines of the cluster that run sites; each has backups of its own."""
+    try:
+        machines = (await session.client.ask("GET", "/cluster"))["machines"]
+    except ApiError:  # there is no cluster
+        return []
+    return [found["name"] for found in machines if not (found["here"] or found["witness"])]
 
 
 @subcommand("list", "ood backup list", "sudo ood backup list --from sftp://backup@nas/ood")

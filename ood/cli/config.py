@@ -111,6 +111,11 @@ class ConfigCommand(OodCommand):
     help="Write an app's settings to ood.json, for its repository.",
 )
 @click.option("--reload", is_flag=True, help="Apply edits made in config.json.")
+@click.option(
+    "--overwrite",
+    is_flag=True,
+    help="Change an app's machines even if it then runs without the files that it has written.",
+)
 def config_command(
     invocation: Invocation,
     app: str | None,
@@ -121,6 +126,7 @@ def config_command(
     env_file: str | None,
     export: str | None,
     reload: bool,
+    overwrite: bool,
 ) -> None:
     """Show or change the settings, or an app's configuration.
 
@@ -135,6 +141,8 @@ def config_command(
     variables = {} if env_file is None else variables_in(env_file)
     secret = {f"env.{name}": value for name, value in variables.items()}
     wanted: dict[str, str | None] = {**dict(changes), **dict.fromkeys(unset), **secret}
+    if overwrite and (app is None or "machines" not in wanted):
+        raise click.UsageError("--overwrite applies only to a change of an app's machines")
     if reload:
         if wanted or not (get is app is export is None):
             raise click.UsageError(
@@ -156,7 +164,7 @@ def config_command(
     if wanted and app is None:
         set_settings(invocation, wanted)
     elif wanted:
-        invocation.run(lambda session: set_config(session, app, wanted, secret))
+        invocation.run(lambda session: set_config(session, app, wanted, secret, overwrite))
     else:
         invocation.run(lambda session: get_config(session, app, get or ""))
 
@@ -234,6 +242,7 @@ async def set_config(
     app: str | None,
     changes: Mapping[str, str | None],
     secret: Collection[str] = (),
+    overwrite: bool = False,
 ) -> None:
     """Change keys atomically.
 
@@ -241,7 +250,8 @@ async def set_config(
     """
     path = app_path(app) if app else "/settings"
     before = await session.client.ask("GET", path) if app else {}
-    values = await session.client.ask("PATCH", path, dict(changes))
+    body = {**changes, "overwrite": True} if overwrite else dict(changes)
+    values = await session.client.ask("PATCH", path, body)
     _show_values(session.output, values, [key for key in changes if key not in secret])
     show_warnings(session.output, values)
     if session.output.json:

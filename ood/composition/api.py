@@ -79,7 +79,14 @@ def make_api(parts: Parts, usage: Callable[[], MachineUsage]) -> Api:
         break_ins=BreakIns(
             controller.machines,
             parts.intrusions,
-            SecretRenewal(store, controller, parts.databases, parts.secrets, parts.sites.variables),
+            SecretRenewal(
+                store,
+                controller,
+                parts.databases,
+                parts.secrets,
+                parts.sites.variables,
+                push_renewed=parts.pushes.renewed,
+            ),
         ),
         search=LogSearch(controller, base.home.path, base.reactor).here,
         page=PageFiles(

@@ -378,6 +378,7 @@ class Parts:
             secrets=self.secrets,
             alert=lambda name, text: self.events.publish("backup", text, name, outcome="failed"),
             merged=lambda name, app, release: on_release(name, app, release)[0],
+            adopted=lambda *site: self.controller.machines.adopted(*site),  # noqa: PLW0108 - made later
             workers=self._pids,
             commands=self.commands,
             clock=self.clock,
@@ -456,7 +457,11 @@ class Parts:
             in_thread=deferToThread,
             runs_here=self.controller.machines.runs_here,
             ready=self.controller.machines.until_member,
-            locked=self.controller.locked,
+            check_here=self.controller.machines.check_restorable,
+            elsewhere=lambda name: {
+                remote.login.engine: remote.machine for remote in self.databases.remote(name)
+            },
+            locked=self.controller.restoring,
             users_changed=lambda: self.api.users.read(),  # noqa: PLW0108 - made later
         )
         tools = MoveContext(

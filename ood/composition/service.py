@@ -280,5 +280,7 @@ def _connect(
         problems=parts.problems,
         permit=parts.monitor.set_permits,
         withdraw=withdraw,
+        pushes=parts.pushes,
+        secrets=parts.secrets,
     )
     cluster.connect(shared)

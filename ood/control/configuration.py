@@ -32,7 +32,7 @@ from ood.model.schema import (
     check_app,
     check_settable,
 )
-from ood.model.schema.conditions import check_unchanged, split_conditions
+from ood.model.schema.conditions import OVERWRITE, check_unchanged, split_conditions
 from ood.model.schema.key import every_key
 from ood.model.schema.needs import FILE_KEYS, NODE_KEYS, OWNER_KEYS
 from ood.model.schema.settings import effective_settings
@@ -100,6 +100,26 @@ class Configuration:
         """Change the settings or an app's keys; return all keys, and whether any changed."""
         changes, conditions = split_conditions(body)
         check_settable(changes)
+        cluster = self._machines.cluster
+        if name is None or cluster is None or "machines" not in changes:
+            return await self._change(name, changes, conditions)
+        async with self._deployments.locked(name):  # a migration or a restore must not be left
+            before = self._store.document.app(name)
+            after = changed_app(name, before, changes)
+            cluster.relocation.check_names(before.machines, after.machines)
+            overwrite = body.get(OVERWRITE, False)
+            warnings = await cluster.relocation.check(name, before, after, overwrite=overwrite)
+            result = await self._change(name, changes, conditions)
+            try:
+                await self._machines.settled(name, again=True)
+            except OodError as error:
+                error.message = f"the settings are saved, but {error.message}"
+                raise
+        return _with_warnings(result, [*result.get("warnings", ()), *warnings])
+
+    async def _change(
+        self, name: str | None, changes: Mapping[str, Any], conditions: Mapping[str, Any]
+    ) -> dict[str, Any]:
         if name is not None:
             present = self._store.document.app(name)
             if present.is_site and changes.get("port", "") is None:
@@ -170,6 +190,9 @@ class Configuration:
 
     def checked(self, document: Document) -> Document:
         """Return ``document`` after checking it for conflicts, with and without the options."""
+        if self._machines.cluster is not None:
+            for name in document.apps.keys() - self._store.document.apps.keys():
+                self._machines.cluster.relocation.check_names((), document.apps[name].machines)
         for overrides in (self._overrides, {}):
             before, after = (
                 _overridden(one, overrides) for one in (self._store.document, document)

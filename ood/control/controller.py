@@ -6,8 +6,16 @@ which apply it. Then the command waits until it has taken effect.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Coroutine,
+    Iterator,
+    Mapping,
+    Sequence,
+)
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from shlex import quote
 from typing import Any
@@ -165,15 +173,17 @@ class Controller:
         errors: list[OodError] = []
 
         async def execute(app: str) -> AppStatus:
+            self.machines.check_here(app)
             await here(app)
             return self._status_after(app)
 
         for app in (name, *parts) if site_first else (*parts, name):
             request = RemoteRequest("POST", f"/apps/{app}/{verb}", {})
             try:
-                states[app] = await self.machines.execute(
-                    app, partial(execute, app), request, AppStatus
-                )
+                if app == name:
+                    states[app] = await execute(app)
+                else:
+                    await self.machines.execute(app, partial(execute, app), request, AppStatus)
             except OodError as error:
                 errors.append(error)
         if errors:
@@ -222,6 +232,13 @@ class Controller:
             await self.settle_node(name)
             await self._parts.data.settle(name, self._app(name))
             await self._copies.resumed(name)  # a restore may have begun meanwhile
+
+    @asynccontextmanager
+    async def restoring(self, name: str) -> AsyncIterator[None]:
+        """Exclude deployments of a site while a block restores it on this machine."""
+        async with self.locked(name):
+            await self.machines.prepare_restore(name)
+            yield
 
     def commanded_releases(self, name: str) -> Sequence[str]:
         """Return the releases of an app in which commands run on this machine."""

@@ -44,6 +44,9 @@ class Placement(Protocol):
         :raises UnavailableError: none of them responds.
         """
 
+    def of_data(self, name: str) -> str | None:
+        """Like :meth:`of_site`, for the machine on which a site has to be deployed."""
+
     def check_here(self, name: str) -> None:
         """:raises OodError: an app doesn't run on this machine; names those that run it."""
 
@@ -51,11 +54,32 @@ class Placement(Protocol):
         """Whether this is the one machine that updates an app automatically."""
 
 
+class Relocation(Protocol):
+    """Checks changes of the setting ``machines``."""
+
+    def check_names(self, before: Sequence[str], after: Sequence[str]) -> None:
+        """:raises InvalidError: a new name is not that of a machine."""
+
+    async def check(self, name: str, before: App, after: App, *, overwrite: bool) -> list[str]:
+        """Return warnings about the data that stays behind.
+
+        :raises UnsafeError: the app would start on a machine without its data.
+        """
+
+    def is_orphan(self, app: App) -> bool:
+        """Whether all machines of an app have left the cluster."""
+
+    def adopted(self, app: App, *, is_new: bool) -> App:
+        """Return an app whose data is being restored on this machine, so that it runs here."""
+
+
 class Cluster(Protocol):
     """Performs the operations of :class:`Machines` on all reachable machines of a cluster."""
 
     @property
     def placement(self) -> Placement: ...
+    @property
+    def relocation(self) -> Relocation: ...
 
     async def lock(self, name: str) -> Right:
         """Acquire the right to change an app's releases and data."""
@@ -72,6 +96,7 @@ class Cluster(Protocol):
     def leads(self, app: App) -> bool: ...
     def trouble(self, name: str) -> Sequence[str]: ...
     def missed(self, name: str) -> Sequence[str]: ...
+    async def take_over(self, name: str, app: App) -> None: ...
     async def ask(self, machine: str, request: RemoteRequest) -> Any: ...
     async def prepare(self, name: str, app: App, warn: Callable[[str], None]) -> Sequence[str]: ...
     async def settled(self, name: str, *, again: bool, now: bool) -> None: ...
@@ -314,6 +339,29 @@ class Machines:
         """
         if self.cluster is not None:
             self.cluster.placement.check_here(name)
+
+    def of_data(self, name: str) -> str | None:
+        """Return the machine on which a site has to be deployed; None for this one."""
+        return None if self.cluster is None else self.cluster.placement.of_data(name)
+
+    def check_restorable(self, name: str) -> None:
+        """Like :meth:`check_here`, but this machine may take over a site that has no other."""
+        if not self._is_orphan(name):
+            self.check_here(name)
+
+    async def prepare_restore(self, name: str) -> None:
+        """Check that a site is restored here; provide its user if this machine takes it over."""
+        self.check_restorable(name)
+        if self.cluster is not None and self._is_orphan(name):
+            await self.cluster.take_over(name, self._store.document.app(name))
+
+    def _is_orphan(self, name: str) -> bool:
+        app = self._store.document.apps.get(name)
+        return bool(self.cluster and app and self.cluster.relocation.is_orphan(app))
+
+    def adopted(self, app: App, is_new: bool) -> App:
+        """Return an app whose data is being restored on this machine, so that it runs here."""
+        return app if self.cluster is None else self.cluster.relocation.adopted(app, is_new=is_new)
 
     def updates_here(self, name: str) -> bool:
         """Whether this is the one machine that updates an app automatically."""

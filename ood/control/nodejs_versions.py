@@ -28,13 +28,15 @@ class NodejsVersions:
         for name in names:
             ask = RemoteRequest("POST", "/node/update", {"app": name})
             here = partial(self._update_one, name)
-            answer = await self._machines.execute(name, here, ask, dict[str, list[NodeUpdate]])
+            kind = dict[str, list[NodeUpdate]]
+            answer = await (here() if only else self._machines.execute(name, here, ask, kind))
             done += answer["updates"]
         await self.prune()
         return done
 
     async def _update_one(self, name: str) -> dict[str, list[NodeUpdate]]:
         """Update one app; return the results for the API."""
+        self._machines.check_here(name)
         before = self._store.document.app(name).node_version()
         if before != SYSTEM:
             async with self._deployments.locked(name):

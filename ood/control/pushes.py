@@ -6,10 +6,11 @@ no harm.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from functools import partial
 from http import HTTPStatus
 from shlex import quote
+from typing import Protocol
 
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred
@@ -18,7 +19,7 @@ from twisted.internet.task import deferLater
 
 from ood.actionlog import ActionLog, outcome_of
 from ood.common.background import Background
-from ood.errors import ConflictError, NotFoundError, OodError
+from ood.errors import ConflictError, NotFoundError, OodError, UnavailableError
 from ood.interfaces import IStore
 from ood.model.actions import DONE, PUSH, Actor
 from ood.model.document import App
@@ -34,6 +35,22 @@ BUSY_TRIES_MAX = 720
 Deploy = Callable[[str, Order, OnStep], "Deferred[AppStatus]"]
 
 
+class OtherMachines(Protocol):
+    """The webhooks of a cluster."""
+
+    def secrets(self, app: str) -> Sequence[PushSecret]:
+        """Return the secrets that all machines accept; none if they aren't known."""
+
+    async def renewed(self, app: str) -> None:
+        """Make this machine's new secret the only one."""
+
+    async def pass_on(self, app: str, commits: Collection[str]) -> bool:
+        """Hand a push to the machine on which an app is deployed; False if that is this one.
+
+        :raises UnavailableError: that machine is away.
+        """
+
+
 class PushHooks(Service):
     """Handles webhooks by deploying the app.
 
@@ -41,7 +58,10 @@ class PushHooks(Service):
 
     :param secret_of: returns the secrets of an app's webhook.
     :param remark: writes to an app's log.
+    :ivar others: None if there is only this machine.
     """
+
+    others: OtherMachines | None = None
 
     def __init__(
         self,
@@ -61,20 +81,32 @@ class PushHooks(Service):
         self._remark = remark
         self._background = Background()
         self._pending: dict[str, set[str]] = {}  # the commits that were pushed meanwhile
+        self._passed_here: set[str] = set()  # these pushes aren't passed on again
 
     def stopService(self) -> Deferred[None]:
         """Fire when running deployments have ended."""
         _ = super().stopService()  # type: ignore[no-untyped-call]
         return self._background.stop()
 
-    def targets(self) -> dict[str, bytes]:
+    def _secrets(self, app: str) -> Sequence[PushSecret]:
+        return (self.others and self.others.secrets(app)) or [self._secret_of(app)]
+
+    def targets(self) -> dict[str, tuple[bytes, ...]]:
         """Return the webhooks' paths by app."""
-        apps = self._store.document.apps
-        return {name: self._secret_of(name).address.encode() for name in apps if apps[name].on_push}
+        return {
+            name: tuple(push.address.encode() for push in self._secrets(name))
+            for name, app in self._store.document.apps.items()
+            if app.on_push
+        }
+
+    async def renewed(self, app: str) -> None:
+        """Tell other machines of a webhook's new secret."""
+        if self.others is not None:
+            await self.others.renewed(app)
 
     def take(self, app: str, fields: bytes, body: bytes) -> tuple[int, str]:
         """Handle a message; return status and text of the response."""
-        if not is_signed(self._secret_of(app).secret, fields, body):
+        if not any(is_signed(push.secret, fields, body) for push in self._secrets(app)):
             return HTTPStatus.FORBIDDEN, "The secret of this webhook is wrong."
         found = self._store.document.apps.get(app)
         push = read_push(body)
@@ -88,11 +120,19 @@ class PushHooks(Service):
         if not commits:
             self._remark(app, "received a push whose last commit asks not to be deployed")
             return HTTPStatus.OK, "The last commit asks not to be deployed: nothing to do."
+        self._queue(app, commits)
+        return HTTPStatus.ACCEPTED, f"{app} is being deployed, if there is something new."
+
+    def deploy_here(self, app: str, commits: Collection[str]) -> None:
+        """Handle a push that another machine has passed on."""
+        self._passed_here.add(app)
+        self._queue(app, commits)
+
+    def _queue(self, app: str, commits: Collection[str]) -> None:
         begun = app in self._pending
         self._pending.setdefault(app, set()).update(commits)
         if not begun:
             self._background.run(f"deploying {app} after a push", self._work(app))
-        return HTTPStatus.ACCEPTED, f"{app} is being deployed, if there is something new."
 
     async def _work(self, app: str) -> None:
         try:
@@ -101,12 +141,14 @@ class PushHooks(Service):
                 await self._deploy_once(app, PushOrder(if_new=True, commits=frozenset(commits)))
         finally:
             del self._pending[app]
+            self._passed_here.discard(app)
 
     async def _deploy_once(self, app: str, order: PushOrder) -> None:
         self._remark(app, "received a push: looking for changes")
         for _ in range(BUSY_TRIES_MAX):
             try:
-                await self._deploy_if_new(app, order)
+                if not await self._pass_on(app, order):
+                    await self._deploy_if_new(app, order)
             except ConflictError:
                 await deferLater(self._clock, BUSY_SECONDS, lambda: None)
                 continue
@@ -115,6 +157,28 @@ class PushHooks(Service):
             except OodError as error:
                 self._remark(app, f"after a push: {error}")
             return
+
+    async def _pass_on(self, app: str, order: PushOrder) -> bool:
+        """Hand a push to the app's machine, once that responds; False if it is this one.
+
+        :raises OodError: that failed, which the history shows.
+        """
+        if self.others is None or app in self._passed_here:
+            return False
+        tries = 0
+        while True:
+            tries += 1
+            try:
+                return await self.others.pass_on(app, order.commits)
+            except OodError as error:
+                if tries == 1 and self._actions is not None:
+                    action = self._actions.begin("deploy_app", f"Deploy {app}", [app], Actor(PUSH))
+                    self._actions.end(action, *outcome_of(error))
+                if not isinstance(error, UnavailableError) or tries == BUSY_TRIES_MAX:
+                    raise OodError(error.message, error.hint) from None
+                if tries == 1:
+                    self._remark(app, f"the push has to wait: {error.message}")
+            await deferLater(self._clock, BUSY_SECONDS, lambda: None)
 
     async def _deploy_if_new(self, app: str, order: PushOrder) -> None:
         """Deploy; add a line to the history if there is something new."""

@@ -60,7 +60,9 @@ class _Progress:
 
 
 class SecretRenewal:
-    """:param variables: returns each program's variables, with those in its ``.env`` files."""
+    """:param variables: returns each program's variables, with those in its ``.env`` files.
+    :param push_renewed: tells other machines of a webhook's new secret.
+    """
 
     def __init__(
         self,
@@ -69,7 +71,10 @@ class SecretRenewal:
         databases: Databases,
         files: SiteSecrets,
         variables: Callable[[], Awaitable[Mapping[str, Mapping[str, str]]]],
+        *,
+        push_renewed: Callable[[str], Awaitable[None]],
     ) -> None:
+        self._push_renewed = push_renewed
         self._store = store
         self._controller = controller
         self._databases = databases
@@ -110,6 +115,7 @@ class SecretRenewal:
     async def _renew(self, name: str, variables: Collection[str], progress: _Progress) -> None:
         with progress.step(f"{name} keeps its webhook's secret"):
             self._files.renew_push(name)
+            await self._push_renewed(name)
             if self._store.document.app(name).on_push:
                 progress.renewed.append(f"{name}: the secret of its webhook")
                 progress.notes.append(

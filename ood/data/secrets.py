@@ -45,6 +45,12 @@ class SiteSecrets:
         """Return the secrets of a site's webhook; a restored site keeps those that it had."""
         return _read(self._push_file(name)) or derived_secret(self._key, name)
 
+    def keep_push(self, name: str, push: PushSecret) -> None:
+        """Give a site's webhook these secrets."""
+        if push != self.push(name):
+            self._directory.mkdir(mode=0o700, exist_ok=True)
+            replace_file(self._push_file(name), msgspec.json.encode(push))
+
     def _push_file(self, name: str) -> Path:
         return self._directory / f"{name}.{PUSH}"
 
@@ -75,8 +81,8 @@ class SiteSecrets:
                 "this older backup lacks the URL and secret of its webhook, which differ on a new "
                 f"machine; to show them: ood deploy {quote(name)} --on-push"
             )
-        elif push is not None and push != self.push(name):
-            replace_file(self._push_file(name), msgspec.json.encode(push))
+        elif push is not None:
+            self.keep_push(name, push)
         if key is None:
             return
         saved_key = source / DEPLOY_KEY
@@ -96,8 +102,8 @@ class SiteSecrets:
 
     def renew_push(self, name: str) -> None:
         """Give a site's webhook a new secret; its URL stays."""
-        push = PushSecret(self.push(name).address, secrets.token_hex(PUSH_SECRET_BYTES))
-        replace_file(self._push_file(name), msgspec.json.encode(push))
+        secret = secrets.token_hex(PUSH_SECRET_BYTES)
+        self.keep_push(name, PushSecret(self.push(name).address, secret))
 
     def begin_renewal(self, name: str) -> None:
         """Record that a site's secrets are being renewed.

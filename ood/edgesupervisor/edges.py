@@ -70,7 +70,7 @@ class Parts(msgspec.Struct, frozen=True):
     counts: EdgeCounts
     remark: Callable[[str, str], None]
     publish: Callable[[str, str, str], Any]
-    pushes: Callable[[], dict[str, bytes]]
+    pushes: Callable[[], dict[str, tuple[bytes, ...]]]
     push: Callable[[str, bytes, bytes], tuple[int, str]]
     reserved_changed: Callable[[], None]
     wake: Callable[[str], None]
@@ -285,6 +285,10 @@ class Edges(Service):
         if self._sites.absent != absent:
             self._sites.absent = frozenset(absent)
             self._send_sites()
+
+    def pushes_changed(self) -> None:
+        """Tell the edges of the webhooks' paths, which other machines have changed."""
+        self._sync.replace(pushes=self._parts.pushes())
 
     @property
     def cookie_secret(self) -> bytes:

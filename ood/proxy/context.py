@@ -188,6 +188,11 @@ class ProxyContext:
         self.errors.add(app, page, request)
         return localreply.explained(page, peer.address, request.fields)
 
+    def wakes_for_others(self, app: str) -> bool:
+        """Whether other machines' requests wait for an app that sleeps, as it does everywhere."""
+        machines = self.machines
+        return app in self.cached_sites.resting and machines is not None and not machines.have(app)
+
     def when_available(self, app: str) -> Deferred[None]:
         """Fire when a worker of ``app`` can take requests, here or on another machine.
 

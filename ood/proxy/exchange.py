@@ -115,7 +115,8 @@ class Exchange(Handler):
                 self._retry_or_fail()
                 return
         if upstream is None and self._context.machines is not None:
-            if self._routed.passed_on and not self._retried:
+            is_first = self._routed.passed_on and not self._retried
+            if is_first and not self._context.wakes_for_others(app):
                 self._fail(declined(app))
                 return
             upstream = self._other_machine(fresh=fresh)

@@ -28,7 +28,9 @@ class EdgePushes:
     :param targets: the webhooks' paths by app.
     """
 
-    def __init__(self, targets: Mapping[str, bytes], send: Callable[[m.Push], None]) -> None:
+    def __init__(
+        self, targets: Mapping[str, tuple[bytes, ...]], send: Callable[[m.Push], None]
+    ) -> None:
         self._targets = targets
         self._send = send
         self._number = 0
@@ -41,8 +43,7 @@ class EdgePushes:
 
     def knows(self, app: str, target: bytes) -> bool:
         """Whether ``target`` is the push webhook of ``app``."""
-        wanted = self._targets.get(app)
-        return wanted is not None and hmac.compare_digest(target, wanted)
+        return any(hmac.compare_digest(target, wanted) for wanted in self._targets.get(app, ()))
 
     def take(self, app: str, fields: bytes, body: bytes) -> Deferred[tuple[int, str]]:
         """Forward a webhook; fire with the status and text of the response."""

@@ -154,7 +154,7 @@ class EdgeState(msgspec.Struct, kw_only=True, omit_defaults=True):
     settings: Settings | None = None
     sites: dict[str, App] = {}
     files: dict[str, SiteFiles] = {}
-    pushes: dict[str, bytes] = {}
+    pushes: dict[str, tuple[bytes, ...]] = {}
     certificates: dict[str, Certificate] = {}
     names: dict[str, str] = {}
     signer: int | None = None

@@ -94,7 +94,7 @@ class PushTests(SynchronousTestCase):
 
     def test_webhook_path_exists_only_while_on_push_is_set(self) -> None:
         address = SECRET.address.encode()
-        self.assertEqual(self.hooks.targets(), {NAME: address})
+        self.assertEqual(self.hooks.targets(), {NAME: (address,)})
         self.keep(on_push=False)
         self.assertEqual(self.hooks.targets(), {})
 

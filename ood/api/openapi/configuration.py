@@ -9,7 +9,7 @@ from ood.model import appvalues
 from ood.model.document import App, Settings
 from ood.model.names import APP_NAME_ALLOWED
 from ood.model.schema import APP_KEYS, SETTINGS_KEYS, Key
-from ood.model.schema.conditions import IF_UNCHANGED
+from ood.model.schema.conditions import IF_UNCHANGED, OVERWRITE
 from ood.model.schema.key import every_key
 
 TEXT_LIKE = ("string", "number")
@@ -80,6 +80,12 @@ def _changes(table: Mapping[str, Key]) -> Schema:
         "description": "Values by KEY or KEY.ENTRY, as they were read; null for an absent entry. "
         "If one is different now, nothing is changed, and the error is `changed`.",
     }
+    if "machines" in table:
+        properties[OVERWRITE] = {
+            "type": "boolean",
+            "description": "Change machines even after the error `unsafe`, which names the data "
+            "that the app would lack.",
+        }
     patterns = _entries(table)
     more: Schema = {"patternProperties": patterns} if patterns else {}
     return object_of(properties, [], additionalProperties=False, **more)

@@ -29,6 +29,7 @@ from ood.cluster.features.parts import Cluster, Parts
 from ood.cluster.features.permits import rights_of
 from ood.cluster.features.placement import Placement
 from ood.cluster.features.postponed import CLEAR_CACHE, PURGE, RESTART, Command, Postponed
+from ood.cluster.features.relocation import Relocation
 from ood.cluster.membership.client import WORK_SECONDS_MAX
 from ood.cluster.membership.members import is_gone, while_answering
 from ood.cluster.membership.standing import State
@@ -64,6 +65,7 @@ class ClusterApps(BackgroundService):
 
     :param local: executes commands on this machine.
     :ivar placement: decides which machine executes a command for a site.
+    :ivar relocation: checks changes of an app's machines.
     """
 
     log = Logger()
@@ -78,7 +80,8 @@ class ClusterApps(BackgroundService):
         self._store = parts.store
         self._data = parts.data
         self._local = local
-        self.placement = Placement(cluster.members, parts.store, parts.databases, local.lacks)
+        self.placement = Placement(cluster, parts, local)
+        self.relocation = Relocation(cluster, parts)
         self._remarks: dict[str, str] = {}
         self.postponed = Postponed(cluster, parts.clock, self._run_postponed)
 
@@ -86,6 +89,9 @@ class ClusterApps(BackgroundService):
 
     def pinned(self, app: App) -> App:
         return app if app.machines else structs.replace(app, machines=(self._members.me,))
+
+    async def take_over(self, name: str, app: App) -> None:
+        await self._local.take_over(name, app)
 
     def runs_here(self, app: App) -> bool:
         return self._local.runs_here(app)
@@ -256,7 +262,7 @@ class ClusterApps(BackgroundService):
         quoted = quote(",".join(self._machines(app)))
         self._remarks[name] = (
             f"runs on {me} only, because it writes to {', '.join(written)}; "
-            f"to run it on all: ood config -a {quote(name)} -s machines {quoted}"
+            f"to run it on all: ood config -a {quote(name)} -s machines {quoted} --overwrite"
         )
 
     def _is_new(self, name: str) -> bool:
@@ -396,7 +402,7 @@ def connect(cluster: Cluster, parts: Parts) -> None:
     machines = parts.controller.machines
     local = LocalApps(cluster, parts, machines)
     apps = ClusterApps(cluster, parts, local)
-    for service in (local.releases, local, apps, apps.postponed):
+    for service in (local.releases, local, apps, apps.postponed, apps.relocation):
         service.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
 
     async def handle(verb: str, request: WebRequest, app: str) -> bytes:

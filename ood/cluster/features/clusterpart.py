@@ -23,6 +23,7 @@ from ood.cluster.features import (
     databases,
     effects,
     permits,
+    pushes,
     visitors,
 )
 from ood.cluster.features.channel import Channel
@@ -42,7 +43,18 @@ from ood.errors import StartupError
 from ood.model.cluster import ETCD_CLIENTS_PORT
 from ood.store.file import FileStore
 
-FEATURES = (permits, address, apps, balancer, certificates, databases, api, problems, visitors)
+FEATURES = (
+    permits,
+    address,
+    apps,
+    balancer,
+    certificates,
+    databases,
+    api,
+    problems,
+    pushes,
+    visitors,
+)
 """Modules with a function ``connect(cluster, parts)``."""
 
 

@@ -36,7 +36,7 @@ class ClusterDispatcher(TaskService):
 
     def __init__(self, cluster: Cluster, parts: Parts, placement: Placement) -> None:
         super().__init__()
-        self._members = cluster.members
+        self._cluster, self._members = cluster, cluster.members
         self._placement = placement
         self._shipping = Shipping(cluster, parts)
 
@@ -47,12 +47,15 @@ class ClusterDispatcher(TaskService):
         parameters: Mapping[str, str],
         here: Callable[[], Awaitable[object]],
     ) -> object:
+        if operation.place in {Place.THIS, Place.ANY, Place.ALL}:
+            return await here()
+        await self._catch_up(operation)
         is_from_member = actor_of(request) is None
         machine = None if is_from_member else self._machine(operation, request, parameters)
         if machine is None:
             return await here()
         try:
-            return await self.tracked(lambda: self._pass_on(machine, operation, request))
+            answer = await self.tracked(lambda: self._pass_on(machine, operation, request))
         except CancelledError:
             raise stopping() from None
         except OodError as error:
@@ -61,6 +64,14 @@ class ClusterDispatcher(TaskService):
                 request.content.seek(0)
                 return await here()
             raise self._named(machine, error) from None
+        await self._catch_up(operation)
+        return answer
+
+    async def _catch_up(self, operation: Operation) -> None:
+        """Get the changes of other machines, such as that of a site's machines a moment ago."""
+        if operation.method != "GET" and self._cluster.shared.majority:
+            with suppress(OodError):  # the change itself fails, and says why
+                await self._cluster.catch_up()
 
     def _machine(
         self, operation: Operation, request: WebRequest, parameters: Mapping[str, str]
@@ -70,8 +81,6 @@ class ClusterDispatcher(TaskService):
         :raises OodError: that machine is away.
         """
         place, placement, app = operation.place, self._placement, parameters.get("app", "")
-        if place in {Place.THIS, Place.ANY, Place.ALL}:
-            return None
         if place is Place.DATABASE:
             return placement.of_database(app, parameters["engine"])
         body = peek_body(request)

@@ -17,7 +17,8 @@ from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from ood.cluster.features.parts import Cluster, Parts
-from ood.cluster.features.releases import Provisioner, SharedReleases
+from ood.cluster.features.provisioner import Provisioner
+from ood.cluster.features.releases import SharedReleases
 from ood.cluster.membership.standing import State
 from ood.common.background import BackgroundService
 from ood.common.clock import Condition
@@ -77,7 +78,6 @@ class LocalApps(BackgroundService):
         self.releases = SharedReleases(
             cluster,
             parts,
-            runs_elsewhere=self.runs_elsewhere,
             running=self._release,
             changed=self._recheck,
             removed=parts.controller.prune_nodes,
@@ -169,7 +169,7 @@ class LocalApps(BackgroundService):
             if self.lacks(name):
                 self._busy.add(name)
                 self._background.run(f"fetching {name}", self._keep_up(name))
-            elif self.runs_elsewhere(app) and self.releases.made_here(name, app.release):
+            elif self.releases.made_here(name, app.release) and self.releases.others(app):
                 self._busy.add(name)
                 self._background.run(f"publishing {name}", self._offer(name, app, app.release))
 
@@ -226,6 +226,10 @@ class LocalApps(BackgroundService):
         if status.running and status.pending_restart:
             await self._machines.restart_here(name, None)
         self.problems.pop(name, None)
+
+    async def take_over(self, name: str, app: App) -> None:
+        async with self._lock(name):
+            await self._provisioner.take_over(name, app)
 
     async def _link_data(self, name: str, app: App) -> tuple[str, ...]:
         self._linked[name] = app.release
@@ -299,7 +303,7 @@ class LocalApps(BackgroundService):
         app = self._store.document.apps.get(name)
         if app is None or not self.runs_here(app):
             return
-        if app.running:
+        if app.running or again:
             await self.catch_up(name)
         with suppress(NotFoundError):  # it was deleted meanwhile
             await self._machines.settled_here(name, again=again, now=now)

@@ -17,7 +17,9 @@ from ood.cluster.membership.standing import Standing
 from ood.common.home import Home
 from ood.control.controller import Controller
 from ood.control.machines import Apps
+from ood.control.pushes import PushHooks
 from ood.data.databases import Databases
+from ood.data.secrets import SiteSecrets
 from ood.deploy.nodes.versions import NodeVersions
 from ood.deploy.releases.store import ReleaseStore
 from ood.edgesupervisor.edges import Edges
@@ -68,6 +70,8 @@ class Parts:
     problems: Problems
     permit: Callable[[Permits], None]
     withdraw: Callable[[bool], None]
+    pushes: PushHooks
+    secrets: SiteSecrets
 
 
 async def _up_to_date() -> None:

@@ -6,27 +6,23 @@ that names it: no other machine stands in, because it would work on other data.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from shlex import quote
 
-from ood.data.databases import Databases
+from ood.cluster.features.local import LocalApps
+from ood.cluster.features.parts import Cluster, Parts
 from ood.errors import ConflictError, OodError, UnavailableError
-from ood.interfaces import IMembers, IStore
 from ood.model.apptypes import PROXY
 from ood.model.cluster import runs_on
 from ood.model.document import App
 
 
 class Placement:
-    """:param lacks: whether this machine is yet to get an app's release."""
-
-    def __init__(
-        self, members: IMembers, store: IStore, databases: Databases, lacks: Callable[[str], bool]
-    ) -> None:
-        self._members = members
-        self._store = store
-        self._databases = databases
-        self._lacks = lacks
+    def __init__(self, cluster: Cluster, parts: Parts, local: LocalApps) -> None:
+        self._members = cluster.members
+        self._store = parts.store
+        self._databases = parts.databases
+        self._local = local
 
     def of_site(self, name: str) -> str | None:
         """Choose a machine that runs an app."""
@@ -56,6 +52,9 @@ class Placement:
             machine = self._first(f"{name} runs on", name, machines)
             reason = f"{name} runs on {', '.join(machines)}, not on {self._members.me}"
             raise ConflictError(reason, f"repeat the command on {machine}")
+        app = self._store.document.apps.get(name)
+        if app is not None and app.type != PROXY and not self._local.runs_here(app):
+            raise ConflictError(f"{name} doesn't run on this machine", "see: ood cluster")
 
     def updates_here(self, name: str) -> bool:
         """Whether this is the one machine that updates an app automatically."""
@@ -106,7 +105,7 @@ class Placement:
         me = self._members.me
         if me in machines:
             others = (machine for machine in machines if machine != me and self._answers(machine))
-            return next(others, None) if self._lacks(name) else None
+            return next(others, None) if self._local.lacks(name) else None
         is_all = [*machines] == self._running(name)
         subject = f"{name} runs on" if is_all else f"the data of {name} is on"
         return self._first(subject, name, machines)

@@ -1,45 +1,52 @@
 """Distributes releases: each is created on one machine, and fetched by those that run the app.
 
 The shared value ``releases/APP/NAME`` describes a release's archive, so it doesn't matter from
-which machine it is fetched.
+which machine it is fetched. Machines that don't run the app keep the archive, so that they can take
+over if those that run it fail.
 """
 
 from __future__ import annotations
 
 import os
 import random
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Mapping
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
 from msgspec import structs
-from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import CancelledError, Deferred, DeferredLock, FirstError, gatherResults
 from twisted.internet.threads import deferToThread
 from twisted.protocols.basic import FileSender
 
 from ood.api.problems import WebRequest
-from ood.api.router import Route, Router
+from ood.api.requests import json_body
+from ood.api.router import Handler, Route, Router
 from ood.cluster.features.parts import Cluster, Parts
+from ood.cluster.membership.client import WORK_SECONDS_MAX
+from ood.cluster.membership.members import while_answering
+from ood.common.atomic import room_bytes
 from ood.common.background import BackgroundService
+from ood.common.clock import Periodic
 from ood.data.appdata.store import rescue
-from ood.data.appdata.users import home_of
-from ood.data.core.usernames import PREFIX as OWN_USERS
 from ood.deploy.core.releases import newest_first, superfluous
 from ood.deploy.releases.archive import Packed, platform, sha256_of
 from ood.deploy.releases.copies import ReleaseCopies
 from ood.deploy.releases.files import PARTIAL
 from ood.deploy.releases.steps import Progress
-from ood.errors import NotFoundError, ReleaseError, UnavailableError
+from ood.errors import NotFoundError, OodError, ReleaseError, UnavailableError
+from ood.model.cluster import Machine, runs_on
 from ood.model.document import App
 from ood.model.nodeversions import SYSTEM, NodeChoice
 from ood.model.release import Release
-from ood.model.written import Written
-from ood.system.accounts import find
 
 KEYS = "releases/"
 TOPIC = "releases"
 PIECE_BYTES = 1 << 18
 """Chunk size for sending an archive."""
+SPARES_SECONDS = 60.0
+"""Interval between attempts to fetch the archives of apps that run on other machines."""
 WRITTEN_BYTES = 1 << 20
 """Size of each write to disk, which runs in a thread."""
 
@@ -62,7 +69,6 @@ class SharedRelease(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 class SharedReleases(BackgroundService):
     """The releases of the cluster, and the copies on this machine.
 
-    :param runs_elsewhere: whether other machines run an app.
     :param running: returns the active release of an app on this machine.
     :param changed: called when the cluster's releases have changed.
     :param removed: called when a release was removed from this machine.
@@ -74,7 +80,6 @@ class SharedReleases(BackgroundService):
         cluster: Cluster,
         parts: Parts,
         *,
-        runs_elsewhere: Callable[[App], bool],
         running: Callable[[str], str | None],
         changed: Callable[[], None],
         removed: Callable[[], Awaitable[None]],
@@ -84,7 +89,6 @@ class SharedReleases(BackgroundService):
         self._shared = cluster.shared
         self._store = parts.store
         self._nodes = parts.nodes
-        self._runs_elsewhere = runs_elsewhere
         self._running = running
         self._commanded = parts.controller.commanded_releases
         self._on_change = changed
@@ -98,12 +102,24 @@ class SharedReleases(BackgroundService):
         self._known: dict[str, dict[str, SharedRelease]] = {}
         self._nodes_here: dict[tuple[str, str], NodeChoice | None] = {}
         self.ready = False
-        cluster.routes.mount(TOPIC, Router([(Route("GET", "/{app}/{release}/{start}"), self.send)]))
+        self._downloads: defaultdict[str, DeferredLock] = defaultdict(DeferredLock)
+        self._spares = Periodic(parts.clock, SPARES_SECONDS, self._keep_spares_soon)
+        self._is_keeping = False
+        routes: list[tuple[Route, Handler]] = [
+            (Route("GET", "/{app}/{release}/{start}"), self.send),
+            (Route("PUT", "/{app}/{release}"), self._keep_for_other),
+        ]
+        cluster.routes.mount(TOPIC, Router(routes))
 
     def startService(self) -> None:
         """Follow the cluster's releases."""
         super().startService()  # type: ignore[no-untyped-call]
-        self.on_stop(self._shared.watch(KEYS, self._changed))
+        self.on_stop(
+            self._shared.watch(KEYS, self._changed),
+            self._store.subscribe(lambda _: self._keep_spares_soon()),
+            self._spares.stop,
+        )
+        self._spares.start()
 
     # -- current state
 
@@ -121,6 +137,7 @@ class SharedReleases(BackgroundService):
         for name, release in gone:
             self._background.run(f"removing release {release}", self._discard(name, release))
         self._on_change()
+        self._keep_spares_soon()
 
     def _pruned_elsewhere(self) -> Iterable[tuple[str, str]]:
         """Yield releases on this machine that were pruned on the others."""
@@ -167,7 +184,7 @@ class SharedReleases(BackgroundService):
 
     async def publish(self, name: str, app: App, release: Release, on_step: Progress) -> None:
         """Publish a complete release of this machine."""
-        if not self._runs_elsewhere(app):
+        if not self.others(app):
             return
         on_step("copying it to the other machines", "")
         archive = await self._copies.pack(name, release.name)
@@ -175,6 +192,24 @@ class SharedReleases(BackgroundService):
         shared = SharedRelease(release=release, archive=archive, node=node)
         await self._shared.put({f"{KEYS}{name}/{release.name}": msgspec.json.encode(shared)})
         self._known.setdefault(name, {})[release.name] = shared
+        spares = [machine for machine in self.others(app) if machine in self._members.answering]
+        work = [Deferred.fromCoroutine(self._have_kept(other, name, shared)) for other in spares]
+        try:
+            await gatherResults(work, consumeErrors=True)
+        except FirstError as error:  # a cancellation
+            error.subFailure.raiseException()
+
+    def others(self, app: App) -> list[str]:
+        """Return the other machines that run an app, or could take it over."""
+        machines = self._members.machines.items()
+        servers = (name for name, other in machines if not other.witness or runs_on(app, other))
+        return [name for name in servers if name != self._members.me]
+
+    async def _have_kept(self, machine: str, name: str, shared: SharedRelease) -> None:
+        path = f"/cluster/{TOPIC}/{name}/{shared.release.name}"
+        work = self._members.ask(machine, "PUT", path, shared, seconds=WORK_SECONDS_MAX)
+        with suppress(OodError):  # it catches up, and reports a failure if it has to run the app
+            await while_answering(self._members, machine, work)
 
     async def offer(self, name: str, app: App, release: str) -> None:
         """Publish a release that was created before other machines joined."""
@@ -224,17 +259,54 @@ class SharedReleases(BackgroundService):
             raise ReleaseError(f"no machine offers release {release} of {name}", "deploy it again")
         if problem := shared.obstacle():
             raise ReleaseError(problem, "deploy it from a machine like this one")
-        path = self._files.archive(name, release)
-        try:
-            self._files.make_passages(name)
-            if not await self._is_complete(path, shared.archive):
-                await self._download(name, shared, path)
-        except OSError as error:
-            reason = f"can't write {error.filename or path}: {error.strerror}"
-            raise ReleaseError(reason, "is the disk full?") from None
+        await self._keep(name, shared)
         node = await self._node_here(app, shared)
         await self._copies.unpack(name, app, structs.replace(shared.release, node=node))
         self._nodes_here[name, release] = node
+
+    async def _keep(self, name: str, shared: SharedRelease) -> None:
+        """Fetch a release's archive, unless this machine has it."""
+        path = self._files.archive(name, shared.release.name)
+        async with self._downloads[name]:
+            try:
+                self._files.make_passages(name)
+                if not await self._is_complete(path, shared.archive):
+                    await self._download(name, shared, path)
+            except OSError as error:
+                reason = f"can't write {error.filename or path}: {error.strerror}"
+                raise ReleaseError(reason, "is the disk full?") from None
+
+    async def _keep_spare(self, name: str, shared: SharedRelease) -> None:
+        """Fetch an archive in case it is needed, unless that takes the space that sites need."""
+        has_room = room_bytes(os.statvfs(self._files.apps.parent)) > shared.archive.size
+        if has_room and not shared.obstacle():
+            await self._keep(name, shared)
+
+    async def _keep_for_other(self, request: WebRequest, app: str, release: str) -> object:
+        shared = msgspec.convert(json_body(request), SharedRelease)
+        if release != shared.release.name:
+            raise NotFoundError(f"there is no release {release} of {app}")
+        await self._background.start(self._keep_spare(app, shared))
+        return {}
+
+    def _keep_spares_soon(self) -> None:
+        me = self._members.machines.get(self._members.me)
+        if me is not None and not me.witness and not self._is_keeping:
+            self._is_keeping = True
+            self._background.run("fetching the releases of other machines", self._keep_spares(me))
+
+    async def _keep_spares(self, me: Machine) -> None:
+        """Catch up on the archives that were published while this machine was away."""
+        try:
+            for name, app in self._store.document.apps.items():
+                shared = self._known.get(name, {}).get(app.release or "")
+                if shared is None or runs_on(app, me):
+                    continue
+                if not self._files.archive(name, shared.release.name).exists():
+                    with suppress(OodError):  # the timer tries again
+                        await self._keep_spare(name, shared)
+        finally:
+            self._is_keeping = False
 
     async def _is_complete(self, path: Path, archive: Packed) -> bool:
         """Whether ``path`` contains the complete archive."""
@@ -312,55 +384,3 @@ class SharedReleases(BackgroundService):
                 # The other machine has disconnected, or wants no more.
                 raise CancelledError from None
         request.finish()
-
-
-class Provisioner:
-    """Provides what an app needs on this machine besides its release: user, Node and data."""
-
-    def __init__(self, parts: Parts, releases: SharedReleases) -> None:
-        self._data = parts.data
-        self._nodes = parts.nodes
-        self._releases = releases
-
-    def with_node(self, name: str, app: App) -> App:
-        """Return an app with the Node for its release on this machine."""
-        if app.release is None or app.node_version() != SYSTEM:
-            return app
-        node = self._releases.node_of(name, app.release)
-        return app if node is None else structs.replace(app, node_choice=node)
-
-    async def provision(self, name: str, app: App) -> None:
-        """Provision an app's release, user and Node.
-
-        :raises OodError: something isn't available.
-        """
-        if app.release is not None and not self._releases.has(name, app.release):
-            await self._make_user(name, app)
-            await self._releases.fetch(name, app, app.release)
-        version = app.node_version()
-        if app.is_program and version not in {SYSTEM, *self._nodes.present()}:
-            _ = await self._nodes.choose(structs.replace(app, node=version, node_args=()))
-
-    async def _make_user(self, name: str, app: App) -> None:
-        """Create the user of an app, as ``ood init`` does.
-
-        :raises WorkerError: an administrator has to create it.
-        """
-        if app.user and app.user.startswith(OWN_USERS) and home_of(app.user) is None:
-            _ = await self._data.make_user(name, app.user)
-        _ = find(app.user, app.group)
-
-    async def link_data(self, name: str, app: App, before: App | None) -> tuple[str, ...]:
-        """Link this machine's data into a release; return newly found paths to share.
-
-        :param before: the app as it runs here now, if it does.
-        """
-        if not app.is_program or app.release is None:
-            return ()
-        if before is not None and not (before.release and self._releases.has(name, before.release)):
-            before = None
-        wrote = Written() if before is None else await self._data.written(name, before)
-        new = tuple(path for path in wrote.shared if path not in app.shared)
-        app = structs.replace(app, shared=(*app.shared, *new))
-        await self._data.share(name, app, before, wrote.along)
-        return new

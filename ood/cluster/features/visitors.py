@@ -163,8 +163,27 @@ class Visitors(BackgroundService):
         """Send the state of the others to the edges."""
         if self._keys is None or self._members.me not in self._names:
             return
-        state = ClusterState(self._members.me, self._keys.certificate, self._answering())
+        machines = self._with_sleepers(self._answering())
+        state = ClusterState(self._members.me, self._keys.certificate, machines)
         self._parts.edges.join(state, self._absent(), self._sock)
+
+    def _with_sleepers(self, states: Mapping[str, MachineState]) -> dict[str, MachineState]:
+        """Add the apps that have no worker anywhere, and that only another machine can wake.
+
+        One machine gets their requests, and holds them until its worker is up.
+        """
+        awake = {name for state in states.values() for name in state.apps}
+        sleepers: dict[str, dict[str, int]] = {machine: {} for machine in states}
+        for name, app in self._parts.store.document.apps.items():
+            may_sleep = app.running and app.has_workers and app.may_sleep
+            if may_sleep and app.machines and name not in awake:
+                machine = min(states.keys() & app.machines, default=None)
+                if machine is not None and not self._runs_here(app):
+                    sleepers[machine][name] = 1
+        return {
+            machine: msgspec.structs.replace(state, apps={**state.apps, **sleepers[machine]})
+            for machine, state in states.items()
+        }
 
     # -- this machine
 

@@ -20,7 +20,7 @@ from ood.data.contents.copies import Copies
 from ood.data.contents.interruption import Interruption
 from ood.data.contents.journal import Journals
 from ood.data.contents.loads import Loads
-from ood.data.contents.plan import Merged, Planner
+from ood.data.contents.plan import Adopted, Merged, Planner
 from ood.data.contents.recovery import Recovery
 from ood.data.contents.replacing import Replacer
 from ood.data.contents.restoring import Restoration, Target, Tools
@@ -92,6 +92,7 @@ class DataService(TaskService):
         certificates: ICertificateCopies,
         secrets: SiteSecrets,
         merged: Merged,
+        adopted: Adopted = lambda app, _: app,
         workers: Callable[[str], tuple[int, ...]],
         commands: ICommands | None = None,
         alert: Callable[[str, str], object],
@@ -106,7 +107,9 @@ class DataService(TaskService):
         self._saver = Saver(
             files, store, databases, certificates, secrets, workers, clock, in_thread
         )
-        self._planner = Planner(files, store, data, releases, nodes, merged, in_thread, interrupt)
+        self._planner = Planner(
+            files, store, data, releases, nodes, merged, in_thread, interrupt, adopted
+        )
         journals, loaded = Journals(directory / JOURNALS), Journals(directory / LOADED)
         self._replacer = Replacer(
             store, apps, data, databases, journals, in_thread, interrupt, commands

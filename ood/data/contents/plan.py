@@ -57,6 +57,8 @@ INCIDENTAL = frozenset(
 
 Merged = Callable[[str, App, Release | None], App]
 """``merged(name, app, release)`` returns an existing app with another release."""
+Adopted = Callable[[App, bool], App]
+"""``adopted(app, is_new)`` returns a restored app that runs on this machine of a cluster."""
 
 
 class Planned(msgspec.Struct, frozen=True, kw_only=True):
@@ -89,6 +91,7 @@ class Planner:
     merged: Merged
     in_thread: InThread
     interrupt: Event
+    adopted: Adopted
 
     def directory(self, name: str, saved: SavedDirectory) -> str:
         """Return where a saved site's own directory is restored; empty if it has none."""
@@ -117,6 +120,9 @@ class Planner:
         else:
             app = self._over(name, present, app, saved)
             notes += openings(document, document.with_app(name, app))
+        if (here := self.adopted(app, is_new_here(present))) != app:
+            app = here
+            notes.append(f"it runs on {', '.join(app.machines)} only, where its data is now")
         if app.is_program or app.release is not None or saved.tree(DATA).is_dir():
             await self.data.prepare(name, app)
         if self.builds(saved):

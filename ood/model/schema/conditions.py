@@ -13,6 +13,8 @@ from ood.model.settings.key import Key
 
 IF_UNCHANGED = "ifUnchanged"
 """Key among changes: values by ``KEY`` or ``KEY.ENTRY``, as the client last read them."""
+OVERWRITE = "overwrite"
+"""Key among changes: true accepts that ``machines`` starts an app without its data."""
 
 
 def split_conditions(body: Mapping[str, Any]) -> tuple[dict[str, Any], Mapping[str, Any]]:
@@ -22,6 +24,8 @@ def split_conditions(body: Mapping[str, Any]) -> tuple[dict[str, Any], Mapping[s
     """
     changes = dict(body)
     conditions = changes.pop(IF_UNCHANGED, {})
+    if not isinstance(changes.pop(OVERWRITE, False), bool):
+        raise InvalidError([Fault(OVERWRITE, "is not a boolean", "true or false")])
     if not isinstance(conditions, dict):
         raise InvalidError([Fault(IF_UNCHANGED, "is not an object", "values by key")])
     return changes, conditions

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from ood.health import is_check
 from ood.proxy.client import ClientConnection
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import localreply
@@ -55,9 +56,15 @@ class MachineConnection(ClientConnection):
     def _serve(self, routed: RoutedRequest) -> None:
         """Pass a request to a worker, or decline it; its rules were applied before."""
         context, app, request = self._context, routed.app, routed.request
-        if app not in context.statics and not context.apps.backends(app).workers():
+        is_served = app in context.statics or context.apps.backends(app).workers()
+        if not (is_served or context.wakes_for_others(app)):
             self.page(declined(app))
             return
+        if app in context.asleep and not request.upgrade:
+            health_path = context.asleep[app]
+            if is_check(request.method, request.target, request.fields, health_path):
+                self.page(localreply.asleep())
+                return
         self.peer = peer = routed.peer
         self.stats = OpenRequest(
             context.traffic, app, request, peer.address, self.version, logged=False

@@ -9,7 +9,8 @@ from msgspec import structs
 from twisted.internet.defer import Deferred
 
 from ood.cluster.features.parts import Parts
-from ood.cluster.features.releases import Provisioner, SharedReleases
+from ood.cluster.features.provisioner import Provisioner
+from ood.cluster.features.releases import SharedReleases
 from ood.deploy.core import releases as core
 from ood.errors import ConflictError, UnavailableError, WorkerError
 from ood.model.document import App

@@ -1,5 +1,6 @@
 // Settings forms for apps and the service, generated from the API's OpenAPI schemas and the settings' layout.
 
+import { unlessUnsafe } from "./actions.js";
 import { appPath, request, sessionKey } from "./api.js";
 import { basicEditors, extras } from "./basic-settings.js";
 import { same } from "./changes.js";
@@ -114,7 +115,8 @@ async function form(root, { app = "", done, basicOf }) {
     if (faults.length) throw Object.assign(new Error("invalid values"), { faults });
     if (edited.some(({ item }) => item.clashes)) return false;
     const byKey = (part) => Object.fromEntries(found.map((change) => [change.key, change[part]]));
-    const values = await request("PATCH", path, { ...byKey("value"), ifUnchanged: byKey("stored") });
+    const body = { ...byKey("value"), ifUnchanged: byKey("stored") };
+    const values = await unlessUnsafe("Save", (overwrite) => request("PATCH", path, overwrite ? { ...body, overwrite } : body));
     for (const { item, draft } of edited) {
       const now = item.draft;
       // Keep what was typed while the request was under way.
@@ -126,7 +128,7 @@ async function form(root, { app = "", done, basicOf }) {
     const back = found.filter(({ key, value }) => value === null && key.includes(".")).map(({ key }) => key.split(/\.(.*)/s))
       .filter(([key, name]) => Object.hasOwn(values[key], name)).map(([, name]) => name);
     if (back.length) toast(`Still set: ${back.join(", ")}`, "bad", "The app's release has a value for it; remove it there.");
-    if (values.warnings?.length) toast("Check who has access now", "bad", values.warnings.join(" "));
+    if (values.warnings?.length) toast("machines" in body ? "Check where its data is" : "Check who has access now", "bad", values.warnings.join(" "));
     return true;
   }
   async function submit(event) {

@@ -1,0 +1,176 @@
+"""Gives a site's webhook the same URL and secret on all machines, and deploys where the site is.
+
+``pushes/APP/ID`` holds a URL and secret that a machine has had for an app. All of them stay valid,
+because a forge may know any; every machine shows and stores the oldest. After a renewal, only the
+renewed secret counts.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+
+import msgspec
+from twisted.logger import Logger
+
+from ood.api.problems import WebRequest
+from ood.api.requests import json_body
+from ood.api.router import Route, Router
+from ood.cluster.features.parts import Cluster, Parts
+from ood.common.background import BackgroundService
+from ood.common.clock import wall_time
+from ood.errors import OodError, UnavailableError
+from ood.model.document import App, Document
+from ood.model.pushes import PushSecret, may_be_git
+
+TOPIC = "pushes"
+KEYS = f"{TOPIC}/"
+
+
+class _Record(msgspec.Struct, frozen=True):
+    """:ivar since: when it was shared, in seconds since the epoch.
+    :ivar renewal: 0, or the number of the renewal that made it.
+    """
+
+    push: PushSecret
+    since: float
+    renewal: int = 0
+
+
+def _valid(records: Collection[_Record]) -> list[PushSecret]:
+    """Return the URLs and secrets that a webhook accepts, beginning with the one to show."""
+    ordered = sorted(records, key=lambda record: (record.since, record.push.secret))
+    last = max(ordered, key=lambda record: record.renewal, default=None)
+    if last is None or not last.renewal:
+        return [record.push for record in ordered]
+    addresses = dict.fromkeys(record.push.address for record in (last, *ordered))
+    return [PushSecret(address, last.push.secret) for address in addresses]
+
+
+class SharedPushes(BackgroundService):
+    """See :class:`~ood.control.pushes.OtherMachines`."""
+
+    log = Logger()
+
+    def __init__(self, cluster: Cluster, parts: Parts) -> None:
+        super().__init__()
+        self._members, self._shared = cluster.members, cluster.shared
+        self._parts, self._secrets = parts, parts.secrets
+        self._records: dict[str, dict[str, _Record]] = {}
+        self._settled: dict[str, App] = {}
+        self._apps = {*parts.store.document.apps}
+        self._deleted: set[str] = set()
+        self._is_known = self._is_due = False
+
+    def startService(self) -> None:
+        super().startService()  # type: ignore[no-untyped-call]
+        self.on_stop(
+            self._shared.watch(KEYS, self._shared_changed),
+            self._shared.subscribe(self._agree_soon),
+            self._parts.store.subscribe(self._document_changed),
+        )
+
+    # -- for this machine's webhooks
+
+    def secrets(self, app: str) -> Sequence[PushSecret]:
+        return _valid(self._records.get(app, {}).values())
+
+    async def pass_on(self, app: str, commits: Collection[str]) -> bool:
+        machine = self._parts.controller.machines.of_data(app)
+        if machine is None:
+            return False
+        try:
+            await self._members.ask(machine, "POST", f"/cluster/{KEYS}{app}", {"commits": commits})
+        except OodError as error:
+            if error.code == "no_route":
+                reason = f"{app} has to be deployed on {machine}, whose ood is older"
+                raise OodError(reason, f"update ood on {machine}") from None
+            raise
+        return True
+
+    async def take(self, request: WebRequest, app: str) -> object:
+        """Deploy after a push that another machine has received."""
+        self._parts.store.document.app(app)
+        self._parts.pushes.deploy_here(app, json_body(request)["commits"])
+        return {}
+
+    async def renewed(self, app: str) -> None:
+        last = max((record.renewal for record in self._records.get(app, {}).values()), default=0)
+        await self._publish(app, self._secrets.push(app), last + 1)
+
+    # -- agreeing
+
+    def _shared_changed(self, values: Mapping[str, bytes | None]) -> None:
+        self._is_known = True
+        for key, value in values.items():
+            app = key.split("/")[1]
+            self._settled.pop(app, None)
+            if value is None:
+                self._records.get(app, {}).pop(key, None)
+            else:
+                self._records.setdefault(app, {})[key] = msgspec.json.decode(value, type=_Record)  # noqa: TID251 - ood's own
+        self._parts.edges.pushes_changed()
+        self._agree_soon()
+
+    def _document_changed(self, document: Document) -> None:
+        self._deleted = (self._deleted | self._apps) - document.apps.keys()
+        self._apps = {*document.apps}
+        self._agree_soon()
+
+    def _agree_soon(self) -> None:
+        self._is_due = True
+        if self._is_known and self._shared.majority and not len(self._background):
+            self._background.run("sharing the secrets of webhooks", self._agree())
+
+    async def _agree(self) -> None:
+        with suppress(UnavailableError):  # this is repeated when the majority is back
+            while self._is_due:
+                self._is_due = False
+                for name in [*self._deleted]:
+                    await self._forget(name)
+                for name, app in self._parts.store.document.apps.items():
+                    if app.source and may_be_git(app.source, app.ref):
+                        await self._agree_on(name, app)
+
+    async def _forget(self, name: str) -> None:
+        self._settled.pop(name, None)
+        if keys := self._records.get(name):
+            await self._shared.put(dict.fromkeys(keys))
+        self._deleted.discard(name)
+
+    async def _agree_on(self, name: str, app: App) -> None:
+        """Share this machine's secrets if a forge may know them; then store those to show."""
+        if self._settled.get(name) == app or name not in self._apps:
+            return
+        own, records = self._secrets.push(name), self._records.get(name, {}).values()
+        is_shared = own in (*(record.push for record in records), *_valid(records))
+        if not is_shared and (app.on_push or not records):
+            await self._publish(name, own, 0)
+            self._is_due = True
+            return
+        try:
+            self._secrets.keep_push(name, self.secrets(name)[0])
+        except OSError as error:
+            self.log.warn("the webhook of {app} can't be saved: {error}", app=name, error=error)
+        self._settled[name] = app
+
+    async def _publish(self, name: str, push: PushSecret, renewal: int) -> None:
+        digest = hashlib.sha256(msgspec.json.encode(push)).hexdigest()[:16]  # keys aren't encrypted
+        key, record = f"{KEYS}{name}/{digest}", _Record(push, wall_time().timestamp(), renewal)
+        records = self._records.setdefault(name, {})
+        records[key] = record
+        try:
+            await self._shared.put({key: msgspec.json.encode(record)})
+        except OodError:
+            records.pop(key, None)
+            self._settled.pop(name, None)
+            raise
+
+
+def connect(cluster: Cluster, parts: Parts) -> None:
+    """Share the sites' webhooks."""
+    pushes = SharedPushes(cluster, parts)
+    parts.pushes.others = pushes
+    cluster.routes.mount(TOPIC, Router([(Route("POST", "/{app}"), pushes.take)]))
+    pushes.setServiceParent(parts.service)  # type: ignore[no-untyped-call]

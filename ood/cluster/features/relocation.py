@@ -1,0 +1,226 @@
+"""Keeps a change of ``machines`` from starting a site without its data.
+
+``written/MACHINE/APP`` lists the data that a machine last found for an app that names it, so that
+the others can tell, after it has failed, whether the app needs anything from its disk.
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Sequence
+from contextlib import suppress
+from shlex import quote
+
+import msgspec
+from msgspec import structs
+from twisted.internet.threads import deferToThread
+
+from ood.api.problems import WebRequest
+from ood.api.router import Route, Router
+from ood.cluster.features.parts import Cluster, Parts
+from ood.common import userfiles
+from ood.common.background import BackgroundService
+from ood.common.clock import Periodic
+from ood.errors import Fault, InvalidError, OodError, UnsafeError
+from ood.model.apptypes import PROXY
+from ood.model.cluster import runs_on
+from ood.model.document import App
+from ood.model.release import data_directory
+
+TOPIC = "written"
+REPORT_SECONDS = 60.0
+"""Interval between searches for the first data of apps that have had none."""
+ANSWER_SECONDS = 60.0
+"""Timeout for a machine's search, which walks through a release."""
+CACHES = frozenset({".cache", ".npm"})
+"""Entries of a data directory that aren't data."""
+PATHS_MAX = 3
+"""Paths to name in a message."""
+
+
+class Relocation(BackgroundService):
+    """See :class:`~ood.control.machines.Relocation`."""
+
+    def __init__(self, cluster: Cluster, parts: Parts) -> None:
+        super().__init__()
+        self._members, self._shared = cluster.members, cluster.shared
+        self._store, self._data, self._databases = parts.store, parts.data, parts.databases
+        self._apps = parts.home.apps
+        self._timer = Periodic(parts.clock, REPORT_SECONDS, self._search_again)
+        self._searched: dict[str, App] = {}
+        self._reported: dict[str, list[str]] | None = None
+        self._is_due = False
+        cluster.routes.mount(TOPIC, Router([(Route("GET", "/{app}"), self._answer)]))
+
+    def startService(self) -> None:
+        super().startService()  # type: ignore[no-untyped-call]
+        self.on_stop(
+            self._timer.stop,
+            self._store.subscribe(lambda _: self._report_soon()),
+            self._shared.subscribe(self._report_soon),
+        )
+        self._timer.now()
+
+    # -- checks
+
+    def check_names(self, before: Sequence[str], after: Sequence[str]) -> None:
+        known = sorted(self._members.machines)
+        if unknown := [name for name in after if name not in (*known, *before)]:
+            problem = f"the cluster has no machine {', '.join(unknown)}"
+            raise InvalidError([Fault("machines", problem, ", ".join(known))])
+
+    async def check(self, name: str, before: App, after: App, *, overwrite: bool) -> list[str]:
+        old, new = self._machines(before), self._machines(after)
+        added = ", ".join(machine for machine in new if machine not in old)
+        if before.type == PROXY or old == new:
+            return []
+        warnings = self._database_warnings(name, new)
+        for machine in (machine for machine in old if added or machine not in new):
+            paths, is_current = await self._written_on(machine, name, before)
+            if paths == []:
+                if not is_current:
+                    warnings.append(
+                        f"{machine} doesn't respond. When it last looked, {name} had no data "
+                        "there; anything newer stays there"
+                    )
+                continue
+            what = f"{name} has data on {machine} ({', '.join(paths)})" if paths else ""
+            what = what or f"{name} may have data on {machine}, which can't tell now"
+            if added and not overwrite:
+                raise self._refusal(name, what, added, machine, is_moving=machine not in new)
+            back = f"ood config -a {quote(name)} -s machines {quote(','.join(old))} --overwrite"
+            warnings.append(f"{what}; that stays there, and is not copied. To go back: {back}")
+        return warnings
+
+    def _refusal(
+        self, name: str, what: str, added: str, machine: str, *, is_moving: bool
+    ) -> UnsafeError:
+        error = UnsafeError(f"{what}, and would run on {added} without it")
+        if is_moving:
+            is_up = machine in self._members.answering
+            saving = f"stop it, back it up on {machine}, " if is_up else ""
+            error.hint = (
+                f"to move it with its data, {saving}repeat this with --overwrite, then: "
+                f"ood restore {quote(name)} --machine {quote(machine)}"
+            )
+        return error
+
+    def _database_warnings(self, name: str, machines: Sequence[str]) -> list[str]:
+        hosts = {remote.machine for remote in self._databases.remote(name)}
+        hosts |= {self._members.me for _ in self._databases.of(name)}
+        return [
+            f"the database of {name} stays on {host}; backups and copies lack it while {name} "
+            "doesn't run there"
+            for host in sorted(hosts - {*machines})
+        ]
+
+    def _machines(self, app: App) -> list[str]:
+        members = self._members.machines.items()
+        return sorted(app.machines or (name for name, member in members if runs_on(app, member)))
+
+    async def _written_on(self, machine: str, name: str, app: App) -> tuple[list[str] | None, bool]:
+        """Return an app's data on a machine, None if unknown; and whether that is current."""
+        if app.release is None:
+            return [app.cwd], True
+        if not app.is_program:
+            return [], True
+        with suppress(OodError):  # it has just failed, or runs an older ood
+            if machine == self._members.me:
+                return await self._search(name, app), True
+            if machine in self._members.answering:
+                path = f"/cluster/{TOPIC}/{name}"
+                answer = await self._members.ask(machine, "GET", path, seconds=ANSWER_SECONDS)
+                return answer["paths"], True
+        key = f"{TOPIC}/{machine}/{name}"
+        report = (await self._shared.read(key)).get(key)
+        return [*app.shared[:PATHS_MAX]] or (None if report is None else _decoded(report)), False
+
+    def adopted(self, app: App, *, is_new: bool) -> App:
+        has_own_files = app.type != PROXY and (app.is_program or app.release is None)
+        if (is_new and has_own_files and not app.machines) or self.is_orphan(app):
+            return structs.replace(app, machines=(self._members.me,))
+        return app
+
+    def is_orphan(self, app: App) -> bool:
+        return bool(app.machines) and self._members.machines.keys().isdisjoint(app.machines)
+
+    # -- this machine's data
+
+    async def _answer(self, _request: WebRequest, app: str) -> object:
+        return {"paths": await self._search(app, self._store.document.app(app))}
+
+    async def _search(self, name: str, app: App) -> list[str]:
+        """Return some paths of what an app has written on this machine."""
+        kept: list[str] = await deferToThread(_filled, data_directory(str(self._apps), name))
+        found = kept or (await self._data.written(name, app)).shared
+        return [ascii(path)[1:-1] for path in found[:PATHS_MAX]]  # the site has chosen the names
+
+    def _search_again(self) -> None:
+        for name, paths in (self._reported or {}).items():
+            if not paths:
+                self._searched.pop(name, None)
+        self._report_soon()
+
+    def _report_soon(self) -> None:
+        self._is_due = True
+        if self._shared.majority and not len(self._background):
+            self._background.run("reporting the apps' data", self._report())
+
+    async def _report(self) -> None:
+        prefix = f"{TOPIC}/{self._members.me}/"
+        while self._is_due:
+            self._is_due = False
+            with suppress(OodError):  # there is no majority; the timer tries again
+                if self._reported is None:
+                    self._reported = {
+                        key.removeprefix(prefix): _decoded(report)
+                        for key, report in (await self._shared.read(prefix)).items()
+                    }
+                await self._report_changes(prefix, self._reported)
+
+    async def _report_changes(self, prefix: str, reported: dict[str, list[str]]) -> None:
+        apps = {
+            name: app
+            for name, app in self._store.document.apps.items()
+            if self._members.me in app.machines and app.is_program and app.release is not None
+        }
+        for name in reported.keys() - apps.keys():
+            await self._shared.put({prefix + name: None})
+            del reported[name]
+            self._searched.pop(name, None)
+        for name, app in apps.items():
+            if self._searched.get(name) == app:
+                continue
+            try:
+                paths = await self._search(name, app)
+            except OodError:  # its user or its release is yet to come
+                continue
+            if paths != reported.get(name):
+                await self._shared.put({prefix + name: msgspec.json.encode(paths)})
+                reported[name] = paths
+            self._searched[name] = app
+
+
+def _decoded(report: bytes) -> list[str]:
+    return msgspec.json.decode(report, type=list[str])  # noqa: TID251 - ood's own
+
+
+def _filled(directory: str) -> list[str]:
+    """Return the entries of a data directory that are or contain files; blocks on the disk.
+
+    It is also the home of the app's user, so the caches of package managers don't count.
+    """
+    try:
+        with userfiles.directory(directory) as top:
+            names = sorted({*os.listdir(top)} - CACHES)
+            return [name for name in names if _has_files(name, top)]
+    except FileNotFoundError:
+        return []
+    except OSError:
+        return [directory]
+
+
+def _has_files(name: str, parent: int) -> bool:
+    is_directory = stat.S_ISDIR(os.lstat(name, dir_fd=parent).st_mode)
+    return not is_directory or any(files for _, _, files, _ in os.fwalk(name, dir_fd=parent))

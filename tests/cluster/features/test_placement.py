@@ -1,0 +1,89 @@
+"""Where a site may run, and which machine works on it."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from ood.errors import ConflictError, InvalidError, UnavailableError, UnsafeError
+from ood.model.written import Written
+from tests.cluster.support import until
+from tests.support.appmachines import AppMachine, AppsCase
+
+REPORT = "written/a/shop"
+
+
+class PlacementTests(AppsCase):
+    """``shop`` runs on the machine a only."""
+
+    async def pinned(self, *written: str) -> list[AppMachine]:
+        machines = await self.begin("a", "b")
+        machines[0].data.wrote = Written(shared=written)
+        await self.shop(machines[0], machines=["a"])
+        await until(lambda: REPORT in self.shared.values)
+        return machines
+
+    async def lose(self, machine: AppMachine, survivor: AppMachine) -> None:
+        await machine.stop()
+        await until(lambda: machine.name not in survivor.member.members.answering)
+
+    def move(self, machine: AppMachine, **more: object) -> Any:
+        return machine.controller.configure("shop", {"machines": ["b"], **more})
+
+    async def test_other_machine_never_builds_or_starts_it(self) -> None:
+        _, two = await self.pinned()
+        for work in (self.deploy(two), two.controller.start("shop")):
+            error = await self.fails(ConflictError, work)
+            self.assertEqual(error.message, "shop runs on a, not on b")
+
+    async def test_command_is_refused_by_the_name_of_the_machine_that_is_away(self) -> None:
+        one, two = await self.pinned()
+        await self.lose(one, two)
+        error = self.assertRaises(UnavailableError, two.controller.machines.of_data, "shop")
+        self.assertEqual(error.message, "shop runs on a, which can't be reached now")
+
+    async def test_exactly_one_machine_updates_it_automatically(self) -> None:
+        machines = await self.pinned()
+        for wanted, expected in ((["a"], "a"), (None, "a"), (["b"], "b")):
+            await machines[0].controller.configure("shop", {"machines": wanted})
+            updating = [m.name for m in machines if m.controller.machines.updates_here("shop")]
+            self.assertEqual(updating, [expected])
+
+    async def test_unknown_machine_is_refused(self) -> None:
+        one, _ = await self.pinned()
+        await self.fails(InvalidError, one.controller.configure("shop", {"machines": ["a", "x"]}))
+
+    async def test_latest_release_runs_elsewhere_after_its_machine_has_failed(self) -> None:
+        one, two = await self.pinned()
+        await self.deploy(one)
+        await self.lose(one, two)
+        await self.move(two)
+        self.assertEqual(two.program().history, [self.release()])
+
+    async def test_machine_that_was_away_fetches_the_spare_archive(self) -> None:
+        one, two = await self.pinned()
+        await self.lose(two, one)
+        await self.deploy(one)
+        self.restarted(two)
+        await until(two.files.archive("shop", self.release()).exists)
+
+    async def test_data_on_a_failed_machine_is_left_only_on_request(self) -> None:
+        one, two = await self.pinned("notes.db")
+        await self.lose(one, two)
+        error = await self.fails(UnsafeError, self.move(two))
+        self.assertIn("shop has data on a (notes.db)", error.message)
+        (warning,) = (await self.move(two, overwrite=True))["warnings"]
+        self.assertIn("ood config -a shop -s machines a --overwrite", warning)
+
+    async def test_failed_machine_without_a_report_may_have_data(self) -> None:
+        one, two = await self.pinned()
+        await self.lose(one, two)
+        await self.shared.put({REPORT: None})
+        error = await self.fails(UnsafeError, self.move(two))
+        self.assertIn("shop may have data on a", error.message)
+
+    async def test_dropping_a_machine_names_the_data_that_stays_there(self) -> None:
+        one, two = await self.begin("a", "b")
+        await self.shop(one)
+        two.data.wrote = Written(shared=("uploads",))
+        (warning,) = (await one.controller.configure("shop", {"machines": ["a"]}))["warnings"]
+        self.assertIn("shop has data on b (uploads)", warning)
