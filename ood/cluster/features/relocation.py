@@ -17,8 +17,10 @@ from msgspec import structs
 from twisted.internet.threads import deferToThread
 
 from ood.api.problems import WebRequest
-from ood.api.router import Route, Router
+from ood.api.requests import json_body
+from ood.api.router import Handler, Route, Router
 from ood.cluster.features.parts import Cluster, Parts
+from ood.cluster.membership.members import while_answering
 from ood.common import userfiles
 from ood.common.background import BackgroundService
 from ood.common.clock import Periodic
@@ -51,7 +53,11 @@ class Relocation(BackgroundService):
         self._searched: dict[str, App] = {}
         self._reported: dict[str, list[str]] | None = None
         self._is_due = False
-        cluster.routes.mount(TOPIC, Router([(Route("GET", "/{app}"), self._answer)]))
+        routes: list[tuple[Route, Handler]] = [
+            (Route("GET", "/{app}"), self._answer),
+            (Route("POST", "/"), self._answer_directory),
+        ]
+        cluster.routes.mount(TOPIC, Router(routes))
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
@@ -72,10 +78,17 @@ class Relocation(BackgroundService):
 
     async def check(self, name: str, before: App, after: App, *, overwrite: bool) -> list[str]:
         old, new = self._machines(before), self._machines(after)
-        added = ", ".join(machine for machine in new if machine not in old)
+        added = [machine for machine in new if machine not in old]
         if before.type == PROXY or old == new:
             return []
         warnings = self._database_warnings(name, new)
+        if added and after.release is None:
+            for machine in () if overwrite else added:
+                if await self._lacks_directory(machine, after.cwd):
+                    error = UnsafeError(f"{machine} doesn't have {after.cwd}, where {name} is")
+                    error.hint = f"copy it there, or make a release: ood deploy {quote(name)}"
+                    raise error
+            warnings.append(f"{after.cwd} is not copied: each machine runs {name} from its own")
         for machine in (machine for machine in old if added or machine not in new):
             paths, is_current = await self._written_on(machine, name, before)
             if paths == []:
@@ -88,7 +101,9 @@ class Relocation(BackgroundService):
             what = f"{name} has data on {machine} ({', '.join(paths)})" if paths else ""
             what = what or f"{name} may have data on {machine}, which can't tell now"
             if added and not overwrite:
-                raise self._refusal(name, what, added, machine, is_moving=machine not in new)
+                raise self._refusal(
+                    name, what, ", ".join(added), machine, is_moving=machine not in new
+                )
             back = f"ood config -a {quote(name)} -s machines {quote(','.join(old))} --overwrite"
             warnings.append(f"{what}; that stays there, and is not copied. To go back: {back}")
         return warnings
@@ -119,10 +134,16 @@ class Relocation(BackgroundService):
         members = self._members.machines.items()
         return sorted(app.machines or (name for name, member in members if runs_on(app, member)))
 
+    async def _lacks_directory(self, machine: str, path: str) -> bool:
+        if machine == self._members.me:
+            return not userfiles.is_directory(path)
+        with suppress(OodError):  # it is away or runs an older ood, and reports the lack itself
+            found = await self._members.ask(machine, "POST", f"/cluster/{TOPIC}", {"path": path})
+            return not found["isDirectory"]
+        return False
+
     async def _written_on(self, machine: str, name: str, app: App) -> tuple[list[str] | None, bool]:
         """Return an app's data on a machine, None if unknown; and whether that is current."""
-        if app.release is None:
-            return [app.cwd], True
         if not app.is_program:
             return [], True
         with suppress(OodError):  # it has just failed, or runs an older ood
@@ -130,8 +151,8 @@ class Relocation(BackgroundService):
                 return await self._search(name, app), True
             if machine in self._members.answering:
                 path = f"/cluster/{TOPIC}/{name}"
-                answer = await self._members.ask(machine, "GET", path, seconds=ANSWER_SECONDS)
-                return answer["paths"], True
+                work = self._members.ask(machine, "GET", path, seconds=ANSWER_SECONDS)
+                return (await while_answering(self._members, machine, work))["paths"], True
         key = f"{TOPIC}/{machine}/{name}"
         report = (await self._shared.read(key)).get(key)
         return [*app.shared[:PATHS_MAX]] or (None if report is None else _decoded(report)), False
@@ -147,13 +168,17 @@ class Relocation(BackgroundService):
 
     # -- this machine's data
 
+    async def _answer_directory(self, request: WebRequest) -> object:
+        return {"isDirectory": userfiles.is_directory(json_body(request)["path"])}
+
     async def _answer(self, _request: WebRequest, app: str) -> object:
         return {"paths": await self._search(app, self._store.document.app(app))}
 
     async def _search(self, name: str, app: App) -> list[str]:
         """Return some paths of what an app has written on this machine."""
         kept: list[str] = await deferToThread(_filled, data_directory(str(self._apps), name))
-        found = kept or (await self._data.written(name, app)).shared
+        is_done = kept or app.release is None
+        found = kept if is_done else (await self._data.written(name, app)).shared
         return [ascii(path)[1:-1] for path in found[:PATHS_MAX]]  # the site has chosen the names
 
     def _search_again(self) -> None:
@@ -183,7 +208,7 @@ class Relocation(BackgroundService):
         apps = {
             name: app
             for name, app in self._store.document.apps.items()
-            if self._members.me in app.machines and app.is_program and app.release is not None
+            if self._members.me in app.machines and app.is_program
         }
         for name in reported.keys() - apps.keys():
             await self._shared.put({prefix + name: None})

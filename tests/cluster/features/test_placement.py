@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from getpass import getuser
 from typing import Any
 
 from ood.errors import ConflictError, InvalidError, UnavailableError, UnsafeError
@@ -80,6 +81,15 @@ class PlacementTests(AppsCase):
         await self.shared.put({REPORT: None})
         error = await self.fails(UnsafeError, self.move(two))
         self.assertIn("shop may have data on a", error.message)
+
+    async def test_own_directory_has_to_exist_on_a_new_machine(self) -> None:
+        one, _ = await self.begin("a", "b")
+        values = {"cwd": str(self.site), "script": "server.js", "user": getuser()}
+        await one.controller.init("shop", values)
+        elsewhere = self.site.rename(self.site.with_name("elsewhere"))
+        self.assertIn("b doesn't have", (await self.fails(UnsafeError, self.move(one))).message)
+        elsewhere.rename(self.site)
+        self.assertIn("is not copied", (await self.move(one))["warnings"][0])
 
     async def test_dropping_a_machine_names_the_data_that_stays_there(self) -> None:
         one, two = await self.begin("a", "b")
