@@ -74,6 +74,11 @@ class Shape:
         return next((place for place in self.places() if place[1] in ENGINES), None)
 
     @property
+    def has_files(self) -> bool:
+        """Whether it keeps data on the machine that runs it."""
+        return any(store not in ENGINES for _, store in self.places())
+
+    @property
     def all_stores(self) -> frozenset[str]:
         return frozenset(f"{app}:{store}" for app, store in self.places()) | self.code_stores
 

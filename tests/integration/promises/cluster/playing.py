@@ -80,7 +80,7 @@ class ClusterPlayer(Player):
         )
 
     def _new_server(self) -> Cluster:
-        return Cluster(shape.name for shape in self._plan.shapes if shape.spread)
+        return Cluster(self._plan.shapes)
 
     def _first_machine(self, shape: Shape) -> Machine:
         """Choose a site's machine; sites with nested directories get the same."""

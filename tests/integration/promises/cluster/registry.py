@@ -52,19 +52,19 @@ def repeated_slots(runs: Iterable[Claim]) -> set[int]:
 class Registry:
     """Accepts claims on a machine that no cut separates from the others.
 
-    :param spread: the apps whose workers may run on several machines.
+    :param with_files: the apps whose workers must not run on two machines.
     :ivar address: the options for Node's ``net.connect``.
     :ivar runs: the job's runs.
     :ivar migrations: their number, by app.
     """
 
-    def __init__(self, machine: Machine, spread: Iterable[str]) -> None:
+    def __init__(self, machine: Machine, with_files: Iterable[str]) -> None:
         with machine.network():
             self._listener = socket.create_server((machine.address, 0))
         self.address = {"host": machine.address, "port": self._listener.getsockname()[1]}
         self.runs: list[Claim] = []
         self.migrations: Counter[str] = Counter()
-        self._spread = set(spread)
+        self._with_files = set(with_files)
         self._lock = threading.Lock()
         self._open: dict[socket.socket, Claim] = {}
         self._ignored: set[str] = set()
@@ -153,8 +153,8 @@ class Registry:
     def _excludes(self, claim: Claim, other: Claim) -> bool:
         if (other.kind, other.app) != (claim.kind, claim.app) or other.machine in self._ignored:
             return False
-        is_pinned = claim.app not in self._spread
-        return claim.kind == MIGRATION or (is_pinned and other.machine != claim.machine)
+        has_files = claim.app in self._with_files
+        return claim.kind == MIGRATION or (has_files and other.machine != claim.machine)
 
     def _drop(self, connections: Iterable[socket.socket]) -> None:
         for connection in connections:

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import random
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from subprocess import CompletedProcess
 
 from tests.integration.promises.cluster.address import AddressWatch
 from tests.integration.promises.cluster.registry import Registry
 from tests.integration.promises.server import RECOVERY_SECONDS, Server, request
+from tests.integration.promises.shapes import Shape
 from tests.integration.promises.terminal import COMMAND_SECONDS, SUCCESS, text_of
 from tests.support.http import Answer
 from tests.support.machines import Machine
@@ -28,7 +29,7 @@ ATTEMPTS = 5
 class Cluster(Server):
     """The machines under test.
 
-    :param spread: the apps that run on all machines.
+    :param shapes: the sites that it will have.
     :ivar members: the machines that belong to the cluster, whatever their state.
     :ivar away: the members that are off or cut off, or whose service is killed.
     :ivar removed: the machine that doesn't belong to it.
@@ -38,10 +39,11 @@ class Cluster(Server):
 
     names = ("server1", "server2", "server3")
 
-    def __init__(self, spread: Iterable[str]) -> None:
+    def __init__(self, shapes: Sequence[Shape]) -> None:
         super().__init__()
-        self._spread = set(spread)
-        self.registry = Registry(self.machines.client, self._spread)
+        self._spread = {shape.name for shape in shapes if shape.spread}
+        with_files = (app for shape in shapes if shape.has_files for app in shape.apps)
+        self.registry = Registry(self.machines.client, with_files)
         self.address = AddressWatch(self.machines.client)
         self.site_settings = {"registry": self.registry.address}
         self.members = list(self.machines.values())
