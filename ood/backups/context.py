@@ -153,11 +153,13 @@ class BackupContext:
 
     def missing_databases(self, site: str, directory: Path) -> tuple[Gap, ...]:
         """Return the databases that a fetched snapshot lacks because other machines had them."""
-        dumps = msgspec.json.decode((directory / SITE_FILE).read_bytes(), type=_Dumps)  # noqa: TID251 - ood's own record
         machines = {**self.elsewhere(site)}  # earlier versions of ood recorded none
         with suppress(FileNotFoundError):
             recorded = (directory / ELSEWHERE_FILE).read_bytes()
             machines |= msgspec.json.decode(recorded, type=dict[str, str])  # noqa: TID251 - ood's own record
+        if not machines:
+            return ()
+        dumps = msgspec.json.decode((directory / SITE_FILE).read_bytes(), type=_Dumps)  # noqa: TID251 - ood's own record
         return tuple(
             Gap(
                 app=site,
