@@ -111,9 +111,12 @@ class Roster:
         return bool(entries) and all(entry.pin != self._identity.pin for entry in entries.values())
 
     @asynccontextmanager
-    async def changing(self) -> AsyncIterator[Lease]:
-        """Lock the list against changes by others."""
-        lease = await self._shared.alone("machines")
+    async def changing(self, seconds: int | None = None) -> AsyncIterator[Lease]:
+        """Lock the list against changes by others.
+
+        :param seconds: how long the lock outlasts a loss of the majority, if not the usual time.
+        """
+        lease = await self._shared.alone("machines", seconds)
         try:
             yield lease
         finally:

@@ -36,6 +36,10 @@ CHECK_SECONDS = 10.0
 """Interval of checks whether the CA has to be replaced, or was replaced without this machine."""
 READY_SECONDS = 30.0
 """Time allowed for etcd to restart and regain quorum, which usually takes a second or two."""
+LOCK_SECONDS = 45
+"""The lock outlasts a restart of etcd, during which two machines have no majority. If it didn't,
+slow machines would begin again and again.
+"""
 PAUSE_SECONDS = 0.2
 QUIET_SECONDS, QUIET_SECONDS_MAX = 1.0, 10.0
 """Quiet period after which all machines know of a removal, and the longest wait for one."""
@@ -140,7 +144,7 @@ class Rollover(BackgroundService):
 
         :raises OodError: the rollover is impossible now; it will be retried.
         """
-        async with self._roster.changing() as lease:
+        async with self._roster.changing(LOCK_SECONDS) as lease:
             removed = await self._shared.read(REMOVED)
             if not removed or self._members.me not in self._members.machines:
                 return
