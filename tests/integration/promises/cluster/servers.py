@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import os
 import random
 import re
 from collections.abc import Callable, Sequence
 from subprocess import CompletedProcess
+from unittest import SkipTest
 
 from tests.integration.promises.cluster.address import AddressWatch
 from tests.integration.promises.cluster.registry import Registry
@@ -24,6 +26,8 @@ UNREACHABLE = re.compile(
 )
 """How ood refuses a command when machines miss each other's heartbeats."""
 ATTEMPTS = 5
+OVERLOAD = 8
+"""Load per core above which a cluster may be unable to form, or to keep its majority."""
 
 
 class Cluster(Server):
@@ -53,7 +57,11 @@ class Cluster(Server):
         self.stalls = 0
 
     def start(self) -> None:
-        self.machines.form()
+        try:
+            self.machines.form()
+        except AssertionError:
+            _give_up_if_overloaded()
+            raise
         self.ood(self.machine, "cluster", "address", ADDRESS)
 
     def close(self) -> None:
@@ -80,13 +88,13 @@ class Cluster(Server):
 
     def patiently(self, give: Callable[[], CompletedProcess[str]]) -> CompletedProcess[str]:
         """Give a command, and repeat it if machines that are present have missed each other."""
-        done = give()
-        for _ in range(ATTEMPTS - 1):
+        for _ in range(ATTEMPTS):
+            done = give()
             if done.returncode in SUCCESS or not UNREACHABLE.search(text_of(done)):
-                break
+                return done
             self.stalls += 1
             self.wait_for_agreement()
-            done = give()
+        _give_up_if_overloaded()
         return done
 
     def visit(self, app: str, path: str, body: bytes) -> Answer:
@@ -138,3 +146,8 @@ class Cluster(Server):
                 machine.start()
         self.away.clear()
         self.wait_for_agreement()
+
+
+def _give_up_if_overloaded() -> None:
+    if (load := os.getloadavg()[0]) > OVERLOAD * (os.cpu_count() or 1):
+        raise SkipTest(f"at a load of {load:.0f}, this host can't keep a cluster together")
