@@ -213,7 +213,7 @@ class ClusterActions(Actions):
                 self._terminal.require(self._assign(former))
             else:
                 self._moved(site, target)
-        elif not site.shape.nested:
+        elif not (site.shape.nested or site.shape.database):  # the backup moves only files
             self._must("stop", self._name)
             assert self._on(former)._back_up().ok, "the backup failed for no reason"
             assert self._assign(target, "--overwrite").ok, "--overwrite isn't enough to move it"
