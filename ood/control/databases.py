@@ -16,6 +16,7 @@ from zope.interface import implementer
 from ood.common.background import InThread
 from ood.common.clock import wall_time
 from ood.control.machines import Machines
+from ood.data.appdata.users import home_of
 from ood.data.clients import Clients, IInspectingEngine, client_user, unprivileged
 from ood.data.core.tallies import comparison
 from ood.data.databases import Databases, RemoteDatabase
@@ -221,6 +222,8 @@ class DatabaseAdmin:
         other = self._remote(app, engine)
         login = self._find(app, engine) if other is None else other.here
         server = self._databases.engine(engine)
+        if other is not None and other.here != other.login:
+            self._check_user_is_here(app, other.machine)
         login = self._databases.for_site(app, login)
         if dumps and other is None and IInspectingEngine.providedBy(server):
             return await server.dump_command(login)
@@ -229,6 +232,13 @@ class DatabaseAdmin:
             return program
         user = client_user(login)
         return msgspec.structs.replace(program, user="" if user is None else user.pw_name)
+
+    def _check_user_is_here(self, app: str, machine: str) -> None:
+        """Only a site's user reaches its database from another machine."""
+        site = self._store.document.apps.get(app)
+        if site is not None and site.user is not None and home_of(site.user) is None:
+            reason = f"the database of {app} is on {machine}, and {app} doesn't run here"
+            raise ConflictError(reason, f"repeat the command on {machine}")
 
     async def dump(self, app: str, engine: str, path: Path) -> DumpFile:
         """Write what ``ood database dump`` would into a new file."""

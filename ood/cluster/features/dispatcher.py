@@ -25,6 +25,7 @@ from ood.cluster.membership.client import WORK_SECONDS_MAX, BrokenError, Unreach
 from ood.cluster.membership.members import while_answering
 from ood.common.background import TaskService
 from ood.errors import InvalidError, OodError, QuestionError
+from ood.model.copies import KeptCopy
 from ood.model.release import Step
 from ood.model.schema import APP_KEYS, parse_value
 
@@ -54,8 +55,9 @@ class ClusterDispatcher(TaskService):
         machine = None if is_from_member else self._machine(operation, request, parameters)
         if machine is None:
             return await here()
+        app = parameters.get("app", "")
         try:
-            answer = await self.tracked(lambda: self._pass_on(machine, operation, request))
+            answer = await self.tracked(lambda: self._pass_on(machine, operation, request, app))
         except CancelledError:
             raise stopping() from None
         except OodError as error:
@@ -99,10 +101,14 @@ class ClusterDispatcher(TaskService):
             return machines.pop() if len(machines) == 1 else None
         return None
 
-    async def _pass_on(self, machine: str, operation: Operation, request: WebRequest) -> object:
+    async def _pass_on(
+        self, machine: str, operation: Operation, request: WebRequest, app: str
+    ) -> object:
         has_body = bool(request.content.read(1))
         request.content.seek(0)
         body = json_body(request) if has_body or operation.body else None
+        if operation.name == "deploy_app":
+            await self._shipping.check_stored_source(machine, app, body or {})
         target = request.uri.decode()
         relay = _Relay(operation, request) if operation.lines else None
         async with self._shipping.with_file(machine, body, operation.file) as body:
@@ -115,6 +121,8 @@ class ClusterDispatcher(TaskService):
             answer = await while_answering(self._members, machine, work)
         if isinstance(answer, dict) and "packages" in answer:
             answer["packages"] = []  # the client would install them on the wrong machine
+        if operation.answer == "KeptCopyList":  # ood 0.1 leaves out fields that clients read
+            return msgspec.convert(answer, dict[str, list[KeptCopy]])
         return answer
 
     async def _stream(

@@ -9,6 +9,7 @@ import os
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
+from shlex import quote
 from tempfile import TemporaryDirectory
 from typing import Any
 
@@ -33,6 +34,8 @@ PIECE_BYTES = 1 << 20
 """Size of the parts of an upload: the most that the API takes."""
 SPOOL = "/var/tmp"  # noqa: S108 - for directories with random names
 """Directory for archives on their way; /tmp may be in memory."""
+OTHER_SOURCES = ("source", "ref", "repeat", "security")
+"""Keys with which a deployment doesn't read the files at the setting ``source``."""
 
 Body = Mapping[str, Any]
 
@@ -40,6 +43,7 @@ Body = Mapping[str, Any]
 class Shipping:
     def __init__(self, cluster: Cluster, parts: Parts) -> None:
         self._members = cluster.members
+        self._store = parts.store
         self._runner = Runner(parts.reactor, parts.clock)
         cluster.routes.mount(TOPIC, Router([(Route("POST", "/digest"), self._answer_digest)]))
 
@@ -76,16 +80,38 @@ class Shipping:
         finally:
             await self._discard(machine, upload)
 
+    async def check_stored_source(self, machine: str, name: str, body: Body) -> None:
+        """Check that a deployment from the setting ``source`` gets what that path has here.
+
+        :raises ConflictError: both machines have the path, with different content.
+        """
+        app = self._store.document.apps.get(name)
+        if app is None or app.ref or any(body.get(key) for key in OTHER_SOURCES):
+            return
+        path = app.source or ""
+        own = await deferToThread(_digest, path) if path.startswith("/") else ""
+        if own and await self._digest_on(machine, path) not in {"", own}:
+            me = self._members.me
+            raise ConflictError(
+                f"{name} is deployed on {machine}, where {path} differs from that on {me}",
+                f"for the one on {me}: ood deploy {quote(name)} {quote(path)}; for the other, "
+                f"repeat the command on {machine}",
+            )
+
     def _only_here(self, machine: str, what: str) -> ConflictError:
         reason = f"{what} is on {self._members.me}, but the command is carried out on {machine}"
         return ConflictError(reason, f"copy it to {machine}, and repeat the command there")
 
     async def _is_same(self, machine: str, path: str) -> bool:
         """Whether a directory is known to have the same content on a machine."""
+        theirs = await self._digest_on(machine, path)
+        return bool(theirs) and theirs == await deferToThread(_digest, path)
+
+    async def _digest_on(self, machine: str, path: str) -> str:
         with suppress(OodError):  # an older ood can't tell
             found = await self._ask(machine, "POST", f"/cluster/{TOPIC}/digest", {"path": path})
-            return bool(found["digest"]) and found["digest"] == await deferToThread(_digest, path)
-        return False
+            return str(found["digest"])
+        return ""
 
     async def _answer_digest(self, request: WebRequest) -> object:
         return {"digest": await deferToThread(_digest, json_body(request)["path"])}
@@ -137,7 +163,11 @@ def _path(upload: Body) -> str:
 
 
 def _digest(path: str) -> str:
-    """Return a directory's digest; empty if it can't be read. Blocks on the disk."""
+    """Return the digest of a directory or file; empty if it can't be read. Blocks on the disk."""
+    if userfiles.is_file(path):
+        with suppress(OSError), open(userfiles.open_file(path), "rb") as file:
+            return archive.sha256_of(Path(f"/proc/self/fd/{file.fileno()}"))
+        return ""
     with suppress(OSError), userfiles.as_user_of(path):
         if os.listdir(path):
             return archive.digest_of(Path(os.path.realpath(path)))

@@ -111,6 +111,7 @@ class RollingUpgradeTests(MachinesCase):
         self.check_list_of_released_keys()
         self.check_new_settings_are_refused_and_stop_works()
         self.check_events_of_the_old_machine_arrive()
+        self.check_copies_on_the_old_machine_can_be_listed_and_restored()
         self.check_missed_cache_clear_is_made_up_for(self.old)
         self.check_upgrade_allows_new_settings()
         self.check_setting_of_a_later_version_holds_back_only_its_app()
@@ -144,6 +145,18 @@ class RollingUpgradeTests(MachinesCase):
                 return client.ask(path, headers=headers).body
 
         wait_until(lambda: b'"machine":"server1"' in events(), "its events are passed on")
+
+    def check_copies_on_the_old_machine_can_be_listed_and_restored(self) -> None:
+        site = self.new.directory / "notes"
+        site.mkdir()
+        (site / "server.js").write_text(f"require('fs').writeFileSync('notes.txt', 'a');{SERVER}")
+        settings = ("--user", "nobody", "-s", "machines", "server1", "-s", "instances", "1")
+        self.new.ood("init", "notes", str(site), *settings)
+        self.new.ood("start", "notes")
+        self.new.ood("deploy", "notes")
+        self.assertIn("before an update", self.new.ood("copies", "notes"))
+        self.new.ood("rollback", "notes", "--data", "--yes")
+        self.new.ood("delete", "notes")
 
     def check_missed_cache_clear_is_made_up_for(self, machine: Machine) -> None:
         wait_until(lambda: self.cached(machine) == self.cached(machine), "the page is cached")

@@ -67,6 +67,7 @@ class PinnedSiteTests(PlacementCase):
         self.one, self.two, self.three = self.machines.values()
         self.site_is_created_on_its_machine()
         self.migration_and_copy_are_made_where_the_data_is()
+        self.source_that_differs_between_machines_is_refused()
         self.machines_cannot_leave_the_data_behind()
         self.purge_leaves_nothing_on_any_machine()
         self.push_to_any_machine_deploys()
@@ -101,6 +102,13 @@ class PinnedSiteTests(PlacementCase):
         self.three.ood("rollback", "notes", "--data", "--yes")
         self.assertEqual(self.visit_once(two, "notes.example"), "v1 server1 /a")
         self.assertIn("runs on server1", two.run("run", "notes", "--", "true").stderr)
+
+    def source_that_differs_between_machines_is_refused(self) -> None:
+        source = self.machines.disks["server2"].path / "source"
+        self.write(self.one.reach(source), "v1")
+        self.one.ood("config", "-a", "notes", "-s", "source", str(source))
+        error = self.refused(self.two, "deploy", "notes")
+        self.assertIn(f"on server1, where {source} differs from that on server2", error)
 
     def machines_cannot_leave_the_data_behind(self) -> None:
         change = ("config", "-a", "notes", "-s", "machines")
@@ -204,6 +212,9 @@ class RestoreTests(PlacementCase):
         three.ood("start", "notes")
         self.visit_once(two, "notes.example", "/a")
         three.ood("init", "wiki", str(source), "--database", "redis")
+        dump = str(self.machines.disks["server2"].path / "wiki.rdb")
+        error = self.refused(two, "database", "dump", "wiki", dump)
+        self.assertIn("repeat the command on server3", error)
         three.ood("config", "-a", "wiki", "--unset", "machines")
         self.redis(three, "set page saved")
         three.ood("backup", "--to", place)
@@ -211,7 +222,6 @@ class RestoreTests(PlacementCase):
         key.write_text(three.ood("backup", "key"))
         two.ood("backup", "--to", place, "--key-file", str(key))
 
-        dump = str(self.machines.disks["server2"].path / "wiki.rdb")
         two.ood("database", "dump", "wiki", dump)
         self.redis(three, "set page newer")
         two.ood("database", "load", "wiki", dump, "--yes")
