@@ -50,6 +50,11 @@ def is_first_series(machine: Machine) -> bool:
     return not machine.version or machine.version.startswith(FIRST_SERIES)
 
 
+def first_series(machines: Iterable[Machine]) -> list[str]:
+    """Return the names of the machines that run ood 0.1."""
+    return sorted(machine.name for machine in machines if is_first_series(machine))
+
+
 def spokesman(members: IMembers) -> str | None:
     """Return the machine that does what only one should, and what ood 0.1 doesn't do."""
     machines = members.machines
@@ -85,7 +90,7 @@ def check_readable(machines: Iterable[Machine], before: Document, after: Documen
 
     :raises ConflictError: one of them couldn't.
     """
-    old = ", ".join(sorted(machine.name for machine in machines if is_first_series(machine)))
+    old = ", ".join(first_series(machines))
     if old and (unknown := too_new(after, before)):
         raise ConflictError(
             f"the version of ood on {old} doesn't know {', '.join(unknown)}",

@@ -148,9 +148,9 @@ class InitialDeployments:
                 if new_user:
                     progress.step("creating its user")
                     user = await self._data.make_user(name)
-                    app = msgspec.structs.replace(
-                        app, user=user, confine=app.confine or "confine" not in values
-                    )
+                    app = msgspec.structs.replace(app, user=user)
+                    if "confine" not in values:
+                        app = self._confined(name, app, progress)
                 app = with_renewed_secrets(app, self._sites.former(name) if self._sites else None)
                 await self._data.prepare(name, app)
                 order = remembered(app, order)
@@ -174,6 +174,18 @@ class InitialDeployments:
                 with suppress(OodError):  # it stays labelled as unfinished
                     await self._sites.conclude(name, done)
         return True
+
+    def _confined(self, name: str, app: App, progress: DeploymentProgress) -> App:
+        """Confine a new app; if a machine's ood can't, say so and add it as that ood would."""
+        outdated = ", ".join(self._machines.outdated())
+        if not outdated:
+            return msgspec.structs.replace(app, confine=True)
+        quoted = shlex.quote(name)
+        progress.note(
+            f"is NOT confined: the ood on {outdated} is too old for that. After its update: "
+            f"ood config -a {quoted} -s confine true && ood restart {quoted}"
+        )
+        return app
 
     def _check_databases(self, name: str, order: Order) -> None:
         """Check that an existing app, or one of its parts, has the requested databases.

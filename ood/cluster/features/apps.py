@@ -34,6 +34,7 @@ from ood.cluster.membership.client import WORK_SECONDS_MAX
 from ood.cluster.membership.members import is_gone, while_answering
 from ood.cluster.membership.standing import State
 from ood.cluster.rights.leased import RIGHT_SECONDS
+from ood.cluster.versions import first_series
 from ood.common.background import BackgroundService
 from ood.common.clock import stamp, wall_time
 from ood.common.rights import Right
@@ -46,8 +47,9 @@ from ood.model.schema import check_app
 
 TOPIC = "apps"
 VERBS = ("prepare", "settle", "run", "hear", "notify", "clear_cache", "purge")
-"""Names on the wire, which older members know; ``notify`` sends a signal."""
-"""Commands that a machine sends to another: see :meth:`.LocalApps.execute`."""
+"""Commands that a machine sends to another: see :meth:`.LocalApps.execute`. Older members know
+these names; ``notify`` sends a signal.
+"""
 EXTEND_SECONDS = 3.0
 """Interval between trial extensions; several fit into
 :data:`ood.cluster.features.local.TRIAL_SECONDS`.
@@ -113,6 +115,9 @@ class ClusterApps(BackgroundService):
 
     def others(self) -> list[str]:
         return sorted(self._members.answering - {self._members.me})
+
+    def outdated(self) -> list[str]:
+        return first_series(self._members.machines.values())
 
     def _is_away(self, machine: str) -> bool:
         return machine not in {self._members.me, *self._members.answering}
