@@ -113,21 +113,40 @@ class Relocation(BackgroundService):
     ) -> UnsafeError:
         error = UnsafeError(f"{what}, and would run on {added} without it")
         if is_moving:
-            is_up = machine in self._members.answering
-            saving = f"stop it, back it up on {machine}, " if is_up else ""
-            error.hint = (
-                f"to move it with its data, {saving}repeat this with --overwrite, then: "
-                f"ood restore {quote(name)} --machine {quote(machine)}"
-            )
+            error.hint = self._how_to_move(name, machine)
         return error
 
+    def _how_to_move(self, name: str, machine: str) -> str:
+        """Return the steps that bring a site's data from ``machine`` to another one.
+
+        A restore creates no database that a member has, and refuses a backup that lacks one.
+        """
+        hosts = self._database_hosts(name)
+        moving = [engine for engine, host in hosts.items() if host == machine]
+        restore = f"ood restore {quote(name)} --machine {quote(machine)}"
+        if len(moving) < len(hosts):
+            restore += " --overwrite"
+        steps = ["repeat this with --overwrite"]
+        if machine in {self._members.me, *self._members.answering}:
+            removals = (f"ood database remove {quote(name)} {engine}" for engine in moving)
+            steps = [f"ood stop {quote(name)}", f"ood backup (on {machine})", *removals, *steps]
+        elif moving:
+            steps = [
+                f"wait for {machine}, or if it is gone: ood cluster remove {quote(machine)}",
+                *steps,
+            ]
+        return f"to move it with its data: {'; '.join((*steps, restore))}"
+
+    def _database_hosts(self, name: str) -> dict[str, str]:
+        """Return the machines that have a site's databases, by engine."""
+        hosts = {remote.login.engine: remote.machine for remote in self._databases.remote(name)}
+        return hosts | {login.engine: self._members.me for login in self._databases.of(name)}
+
     def _database_warnings(self, name: str, machines: Sequence[str]) -> list[str]:
-        hosts = {remote.machine for remote in self._databases.remote(name)}
-        hosts |= {self._members.me for _ in self._databases.of(name)}
         return [
             f"the database of {name} stays on {host}; backups and copies lack it while {name} "
             "doesn't run there"
-            for host in sorted(hosts - {*machines})
+            for host in sorted({*self._database_hosts(name).values()} - {*machines})
         ]
 
     def _machines(self, app: App) -> list[str]:
