@@ -170,7 +170,12 @@ class ClusterPart(Service):
                 feature.connect(cluster, parts)
             except Exception:  # sites continue with this machine's resources
                 self.log.failure("{topic} does not work", topic=feature.__name__)
+        records = permits.JobRecords(cluster, self.store, self._has_app)
+        records.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
         effects.connect(cluster, parts, self.store)  # last, to see requests before other features
+
+    def _has_app(self, name: str) -> bool:
+        return name in self.store.document.apps or name in self.store.unread.apps
 
     def _problems(self) -> Iterator[str]:
         yield from self._standing.problems()

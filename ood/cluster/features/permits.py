@@ -6,7 +6,8 @@ machines runs on each of them, with ``jobs/APP/MACHINE``.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from datetime import datetime, timedelta
 
 from twisted.internet.task import deferLater
@@ -15,10 +16,12 @@ from ood.cluster.features.parts import Cluster, Parts
 from ood.cluster.membership.joining import CLOCK_SECONDS_MAX
 from ood.cluster.membership.standing import State
 from ood.cluster.rights.leased import Rights
+from ood.common.background import BackgroundService
 from ood.common.clock import wall_time
 from ood.common.paths import CLUSTER_DIRECTORY
 from ood.common.rights import Right, check_rights
 from ood.errors import OodError
+from ood.interfaces import IStore
 from ood.model.apptypes import JOB
 
 JOBS = "jobs/"
@@ -101,6 +104,49 @@ class ClusterPermits:
             if not is_granted:
                 right.release()
         return right if is_granted else None
+
+
+class JobRecords(BackgroundService):
+    """Deletes the keys of deleted jobs.
+
+    :param exists: whether the document has an app, even one that this version can't read.
+    """
+
+    def __init__(self, cluster: Cluster, store: IStore, exists: Callable[[str], bool]) -> None:
+        super().__init__()
+        self._cluster, self._shared, self._store = cluster, cluster.shared, store
+        self._exists = exists
+        self._keys: set[str] = set()
+
+    def startService(self) -> None:
+        super().startService()  # type: ignore[no-untyped-call]
+        self.on_stop(
+            self._shared.watch(JOBS, self._changed),
+            self._shared.subscribe(self._prune_soon),
+            self._store.subscribe(lambda _: self._prune_soon()),
+        )
+
+    def _changed(self, values: Mapping[str, bytes | None]) -> None:
+        has_new = not self._keys.issuperset(values)
+        self._keys -= values.keys()
+        self._keys |= {key for key, value in values.items() if value is not None}
+        if has_new:
+            self._prune_soon()
+
+    def _is_stale(self, key: str) -> bool:
+        return not self._exists(key.removeprefix(JOBS).partition("/")[0])
+
+    def _prune_soon(self) -> None:
+        if self._shared.majority and not len(self._background):
+            self._background.run("forgetting deleted jobs", self._prune())
+
+    async def _prune(self) -> None:
+        with suppress(OodError):  # the next change tries again
+            while key := next(filter(self._is_stale, self._keys), None):
+                await self._cluster.catch_up()  # its job may be newer than this machine's document
+                if self._is_stale(key):
+                    await self._shared.put({key: None})
+                    self._keys.discard(key)
 
 
 def _last_run(value: bytes | None) -> datetime | None:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from datetime import datetime, timedelta
 from types import SimpleNamespace
 from typing import Any, cast
 
 from twisted.application.service import MultiService
+from twisted.trial.unittest import SynchronousTestCase
 
 from ood.api.members import MemberRoutes
 from ood.cluster.features import permits
@@ -95,3 +97,45 @@ class JobTests(MachineTestCase):
         self.machine.nodes[0].exit()
         self.clock.pump([1] * 3)
         self.successResultOf(other)
+
+
+class JobRecordTests(SynchronousTestCase):
+    def setUp(self) -> None:
+        self.shared = SharedValues()
+        self.apps = {"report", "digest"}
+        self.unseen: set[str] = set()
+        self.subscribers: list[Callable[[object], None]] = []
+        store = SimpleNamespace(subscribe=self.subscribe)
+        cluster = Cluster(Members("one", {}), self.shared, MemberRoutes(), catch_up=self.catch_up)
+        records = permits.JobRecords(cluster, cast(Any, store), self.apps.__contains__)
+        records.startService()
+        self.addCleanup(records.stopService)
+
+    def subscribe(self, changed: Callable[[object], None]) -> Callable[[], None]:
+        self.subscribers.append(changed)
+        return self.subscribers.clear
+
+    async def catch_up(self) -> None:
+        self.apps |= self.unseen
+
+    def record(self, *keys: str) -> None:
+        self.successResultOf(self.shared.put(dict.fromkeys(keys, b"2026")))
+
+    def delete(self, name: str) -> None:
+        self.apps.remove(name)
+        for changed in self.subscribers:
+            changed(None)
+
+    def test_keys_of_a_deleted_job_are_removed_once_there_is_a_majority(self) -> None:
+        self.record("jobs/report", "jobs/report/one", "jobs/digest")
+        self.shared.majority = False
+        self.delete("report")
+        self.shared.majority = True
+        self.assertEqual(self.shared.values.keys(), {"jobs/digest"})
+        self.delete("digest")
+        self.assertEqual(self.shared.values, {})
+
+    def test_key_of_a_job_that_this_machine_has_yet_to_see_stays(self) -> None:
+        self.unseen.add("new")
+        self.record("jobs/new")
+        self.assertEqual(self.shared.values.keys(), {"jobs/new"})
