@@ -146,7 +146,7 @@ def machine_problems(cluster: Status) -> Iterable[str]:
         for text in one.get("troubles", ()):
             yield f"{one['name']}: {text}"
     if not cluster.get("majority", True):
-        yield "no majority of the machines answers: apps keep running, changes are refused"
+        yield "no majority of the machines answers: sites run, jobs wait, changes are refused"
 
 
 def warn_of_unreachable(output: Output, answer: Status, what: str) -> None:

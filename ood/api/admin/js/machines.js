@@ -94,7 +94,7 @@ export function machinesView(root) {
     draw() {
       table.update(cluster.machines.map(withWorkers));
       const noMajority = cluster.machines.length && !cluster.majority;
-      text(none, noMajority ? "No majority of the machines is reachable: apps keep running, but changes are refused." : "This machine is not in a cluster.");
+      text(none, noMajority ? "No majority of the machines is reachable: sites keep running, but jobs wait and changes are refused." : "This machine is not in a cluster.");
       show(none, noMajority || !cluster.machines.length);
     },
   };

@@ -35,7 +35,7 @@ def machine_troubles(cluster: Plain) -> Iterator[Trouble]:
     )
     causes = {}
     if not cluster["majority"]:
-        text = "No majority of the machines answers: apps keep running, changes are refused."
+        text = "No majority of the machines answers: sites run, jobs wait, changes are refused."
         causes = {"the cluster": text}
     elif next((machine["here"] for machine in able), False):
         causes = {
