@@ -23,7 +23,7 @@ from ood.common.clock import stamp, wall_time
 from ood.common.sqlitefile import SqliteFile
 from ood.errors import OodError, without_logins
 from ood.events import Event
-from ood.model.actions import DONE, FAILED, INTERRUPTED, OOD, RUNNING, Action, Actor
+from ood.model.actions import DONE, FAILED, INTERRUPTED, OOD, PARTIAL, RUNNING, Action, Actor
 from ood.model.copies import Gap
 
 ACTIONS_KEPT = 5000
@@ -55,9 +55,14 @@ ORDER BY id DESC LIMIT :limit
 
 ITSELF = Actor(OOD)
 
+Confirm = Callable[[str | None, Callable[[str], None]], None]
+"""``confirm(app, report)`` reports where a change is not in effect; "" if it is everywhere."""
+
 
 class ActionLog(Service):
-    """:ivar revision: changes whenever a line does."""
+    """:ivar revision: changes whenever a line does.
+    :ivar confirm: replaced in a cluster.
+    """
 
     def __init__(
         self,
@@ -73,6 +78,7 @@ class ActionLog(Service):
         self._repeats: dict[tuple[str, str], Action] = {}
         self._saving = False
         self.revision = 0
+        self.confirm: Confirm = lambda _app, report: report("")
 
     def startService(self) -> None:
         self.running = True
@@ -100,6 +106,18 @@ class ActionLog(Service):
         if len(action.apps) == 1:
             detail = detail.removeprefix(f"{action.apps[0]}: ")
         self._put(replace(action, outcome=outcome, detail=_line(detail)))
+
+    def end_everywhere(self, action: Action, detail: str, app: str | None) -> None:
+        """End a successful change, once the other machines of a cluster have been asked about it.
+
+        :param app: the app that was changed; None for anything else.
+        """
+
+        def end(missed: str) -> None:
+            outcome = PARTIAL if missed else DONE
+            self.end(action, outcome, "; ".join(filter(None, (detail, missed))))
+
+        self.confirm(app, end)
 
     def discard(self, action: Action) -> None:
         """Remove an action that did nothing."""

@@ -24,7 +24,7 @@ from ood.api.requests import peek_body, read_query
 from ood.api.router import Handler
 from ood.common.leafresource import LeafResource
 from ood.errors import OodError
-from ood.model.actions import DATA_REPLACED, DONE, FAILED, INTERRUPTED
+from ood.model.actions import DATA_REPLACED, DONE, FAILED, INTERRUPTED, Action
 from ood.model.copies import Gap
 from ood.model.schema.conditions import IF_UNCHANGED, OVERWRITE
 
@@ -142,10 +142,17 @@ def recorded(log: ActionLog, operation: Operation, handler: Handler) -> Handler:
             if ended is None:
                 log.discard(action)
             else:
-                log.end(action, *ended)
+                _end(log, action, request, *ended)
         return result
 
     return handle
+
+
+def _end(log: ActionLog, action: Action, request: WebRequest, outcome: str, detail: str) -> None:
+    if outcome == DONE and hasattr(request, "changed_app"):  # it concerns a cluster's machines
+        log.end_everywhere(action, detail, request.changed_app)
+    else:
+        log.end(action, outcome, detail)
 
 
 def _purges(request: WebRequest) -> bool:
@@ -257,7 +264,7 @@ class RecordedResource(LeafResource):
                 if request.code < 300:
                     action = self._log.begin(self._kind, self._text, (), actor)
                     asked = (request.method + b" " + request.path).decode("utf-8", "replace")
-                    self._log.end(action, INTERRUPTED if lost else DONE, asked)
+                    _end(self._log, action, request, INTERRUPTED if lost else DONE, asked)
 
             _ = request.notifyFinish().addBoth(finished)
         return self._inner.render(request)  # type: ignore[no-untyped-call]

@@ -29,6 +29,8 @@ KEY_QUERY = "key"
 """Query parameter for the key where a browser can't send headers: for events."""
 USER_HEADER = "X-Ood-User"
 """The system user behind a command, percent-encoded, for the history. It grants nothing."""
+EFFECT_APPS_MAX = 5
+"""Number of changed apps to ask about one by one; beyond it, one request covers all apps."""
 EFFECT_HEADER = "X-Ood-Effect"
 """In a cluster's response to a change: the path that tells where it has not taken effect."""
 

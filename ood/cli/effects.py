@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 
+from ood.api.types import EFFECT_APPS_MAX
 from ood.cli.client import ApiClient
 from ood.cli.output import Output
 from ood.cli.progress import Progress
@@ -11,14 +12,12 @@ from ood.errors import OodError
 
 ANSWER_SECONDS = 60.0
 """Far longer than the service waits for the other machines."""
-APPS_MAX = 5
-"""Number of apps to ask about one by one; beyond it, one request covers all apps."""
 
 
 async def report_effects(client: ApiClient, output: Output) -> bool:
     """Write a line for each such machine to stderr; return whether there is one."""
     paths = sorted(client.effects)
-    if len(paths) > APPS_MAX:
+    if len(paths) > EFFECT_APPS_MAX:
         paths = [paths[0].partition("?")[0]]
     missed = []
     try:

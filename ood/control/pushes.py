@@ -21,7 +21,7 @@ from ood.actionlog import ActionLog, outcome_of
 from ood.common.background import Background
 from ood.errors import ConflictError, NotFoundError, OodError, UnavailableError
 from ood.interfaces import IStore
-from ood.model.actions import DONE, PUSH, Actor
+from ood.model.actions import PUSH, Actor
 from ood.model.document import App
 from ood.model.pushes import PushHook, PushSecret, is_signed, may_be_git, read_push
 from ood.model.release import HELD_BACK, OnStep, Order, PushOrder, Step
@@ -204,7 +204,7 @@ class PushHooks(Service):
         if release == before:
             self._actions.discard(action)
         else:
-            self._actions.end(action, DONE, f"release {release}")
+            self._actions.end_everywhere(action, f"release {release}", app)
 
 
 def push_hook(secret: PushSecret, name: str, app: App, urls: Sequence[str]) -> PushHook:

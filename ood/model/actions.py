@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import msgspec
 
-RUNNING, DONE, FAILED, INTERRUPTED = OUTCOMES = ("running", "done", "failed", "interrupted")
+OUTCOMES = ("running", "done", "partial", "failed", "interrupted")
+RUNNING, DONE, PARTIAL, FAILED, INTERRUPTED = OUTCOMES
 DATA_REPLACED = "the data of {} is replaced, but "
 """Begins the error of a rollback whose site then doesn't start."""
 PAGE, COMMAND, API, PUSH, OOD = CHANNELS = ("page", "command", "api", "push", "ood")
@@ -28,7 +29,8 @@ class Action(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar kind: the id of the API's operation, or the kind of the event that ood recorded.
     :ivar apps: the apps that it concerns.
     :ivar text: the action in a few words; never a setting's value.
-    :ivar outcome: running, done, failed, or interrupted by the end of the service.
+    :ivar outcome: running, done, partial (not in effect on all machines of a cluster), failed, or
+        interrupted by the end of the service.
     :ivar detail: its result, or why it failed; may be empty.
     :ivar times: how often it has happened in short succession.
     :ivar machine: in a cluster, the machine that recorded it.

@@ -7,10 +7,11 @@ requests that another machine carries out, and a command of many requests waits 
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import replace
 from http import HTTPStatus
+from itertools import chain
 from typing import Any
 from urllib.parse import unquote, urlencode
 
@@ -25,13 +26,14 @@ from ood.api.operations import OPERATIONS
 from ood.api.problems import WebRequest
 from ood.api.requests import peek_body, read_query
 from ood.api.router import Route, Router
-from ood.api.types import EFFECT_HEADER, PREFIX
+from ood.api.types import EFFECT_APPS_MAX, EFFECT_HEADER, PREFIX
 from ood.cluster.features.parts import Cluster, Parts
 from ood.cluster.features.postponed import QUEUES, Command
 from ood.cluster.features.view.api import ClusterRouter
 from ood.cluster.store.codec import as_sent
 from ood.cluster.store.document import ClusterStore
-from ood.cluster.versions import is_first_series, spokesman, too_new
+from ood.cluster.versions import first_series, is_first_series, spokesman, too_new
+from ood.common.background import BackgroundService, cancellable
 from ood.common.leafresource import LeafResource
 from ood.errors import OodError, UnavailableError
 from ood.model.cluster import Machine
@@ -61,27 +63,47 @@ DOCUMENT_PARTS = ("settings", "apps", "services")
 AWAY = "it doesn't answer, and catches up when it is back"
 
 
-class Effects:
+class Effects(BackgroundService):
     """Asks the machines whether they have applied the present document and all queued commands."""
 
     def __init__(self, cluster: Cluster, parts: Parts, store: ClusterStore) -> None:
+        super().__init__()
         self._members = cluster.members
         self._shared = cluster.shared
         self._clock = parts.clock
         self._trouble = parts.controller.machines.trouble
         self._store = store
+        self._unconfirmed: dict[str | None, list[Callable[[str], None]]] = {}
 
     async def everywhere(self, request: WebRequest) -> object:
-        app = read_query(request, EFFECT_QUERY)["app"]
+        missed = await self._missed(read_query(request, EFFECT_QUERY)["app"])
+        return {"notInEffect": [{"machine": name, "reason": missed[name]} for name in missed]}
+
+    def confirm(self, app: str | None, report: Callable[[str], None]) -> None:
+        """See :data:`~ood.actionlog.Confirm`; changes that pile up share one round of requests."""
+        self._unconfirmed.setdefault(app, []).append(report)
+        if self.running and not len(self._background):
+            self._background.run("confirming changes", self._confirm_all())
+
+    async def _confirm_all(self) -> None:
+        while self._unconfirmed and self.running:
+            waiting, self._unconfirmed = self._unconfirmed, {}
+            if len(waiting) > EFFECT_APPS_MAX:
+                waiting = {None: [*chain(*waiting.values())]}
+            for app, reports in waiting.items():
+                missed = await self._missed(app)
+                text = "; ".join(f"not in effect on {name}: {missed[name]}" for name in missed)
+                for report in reports:
+                    report(text)
+
+    async def _missed(self, app: str | None) -> dict[str, str]:
+        """Return the machines that aren't up to date, each with the reason."""
         machines = [machine for machine in self._members.machines.values() if not machine.witness]
         work = [Deferred.fromCoroutine(self._reason(machine, app)) for machine in machines]
-        reasons = await gatherResults(work, consumeErrors=True)
-        found = zip(machines, reasons, strict=True)
-        return {
-            "notInEffect": [
-                {"machine": machine.name, "reason": reason} for machine, reason in found if reason
-            ]
-        }
+        found = zip(
+            machines, await cancellable(gatherResults(work, consumeErrors=True)), strict=True
+        )
+        return {machine.name: reason for machine, reason in found if reason}
 
     async def here(self, request: WebRequest) -> object:
         return {"reason": await self._reason_here(read_query(request, EFFECT_QUERY)["app"])}
@@ -158,7 +180,7 @@ class Effects:
         elif unread.keys:
             keys = ", ".join(map(unread.describe, unread.keys))
             causes[me] = f"can't read {keys}, and keeps the earlier state"
-        old = [name for name, found in self._members.machines.items() if is_first_series(found)]
+        old = first_series(self._members.machines.values())
         tells = old and spokesman(self._members) == me
         if tells and (keys := ", ".join(too_new(shared_part(self._store.document)))):
             causes |= dict.fromkeys(old, f"can't read {keys}, and follows no changes")
@@ -193,6 +215,7 @@ class EffectHeader(LeafResource):
             if segments[1:2] == ["apps"]:
                 with suppress(IndexError, ValueError):
                     app = parse_name(unquote(segments[2]))
+            request.changed_app = app  # for the history
             request.setHeader(EFFECT_HEADER, EFFECT.path + _query(app))
         return self._inner.render(request)  # type: ignore[no-untyped-call]
 
@@ -206,6 +229,9 @@ class EffectHeader(LeafResource):
 
 def connect(cluster: Cluster, parts: Parts, store: ClusterStore) -> None:
     effects, root = Effects(cluster, parts, store), parts.api.root
+    effects.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
+    if parts.api.actions is not None:
+        parts.api.actions.confirm = effects.confirm
     cluster.routes.mount(TOPIC, Router([(Route("GET", "/here"), effects.here)]))
     root.inner = ClusterRouter([(EFFECT, effects.everywhere)], EffectHeader(cluster, root.inner))
     balancer = root.mounts["services"]

@@ -10,7 +10,8 @@ const RELOAD_MS = 15_000;
 const LINES_AT_FIRST = 125;
 const LINES_MAX = 2000;
 const OUTCOMES = {
-  running: ["busy spin", "busy", "running"], done: ["ok", "online", ""], failed: ["bad", "errored", "failed"], interrupted: ["warn", "warning", "interrupted"],
+  running: ["busy spin", "busy", "running"], done: ["ok", "online", ""], partial: ["warn", "warning", "partly done"],
+  failed: ["bad", "errored", "failed"], interrupted: ["warn", "warning", "interrupted"],
 };
 
 function who({ via, name }) {
