@@ -431,7 +431,7 @@ class JoinTests(ChannelCase):
     async def begin_joining(self, member: Member) -> Deferred[Admission]:
         """Start a join and return once it is waiting for the membership lease."""
         token, asked, alone = await member.invite(), [], self.shared.alone
-        self.patch(self.shared, "alone", lambda what: asked.append(what) or alone(what))
+        self.patch(self.shared, "alone", lambda *lock: asked.append(lock) or alone(*lock))
         joining = Deferred.fromCoroutine(self.join(member, token))
         await until(lambda: asked)
         return joining

@@ -27,7 +27,6 @@ import tempfile
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
-from functools import partial
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any
@@ -337,7 +336,7 @@ class Machines(Mapping[str, Machine]):
         """
         copy_formed({name: machine.home for name, machine in self.items()}, self._form_and_stop)
         self._start_all()
-        self._all_see()
+        self.agree()
 
     def _form_and_stop(self) -> None:
         self.form()
@@ -348,9 +347,18 @@ class Machines(Mapping[str, Machine]):
         with ThreadPoolExecutor() as threads:
             list(threads.map(Machine.start, [one for one in self.values() if not one.running]))
 
-    def _all_see(self) -> None:
-        for machine in self.values():
-            wait_until(partial(machine.sees, *self), f"{machine.name} sees all machines")
+    def agree(self, *names: str) -> None:
+        """Wait until these machines, by default all, are the cluster and see one another.
+
+        Until then, a command may be refused for lack of a majority, or report a missed machine.
+        """
+        names = names or (*self,)
+
+        def have_met() -> bool:
+            machines = [self[name] for name in names]
+            return all(on.api("/cluster")["majority"] and on.sees(*names) for on in machines)
+
+        wait_until(have_met, f"{', '.join(names)} see one another")
 
     def form(self) -> None:
         """Form a cluster with an administrator's commands, and wait until every member answers."""
@@ -359,7 +367,7 @@ class Machines(Mapping[str, Machine]):
         first.ood("cluster", "create")
         for machine in others:
             machine.join(first)
-        self._all_see()
+        self.agree()
 
     # -- power
 

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import threading
+from typing import Any
 
 from twisted.trial.unittest import SkipTest, TestCase
 
 from tests.support.http import Client
-from tests.support.machines import Machines, why_not
+from tests.support.machines import Machine, Machines, why_not
+from tests.support.ood import wait_until
 
 SITE = "require('http').createServer((q, s) => s.end('hello')).listen(process.env.PORT)"
 PAUSE_SECONDS = 0.02
@@ -81,6 +83,18 @@ class MachinesCase(TestCase):
         visitor = Visitor(self.machines, address, host, keeps=keeps)
         self.addCleanup(visitor.leave)
         return visitor
+
+    def history(self, machine: Machine, kind: str) -> list[dict[str, Any]]:
+        """Return the actions of a kind, newest first, once all of them have ended."""
+        found: list[dict[str, Any]] = []
+
+        def have_ended() -> bool:
+            actions = machine.api("/actions")["actions"]
+            found[:] = [action for action in actions if action["kind"] == kind]
+            return bool(found) and all(action["outcome"] != "running" for action in found)
+
+        wait_until(have_ended, f"the history has the outcome of {kind}")
+        return found
 
     def assertPleased(self, visitor: Visitor) -> None:
         """Stop the visitor and check that it got responses and no failures."""

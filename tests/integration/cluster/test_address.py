@@ -112,13 +112,14 @@ class AddressTests(ClusterCase):
             holder.boot()
             holder.start()
 
+        self.machines.agree()
         holder = self.holder()
-        wait_until(lambda: holder.sees(*self.names), "all machines are back")
         self.without_keepalived(next(one for one in self.machines.values() if one is not holder))
         for command in ("status", "cluster", "doctor"):
             told = partial(holder.run, command)
             wait_until(lambda told=told: "keepalived exits" in told().stdout, f"{command} tells it")
 
+        self.machines.agree()
         backup = str(holder.directory / "backup")
         holder.ood("cluster", "backup", backup)
         holder.ood("cluster", "leave")
@@ -126,6 +127,7 @@ class AddressTests(ClusterCase):
         holder.ood("cluster", "restore", backup, "--apps", "remove")
         self.assertEqual(holder.json("cluster", "address"), {"addresses": []})
 
+        self.machines.agree(*(name for name in self.names if name != holder.name))
         self.holder().ood("cluster", "address", "--off", ADDRESS)
         self.assertEqual(self.having(), set())
 

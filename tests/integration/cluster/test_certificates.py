@@ -106,8 +106,16 @@ class CertificateTests(MachinesCase):
         self.assertEqual(ca.orders(), 1)
 
         first.kill()
-        renewing = ("cert", "renew", SHOP)
-        wait_until(lambda: second.run(*renewing).returncode == 0, "another machine orders")
+        wait_until(lambda: not second.sees(*self.names), "it is missed, after any election")
+        attempts: list[subprocess.CompletedProcess[str]] = []
+
+        def is_accepted() -> bool:
+            attempts.append(second.run("cert", "renew", SHOP))
+            return attempts[-1].returncode != 1
+
+        wait_until(is_accepted, "another machine orders")
+        self.assertEqual(attempts[-1].returncode, 3)
+        self.assertIn("Not in effect on server1", attempts[-1].stderr)
         renewed = self.all_show(second, last, but=served)
         first.boot()
         first.start()

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import subprocess
-from functools import partial
 
 from ood.cluster.versions import FIRST_APP_KEYS, FIRST_EVENTS, FIRST_SETTINGS_KEYS
 from tests.integration.cluster.case import MachinesCase
@@ -53,6 +52,8 @@ react(main, [Path(sys.argv[1])])
 class RollingUpgradeTests(MachinesCase):
     """server1 runs the released ood 0.1, the others this version."""
 
+    disks = True
+
     def setUp(self) -> None:
         super().setUp()
         self.old, self.new, self.other = self.machines.values()
@@ -91,8 +92,7 @@ class RollingUpgradeTests(MachinesCase):
 
     def heal(self) -> None:
         self.machines.heal()
-        for machine in self.machines.values():
-            wait_until(partial(machine.sees, *self.names), f"{machine.name} sees all machines")
+        self.machines.agree()
 
     def assertMisses(self, machine: Machine, *command: str) -> None:
         done = self.new.run(*command)
@@ -105,7 +105,8 @@ class RollingUpgradeTests(MachinesCase):
         site.mkdir()
         (site / "package.json").write_text('{"name": "shop", "version": "1.0.0"}')
         (site / "server.js").write_text(SERVER)
-        self.new.ood("init", "shop", str(site), "--user", "nobody", "--domain", HOST)
+        added = " ".join(self.new.ood("init", "shop", str(site), "--domain", HOST).split())
+        self.assertIn("is NOT confined: the ood on server1 is too old", added)
         self.new.ood("config", "-a", "shop", "-s", "cache", "true")
         self.new.ood("start", "shop")
         self.check_list_of_released_keys()
@@ -123,7 +124,7 @@ class RollingUpgradeTests(MachinesCase):
 
     def check_new_settings_are_refused_and_stop_works(self) -> None:
         for command in (
-            ("config", "-a", "shop", "-s", "processLimit", "500"),
+            ("config", "-a", "shop", "-s", "confine", "true"),
             ("config", "-s", "audit", "false"),
             ("config", "-s", "notify", '[{"command": ["/bin/true"], "events": ["problem"]}]'),
         ):
@@ -184,7 +185,7 @@ class RollingUpgradeTests(MachinesCase):
         wait_until(lambda: self.answer(self.old).status == 200, "the site runs there")
 
     def check_setting_of_a_later_version_holds_back_only_its_app(self) -> None:
-        self.new.shell(PYTHON, "-c", NEWER_SETTING, str(self.new.home))
+        self.new.shell(PYTHON, "-c", NEWER_SETTING, self.new.environment["OOD_HOME"])
         held = self.new.run("cache", "clear", "shop")
         self.assertEqual(held.returncode, 3, held.stderr)
         self.assertIn("server3: its version of ood can't read the setting novelty", held.stderr)
@@ -201,6 +202,9 @@ class RollingUpgradeTests(MachinesCase):
         self.cut_off(self.other)
         self.assertMisses(self.other, "stop", "shop")
         self.assertEqual(self.answer(self.other).status, 200)
+        stop = self.history(self.new, "stop_app")[0]
+        self.assertEqual(stop["outcome"], "partial")
+        self.assertIn("not in effect on server3: it doesn't answer", stop["detail"])
         again = self.new.run("--json", "stop", "shop")
         (missed,) = json.loads(again.stderr)["notInEffect"]
         self.assertEqual((again.returncode, missed["machine"]), (3, "server3"))

@@ -36,7 +36,7 @@ class LifeTests(MachinesCase):
             joining = [threads.submit(two.join, one), threads.submit(three.join, one, "--witness")]
         for joined in joining:
             joined.result()
-        wait_until(partial(one.sees, *self.names), "all are there")
+        self.machines.agree()
 
         self.renew(one)
 
@@ -46,15 +46,15 @@ class LifeTests(MachinesCase):
             wait_until(lambda told=told: "combined" in told(), f"{machine.name} knows the setting")
 
         one.ood("cluster", "leave")
-        wait_until(partial(two.sees, "server2", "server3"), "two are left")
+        self.machines.agree("server2", "server3")
         one.join(three, "--apps", "keep")
-        wait_until(partial(two.sees, *self.names), "it is back")
+        self.machines.agree()
 
         two.kill()
         wait_until(lambda: not one.sees(*self.names), "a machine is missed")
         self.assertIn("unreachable", one.run("cluster").stdout)
         one.ood("cluster", "remove", "server2")
-        wait_until(partial(one.sees, "server1", "server3"), "it is removed")
+        self.machines.agree("server1", "server3")
 
         three.ood("cluster", "leave")
         wait_until(partial(one.sees, "server1"), "one is left")
@@ -70,7 +70,7 @@ class LifeTests(MachinesCase):
         wait_until(
             lambda: announced.exists() and announced.stat().st_mtime_ns != before, "it is renewed"
         )
-        wait_until(partial(machine.sees, *self.names), "it takes part again")
+        self.machines.agree()
         self.assertEqual((machine.home / "cluster/etcd/pid").read_text(), pid)
 
 

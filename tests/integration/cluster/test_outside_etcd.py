@@ -42,7 +42,7 @@ class OutsideEtcdTests(MachinesCase):
         self.assertFalse((one.home / "cluster").exists())
         one.ood(*create, "--etcd-ca", mine[0], "--etcd-cert", mine[1])
         two.join(one)
-        wait_until(partial(one.sees, "server1", "server2"), "both are there")
+        self.machines.agree("server1", "server2")
         two.ood("config", "--set", "accessLog", "combined")
         wait_until(lambda: "combined" in one.ood("config", "--get", "accessLog"), "both know")
         for machine in (one, two):

@@ -28,7 +28,7 @@ class PartedTests(MachinesCase):
 
     def set(self, machine: Machine, email: str) -> None:
         """Change a setting; wait until every machine knows it."""
-        wait_until(partial(machine.sees, *self.names), "all machines are there")
+        self.machines.agree()
         machine.ood("config", "--set", "acmeEmail", email)
         for one in self.machines.values():
             wait_until(partial(lambda one: email in self.email(one), one), f"{one.name}: {email}")
@@ -63,7 +63,6 @@ class PartedTests(MachinesCase):
             wait_until(lambda machine=machine: not machine.api("/cluster")["majority"], "cut off")
             self.assertRefused(machine)
         self.machines.heal()
-        wait_until(lambda: three.api("/cluster")["majority"], "they have found one another")
         self.set(three, "third@a.example")
 
         config = two.home / "config.json"

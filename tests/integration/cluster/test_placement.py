@@ -94,8 +94,7 @@ class PinnedSiteTests(PlacementCase):
         self.assertEqual(list((one.home / "run/uploads").iterdir()), [])
         deployments = [
             (action["machine"], action["by"]["via"], action["outcome"])
-            for action in self.three.api("/actions")["actions"]
-            if action["kind"] == "deploy_app"
+            for action in self.history(self.three, "deploy_app")
         ]
         self.assertEqual(deployments, [("server2", "command", "done")])
         self.assertEqual(two.api("/apps/notes/builds"), one.api("/apps/notes/builds"))
@@ -196,14 +195,14 @@ class RestoreTests(PlacementCase):
 
     programs = ("etcd", "restic", "redis-server", "redis-cli")
 
-    def redis(self, machine: Machine, command: str) -> str:
+    def redis(self, machine: Machine, command: str, app: str = "wiki") -> str:
         script = (
             f'redis-cli --no-auth-warning -u "redis://default${{REDIS_URL#redis://}}" {command}'
         )
-        return machine.ood("run", "wiki", "--", "sh", "-c", script).strip()
+        return machine.ood("run", app, "--", "sh", "-c", script).strip()
 
     def test_restore_brings_back_all_of_a_site_or_says_what_is_missing(self) -> None:
-        _, two, three = self.machines.values()
+        one, two, three = self.machines.values()
         source, place = three.directory / "source", str(three.directory / "backups")
         self.write(source, "v1")
         three.ood(
@@ -232,8 +231,29 @@ class RestoreTests(PlacementCase):
         self.fail_for_good(three, two)
         self.assertIn("server3", self.refused(two, "restore", "notes", "--yes"))
         two.ood("cluster", "remove", "server3")
+        self.machines.agree("server1", "server2")
         error = self.refused(two, "restore", "wiki", "--yes")
         self.assertIn("lacks its database in Redis, which only the backups of server3 have", error)
         two.ood("restore", "wiki", "notes", "--machine", "server3", "--yes")
         self.assertEqual(self.redis(two, "get page"), "saved")
         self.assertEqual(self.visit_once(two, "notes.example"), "v1 server2 /a")
+
+        one.ood("backup", "--to", place, "--key-file", str(key))
+        self.site_moves_with_files_and_database_as_the_hint_says(two, one)
+
+    def site_moves_with_files_and_database_as_the_hint_says(
+        self, old: Machine, new: Machine
+    ) -> None:
+        old.ood("database", "add", "notes", "redis")
+        self.redis(old, "set note moved", "notes")
+        change = ("config", "-a", "notes", "-s", "machines", new.name)
+        steps = self.refused(old, *change).partition("with its data: ")[2]
+        for step in steps.split("; "):
+            words = step.removesuffix(f" (on {old.name})").split()
+            if words[0] == "repeat":
+                old.ood(*change, words[-1])
+            else:
+                old.ood(*words[1:], *["--yes"] * (words[1] in {"database", "restore"}))
+        old.ood("start", "notes")
+        self.assertEqual(self.visit_once(old, "notes.example"), f"v1 {new.name} /a")
+        self.assertEqual(self.redis(new, "get note", "notes"), "moved")

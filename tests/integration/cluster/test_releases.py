@@ -83,6 +83,7 @@ class ReleaseTests(ClusterCase):
         three.boot()
         three.start()
         wait_until(lambda: self.texts() == {"third"}, "a machine that was away follows")
+        self.machines.agree()
 
         self.write("left", "if (machine !== 'server3') serve()")
         deploying = one.popen("ood", "deploy", "shop", stdout=subprocess.DEVNULL)

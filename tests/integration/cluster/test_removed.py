@@ -40,6 +40,7 @@ class RemovedTests(MachinesCase):
         three.kill()
         wait_until(lambda: not one.sees(*self.names), "a machine is missed")
         one.ood("cluster", "remove", "server3")
+        self.machines.agree("server1", "server2")
         file = three.home / "cluster/machine.pem"
         key = file.read_text().partition("-----BEGIN PRIVATE")
         file.write_text("".join(key[1:]))

@@ -127,6 +127,10 @@ class StaleMachineTests(RightsCase, ClusterCase):
         self.assertEqual(self.noted("report")[:2], ["server3", "server1"])
         told = partial(three.run, "status", "report")
         wait_until(lambda: "waits for a majority" in told().stdout, "the next run waits")
+        wait_until(
+            lambda: "report: a run waits for a majority" in str(three.api("/problems")).lower(),
+            "that is a problem",
+        )
         self.assertPleased(visitor)
 
     def check_booted_machine_waits_for_the_others(self) -> None:

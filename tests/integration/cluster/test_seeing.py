@@ -59,6 +59,7 @@ class SeeingTests(ClusterCase):
         self.assertIn("server3 doesn't answer", one.run("why", "shop").stderr)
         hanging.resume()
         wait_until(lambda: self.row(one) == well, "it is back")
+        self.machines.agree()
 
         two.kill()
         wait_until(lambda: "server2 doesn't answer" in self.first_line(three), "it is missed")
