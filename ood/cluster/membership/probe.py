@@ -27,7 +27,7 @@ from ood.common.background import with_timeout
 
 ANSWER_SECONDS = 2.0
 """Timeout of a probe; a machine in the same network answers in milliseconds."""
-REQUEST = b"HEAD /cluster/ HTTP/1.1\r\nHost: ood\r\nConnection: close\r\n\r\n"
+REQUEST = b"GET /cluster/ HTTP/1.1\r\nHost: ood\r\nConnection: close\r\n\r\n"
 """Any response will do."""
 ALERT, DAMAGED = " alert ", "alert bad record mac"
 """OpenSSL's words for a server's objection, which vary with the CA, and for a network's fault."""
