@@ -100,9 +100,8 @@ class Effects(BackgroundService):
         """Return the machines that aren't up to date, each with the reason."""
         machines = [machine for machine in self._members.machines.values() if not machine.witness]
         work = [Deferred.fromCoroutine(self._reason(machine, app)) for machine in machines]
-        found = zip(
-            machines, await cancellable(gatherResults(work, consumeErrors=True)), strict=True
-        )
+        reasons = await cancellable(gatherResults(work, consumeErrors=True))
+        found = zip(machines, reasons, strict=True)
         return {machine.name: reason for machine, reason in found if reason}
 
     async def here(self, request: WebRequest) -> object:

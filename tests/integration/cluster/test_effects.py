@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import subprocess
 
-from ood.cluster.versions import FIRST_APP_KEYS, FIRST_EVENTS, FIRST_SETTINGS_KEYS
+from ood.cluster.versions import FIRST_APP_KEYS, FIRST_EVENTS, FIRST_SERIES, FIRST_SETTINGS_KEYS
 from tests.integration.cluster.case import MachinesCase
 from tests.support.container import ROOT
 from tests.support.forks import PYTHON
@@ -176,10 +176,11 @@ class RollingUpgradeTests(MachinesCase):
         self.old.start()
         self.heal()
 
-        def versions() -> set[str]:
-            return {machine["version"] for machine in self.new.api("/cluster")["machines"]}
+        def has_old_version() -> bool:
+            machines = self.new.api("/cluster")["machines"]
+            return any(machine["version"].startswith(FIRST_SERIES) for machine in machines)
 
-        wait_until(lambda: len(versions()) == 1, "its new version is known")
+        wait_until(lambda: not has_old_version(), "its new version is known")
         self.new.ood("config", "-s", "audit", "false")
         self.assertIs(self.old.api("/settings")["audit"], False)
         wait_until(lambda: self.answer(self.old).status == 200, "the site runs there")
