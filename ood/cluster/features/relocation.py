@@ -128,8 +128,13 @@ class Relocation(BackgroundService):
             restore += " --overwrite"
         steps = ["repeat this with --overwrite"]
         if machine in {self._members.me, *self._members.answering}:
-            removals = (f"ood database remove {quote(name)} {engine}" for engine in moving)
-            steps = [f"ood stop {quote(name)}", f"ood backup (on {machine})", *removals, *steps]
+            removals = (f"ood database remove {quote(name)} {quote(engine)}" for engine in moving)
+            steps = [
+                f"ood stop {quote(name)}",
+                f"ood backup (on {quote(machine)})",
+                *removals,
+                *steps,
+            ]
         elif moving:
             steps = [
                 f"wait for {machine}, or if it is gone: ood cluster remove {quote(machine)}",
