@@ -27,7 +27,7 @@ from ood.interfaces import IAudits
 from ood.model.audit import AuditReport
 from ood.model.document import App, Document
 from ood.model.findings import Finding
-from ood.model.release import placed, release_directory
+from ood.model.release import cache_directory, placed, release_directory
 from ood.system import environment
 from ood.system.accounts import find
 from ood.system.command import NodeRuntime
@@ -260,7 +260,7 @@ class Audits(TaskService):
             account = find(app.user, app.group)
             home = account.home
             if app.confine and app.release:  # what the site leaves in its own isn't installed with
-                home = build_home(f"{self._apps}/{name}/cache-{account.uid}")
+                home = build_home(cache_directory(str(self._apps), name, account.uid))
             env = environment.defaults(self._inherited, account.name, home, instance=0, port=0)
             order = self._order(name, app, {**env, **app.env})
             with TemporaryFile() as result:

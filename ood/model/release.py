@@ -216,6 +216,11 @@ def data_directory(apps: str, name: str) -> str:
     return f"{apps}/{name}/data"
 
 
+def cache_directory(apps: str, name: str, uid: int) -> str:
+    """Return the directory for what the builds of the app ``name`` download as a user."""
+    return f"{apps}/{name}/cache-{uid}"
+
+
 def temporary_directory(apps: str, name: str) -> str:
     """Return the ``TMPDIR`` of the app ``name``, if it is confined."""
     return f"{apps}/{name}/tmp"  # noqa: S108 - not /tmp

@@ -10,7 +10,7 @@ from ood.common.clock import Periodic
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.errors import OodError
 from ood.model.document import App
-from ood.model.release import temporary_directory
+from ood.model.release import cache_directory, temporary_directory
 from ood.procmon.context import MonitorContext
 from ood.system.accounts import find
 from ood.system.command import ResolvedCommand
@@ -46,7 +46,7 @@ class TemporaryFiles(Periodic):
             with suppress(OodError):  # its user is gone
                 account = find(app.user, app.group)
                 directories.append(
-                    os.path.join(self._confiner.apps, name, f"cache-{account.uid}", "tmp")
+                    os.path.join(cache_directory(self._confiner.apps, name, account.uid), "tmp")
                 )
                 for directory in filter(os.path.isdir, directories):
                     command = ResolvedCommand(remove_command(directory), "/", account)

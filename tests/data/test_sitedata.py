@@ -33,6 +33,7 @@ from ood.model.document import App
 from ood.model.release import Order
 from ood.model.rules import Route
 from ood.model.written import STAGING
+from ood.system.accounts import find
 from tests.data.support import NEW, OLD, LineDatabases, LineEngine, Machine
 
 
@@ -285,6 +286,10 @@ class LoadTests(SiteDataCase):
         (data / "photos").symlink_to(disk / "photos")
         (data / "notes").symlink_to("../data/notes.txt")
         (data / "zone").symlink_to("/etc/localtime")
+        uid = find(self.machine.store.document.app("shop").user, None).uid
+        yarn = self.machine.apps / f"shop/cache-{uid}/managers/yarn@1/yarn.js"
+        self.machine.write(yarn, "")
+        (data / "yarn").symlink_to(yarn)  # ood downloads it again
         self.save()
         found = SavedDirectory(self.saved).site().outside
         self.assertEqual(found, (str(disk / "photos"),))

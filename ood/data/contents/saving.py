@@ -44,7 +44,7 @@ from ood.interfaces.data import IDatabaseEngine, IDatabases, IStagingEngine
 from ood.model.copies import Gap
 from ood.model.document import App
 from ood.model.logins import Login
-from ood.model.release import data_directory
+from ood.model.release import cache_directory, data_directory
 from ood.model.written import STAGING
 from ood.system.accounts import SystemUser, find
 from ood.system.cloning import sync_disk
@@ -119,9 +119,9 @@ class Saver:
 
         :param earlier: a previous copy on this machine, whose unchanged files are shared.
         """
-        copy = _TreesCopy(
-            name, find(app.user, app.group), trees, self.workers(name), earlier, interrupt
-        )
+        account = find(app.user, app.group)
+        cache = cache_directory(str(self.apps), name, account.uid)
+        copy = _TreesCopy(name, account, trees, cache, self.workers(name), earlier, interrupt)
         await self.in_thread(copy.write, target)
 
     async def write(
@@ -236,11 +236,15 @@ class Saver:
 
 @dataclass(frozen=True)
 class _TreesCopy:
-    """Copies the directory trees of one site; blocks on the disk."""
+    """Copies the directory trees of one site; blocks on the disk.
+
+    :ivar cache: its downloads. A link there, such as ood's own to Yarn, leads to no data.
+    """
 
     name: str
     account: SystemUser
     trees: Mapping[str, str]
+    cache: str
     workers: tuple[int, ...]
     earlier: SavedDirectory | None
     interrupt: Event
@@ -250,7 +254,7 @@ class _TreesCopy:
         target.path.chmod(0o700)
         if os.listdir(target.path):
             raise ConflictError(f"{target.path} is not empty", "specify a new or empty directory")
-        inside = [os.path.realpath(path) for path in self.trees.values()]
+        inside = [os.path.realpath(path) for path in (*self.trees.values(), self.cache)]
         for tree, path in self.trees.items():
             if userfiles.is_directory(path):
                 self._copy(tree, path, target, inside)

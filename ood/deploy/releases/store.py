@@ -56,7 +56,15 @@ from ood.model.builtin import built_in_digest
 from ood.model.document import App, Settings
 from ood.model.nodeversions import NodeChoice
 from ood.model.placeholders import DATA, with_databases
-from ood.model.release import HELD_BACK, OWN_DIRECTORY, BeforeMigration, Order, Release, placed
+from ood.model.release import (
+    HELD_BACK,
+    OWN_DIRECTORY,
+    BeforeMigration,
+    Order,
+    Release,
+    cache_directory,
+    placed,
+)
 from ood.model.sitefile import OWN_FILE, SiteFile, read_site_file
 from ood.model.valuetypes import DURATION_MS_MAX
 from ood.system import environment
@@ -456,7 +464,7 @@ class ReleaseStore(TaskService):
     ) -> BuildContext:
         """Create the directory of a new release."""
         target = self._files.make(name, release, account)
-        cache = self._apps / name / f"cache-{account.uid}"
+        cache = Path(cache_directory(str(self._apps), name, account.uid))
         await self._unfinished.give_back(name, cache, account)
         try:
             make_owned_directory(cache, 0o700, account)

@@ -23,7 +23,12 @@ from ood.errors import WorkerError
 from ood.model.document import App, Document
 from ood.model.nodeversions import SYSTEM as KEPT_NODE
 from ood.model.placeholders import DATA
-from ood.model.release import data_directory, release_directory, temporary_directory
+from ood.model.release import (
+    cache_directory,
+    data_directory,
+    release_directory,
+    temporary_directory,
+)
 from ood.system import sealing
 from ood.system.accounts import SystemUser, find
 from ood.system.confinement.messages import INIT
@@ -175,7 +180,7 @@ class Confiner:
         env = {**dict.fromkeys(TEMPORARY_VARIABLES, temporary), **_trusting_git(code)}
         if os.path.lexists(os.path.join(code, BROWSERS)):
             env |= dict.fromkeys(BROWSER_VARIABLES, os.path.join(code, BROWSERS))
-        managers = f"{self.apps}/{name}/cache-{account.uid}/managers"
+        managers = f"{cache_directory(self.apps, name, account.uid)}/managers"
         sendmail = self._modules("sendmail.cjs") if self._sendmail_needs_privileges() else ()
         # No version of Landlock lets a file move to where it could be executed.
         renames = self._modules(RENAMES) if sealed is None or app.allow_run else ()
