@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
+from datetime import timedelta
 from pathlib import Path
 from shlex import quote
 
@@ -11,6 +12,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
+from ood.common.clock import stamp, wall_time
 from ood.control.homepage import Page
 from ood.detect.detection import unshown_frontend
 from ood.detect.directory import Directory
@@ -18,9 +20,10 @@ from ood.errors import WorkerError
 from ood.events import Event, EventBus
 from ood.interfaces import IApp, ILogs
 from ood.model.document import App
-from ood.procmon.core.advice import SiteFacts
-from ood.procmon.core.causes import explain_page
-from ood.procmon.crashes.site import login_in_code
+from ood.model.remarks import NOT_READY
+from ood.procmon.core.causes import Cause, explain_page
+from ood.procmon.core.nodeerrors import NO_SQLITE
+from ood.procmon.crashes.site import site_facts
 
 WATCHED_SECONDS_MIN = 1.0
 """Minimum time to watch an app: most notice missing resources as soon as they listen."""
@@ -29,7 +32,7 @@ WATCHED_SECONDS_MAX = 10.0
 SERVER_ERROR = 500
 """Lowest HTTP status code for a server error."""
 NOT_FOUND = 404
-NOT_READY = 503
+UNAVAILABLE = 503
 """Status from an app that listens but is still initializing, for example a new database."""
 READY_SECONDS_MAX = 120.0
 """Maximum wait for such an app, because the user is waiting."""
@@ -59,6 +62,13 @@ def _missing_frontend(name: str, placed: App) -> list[str]:
         f"{name} has no home page (404), although its sources have a front end{where}. That wasn't "
         "built, or the server doesn't send it: see the app's README, and ood help projects"
     ]
+
+
+def _logged_cause(name: str, placed: App, log: Sequence[str]) -> Cause | None:
+    """Return the error of a database that an app has logged, and survived."""
+    if explain_page(name, log) is None:  # the facts take a search of the sources
+        return None
+    return explain_page(name, log, site_facts(placed, log), placed.cwd)
 
 
 class FirstStart:
@@ -127,8 +137,13 @@ class FirstStart:
 
     async def warnings(self, name: str, app: IApp, placed: App, page: Page) -> list[str]:
         """Return the signs that visitors won't see the site, although it answers."""
-        lines = await self._logs.tail(name, LINES_READ)
-        found = [NOT_RENDERED] if any(DISTRUSTS.search(line.text) for line in lines) else []
+        uptime_ms = max((worker.uptime_ms for worker in app.status().workers), default=0)
+        since = stamp(wall_time() - timedelta(milliseconds=uptime_ms))
+        log = [line.text for line in await self._logs.tail(name, LINES_READ) if line.time >= since]
+        found = [NOT_RENDERED] if any(map(DISTRUSTS.search, log)) else []
+        if cause := _logged_cause(name, placed, log):
+            lead = f"{NOT_READY}:" if cause.kind == NO_SQLITE else "it runs, but its log shows that"
+            found.append(f"{lead} {cause.text}; {cause.advice}")
         if placed.proxied_because():  # rules may serve the page and its scripts
             return found
         if page.status == NOT_FOUND:
@@ -152,7 +167,7 @@ class FirstStart:
     async def _home_page(self, host: str, app: IApp) -> Page:
         latest = self._clock.seconds() + READY_SECONDS_MAX
         page = await self._ask_page(app, host, "/")
-        while page.status == NOT_READY and self._clock.seconds() < latest:
+        while page.status == UNAVAILABLE and self._clock.seconds() < latest:
             await deferLater(self._clock, RETRY_SECONDS)
             page = await self._ask_page(app, host, "/")
         return page
@@ -168,8 +183,7 @@ class FirstStart:
         lines = await self._logs.tail(name, LINES_READ)
         message = f"{name} runs, but its home page is an error: GET / returned {status}"
         log = tuple(line.text for line in lines if line.stream != "ood")
-        site = SiteFacts(fixed_login=login_in_code(placed, log))
-        hint, cause = f"see its log: ood log {quote(name)}", explain_page(name, log, site)
+        hint, cause = f"see its log: ood log {quote(name)}", _logged_cause(name, placed, log)
         if cause is not None:
             message, hint = f"{message}, because {cause.text}", cause.advice
         raise WorkerError(message, hint, log[-LINES_SHOWN:])

@@ -9,6 +9,7 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.common.clock import stamp, wall_time
 from ood.control.firststart import READY_SECONDS_MAX, RETRY_SECONDS, FirstStart
 from ood.control.homepage import Page
 from ood.errors import WorkerError
@@ -21,7 +22,7 @@ NAME = "shop.example"
 
 
 def _line(text: str) -> LogLine:
-    return LogLine(time="", instance=0, stream="err", text=text)
+    return LogLine(time=stamp(wall_time()), instance=0, stream="err", text=text)
 
 
 class FirstStartTests(SynchronousTestCase):
@@ -36,7 +37,10 @@ class FirstStartTests(SynchronousTestCase):
         death = DeathReport(
             time="", instance=0, pid=7, reason="exited with status 1", log=("boom",)
         )
-        self.app: Any = SimpleNamespace(deaths=lambda: DeathList(deaths=(death,)))
+        status = SimpleNamespace(workers=[SimpleNamespace(uptime_ms=60_000)])
+        self.app: Any = SimpleNamespace(
+            deaths=lambda: DeathList(deaths=(death,)), status=lambda: status
+        )
         self.first = FirstStart(self.clock, self.events, logs, lambda *_: self.page)
 
     def answer(self, status: int) -> None:

@@ -135,6 +135,22 @@ class SiteVariableTests(SynchronousTestCase):
         self.said("update", NAME)
         self.assertNotIn("not ready", self.said("start", NAME))
 
+    def test_site_is_not_ready_until_its_sqlite_file_has_a_directory(self) -> None:
+        opens = (
+            "const file = require('path').join(__dirname, '../cache/a.db');"
+            "try { require('fs').appendFileSync(file, '') }"
+            "catch { console.error('SQLITE_CANTOPEN: unable to open database file') }"
+        )
+        package = {"scripts": {"start": "node src/app.js"}}
+        self.init({"package.json": package, "src/app.js": opens + LISTEN % "(_, out) => out.end()"})
+        said = self.said("start", NAME, status=3)
+        self.assertIn("can't open the file of its SQLite database", said)
+        for command in said.partition("outlasts updates: ")[2].split(" && "):
+            self.said(*command.split()[1:])
+        self.said("stop", NAME)
+        self.assertNotIn("SQLite", self.said("start", NAME))
+        self.assertTrue((self.service.home / "apps" / NAME / "data/cache/a.db").exists())
+
     def test_server_that_crashes_under_nodemon_is_restarted(self) -> None:
         scripts = {"start": "cd server && nodemon index.js"}
         package = {"scripts": scripts, "dependencies": {"nodemon": "3.1.10"}}

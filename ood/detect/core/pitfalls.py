@@ -30,6 +30,9 @@ _IN_MEMORY = re.compile(
     r"""(?:\b(?:filename|storage|database|dbName|url)["']?\s*:|\b(?:Database(?:Sync)?|Sequelize)\()"""
     r"""\s*["'`](?:sqlite:|file:)?(:memory:)"""
 )
+_SQLITE_FILE = re.compile(
+    r"""(__dirname[,+ ]{1,3})?["'`]([\w./-]{1,200})/[\w.-]{1,100}\.(?:db|sqlite3?)["'`]"""
+)
 _SECTION = re.compile(r"""\b(development|test(?:ing)?|staging|production)["']?\s*:\s*\{""")
 _TLS = re.compile(
     r"""\bssl["']?\s*:\s*(?:[^,?\n]{0,60}[pP]roduction["']?\s*\?\s*)?(true\b|\{[^{}]{0,300}\})"""
@@ -83,6 +86,17 @@ def _in_memory(sources: Sources) -> Iterator[_Loss]:
         if sections[-1:] in ([], [used]):
             loss = "has a database only in memory, which is empty"
             yield _Loss(loss, path, line_of(match, 1), "change :memory: to site.db")
+
+
+def sqlite_directory(sources: Sources) -> str:
+    """Return a missing directory in which the code wants a SQLite file: git drops empty ones."""
+    for path in sources.containing(_SQLITE_FILE):
+        for is_beside, named in _SQLITE_FILE.findall(sources.code[path]):
+            beside = f"./{posixpath.dirname(path)}/{named}"
+            found = posixpath.normpath(beside if is_beside else named)
+            if not found.startswith(("/", "..")) and not sources.project.has_directory(found):
+                return found
+    return ""
 
 
 def development_settings(sources: Sources, app: str, known: Container[str]) -> Iterator[str]:

@@ -377,6 +377,10 @@ def _new_database(engine: str) -> str:
     return f"check its database settings; for a new, empty database on this machine: {command}"
 
 
+def mongodb_login(_site: SiteFacts, _subject: str) -> str:
+    return _new_database("mongodb")
+
+
 def postgres_login(_: SiteFacts, user: str) -> str:
     """Suggest creating the PostgreSQL user, or giving it the app's password."""
     quoted = shlex.quote(f'\\password "{user}"')

@@ -26,7 +26,7 @@ from ood.procmon.core.advice import (
     unset,
 )
 from ood.procmon.core.crashreport import Thrown
-from ood.procmon.core.nodeerrors import ERRORS, STATUSES, KnownError
+from ood.procmon.core.nodeerrors import ERRORS, NO_SQLITE, STATUSES, KnownError
 from ood.text.cutting import cut
 from ood.text.encoding import without_colours
 from ood.text.phrases import UNSET_VARIABLE
@@ -163,7 +163,7 @@ def _for_sources(advice: str) -> str:
 
 OF_LOGINS = frozenset({"refused", "no-host", "database-login", "database-rights", "no-database"})
 """Kinds of errors that a wrong login causes."""
-OF_PAGES = OF_LOGINS | {"no-tables", "database-tls", "database-driver"}
+OF_PAGES = OF_LOGINS | {NO_SQLITE, "no-tables", "database-tls", "database-driver"}
 """Kinds of errors that a running app may log when it fails to render a page."""
 
 
@@ -175,7 +175,9 @@ def _by_fixed_login(site: SiteFacts, cause: Cause) -> Cause:
     return Cause("fixed-login", text, f"{remedy}, then: ood update {{app}}", cause.error)
 
 
-def explain_page(app: str, lines: Sequence[str], site: SiteFacts = UNKNOWN_SITE) -> Cause | None:
+def explain_page(
+    app: str, lines: Sequence[str], site: SiteFacts = UNKNOWN_SITE, cwd: str = "."
+) -> Cause | None:
     """Return the cause of an error page from the app's log; None if it is unknown."""
     text = "\n".join(map(without_colours, lines))
     for known_error in ERRORS:
@@ -184,7 +186,7 @@ def explain_page(app: str, lines: Sequence[str], site: SiteFacts = UNKNOWN_SITE)
             found = f"{known_error.text}: {subject}" if subject else known_error.text
             cause = Cause(known_error.kind, found, known_error.advise(site, subject))
             cause = _by_fixed_login(site, cause)
-            return replace(cause, advice=_filled(cause.advice, {"app": app}))
+            return replace(cause, advice=_filled(cause.advice, {"app": app, "cwd": cwd}))
     return None
 
 

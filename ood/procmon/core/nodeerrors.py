@@ -12,6 +12,7 @@ from ood.procmon.core.advice import (
     SiteFacts,
     configuration,
     missing_module,
+    mongodb_login,
     mysql_database,
     mysql_login,
     no_file,
@@ -37,6 +38,9 @@ MONGODB_REFUSES = (
     r"|bad auth|Authentication failed|requires authentication)"
 )
 """Errors for a URL that is a placeholder, or lacks the right login."""
+
+NO_SQLITE = "no-sqlite"
+SQLITE_UNOPENED = "SQLITE_CANTOPEN|unable to open database file|Cannot open database because"
 
 
 @dataclass(frozen=True)
@@ -113,8 +117,7 @@ ERRORS: tuple[KnownError, ...] = (
         "database-login",
         MONGODB_REFUSES,
         "its URL for MongoDB is wrong",
-        "check its database settings; for a new, empty database on this machine: ood database "
-        f"add {{app}} mongodb{RESTART}",
+        mongodb_login,
         anywhere=True,
     ),
     _error(
@@ -174,6 +177,13 @@ ERRORS: tuple[KnownError, ...] = (
         r" (?:the |a |your )?config(?:uration)? file\b",
         "its configuration file is missing",
         configuration,
+        anywhere=True,
+    ),
+    _error(
+        NO_SQLITE,
+        SQLITE_UNOPENED,
+        "it can't open the file of its SQLite database",
+        no_file,
         anywhere=True,
     ),
     _error(

@@ -13,7 +13,9 @@ from ood.common import userfiles
 from ood.common.clock import wall_time
 from ood.detect.core.databases import SiteDatabases
 from ood.detect.core.loginadvice import fixed_login
+from ood.detect.core.pitfalls import sqlite_directory
 from ood.detect.core.project import BrokenPackageError, Project
+from ood.detect.core.schematools import Sources
 from ood.detect.core.variables import needed_variables
 from ood.detect.directory import Directory
 from ood.detect.inplace import is_server, is_worker
@@ -23,7 +25,7 @@ from ood.model.nodeversions import Version, supported_lts
 from ood.model.placeholders import DATABASE
 from ood.model.written import CODE
 from ood.procmon.core.advice import SiteFacts
-from ood.procmon.core.nodeerrors import MONGODB_REFUSES
+from ood.procmon.core.nodeerrors import MONGODB_REFUSES, SQLITE_UNOPENED
 from ood.system.accounts import find, name_of
 from ood.system.command import OWN_PROGRAMS, package
 from ood.system.machine import total_bytes
@@ -103,14 +105,14 @@ def site_facts(
         other_node=_other_node(node, unavailable),
         newer_node=_newer_node(node),
         released=app.release is not None,
-        fixed_login=login_in_code(app, output),
+        fixed_login=_login_in_code(app, output),
         extra_packages=app.extra_packages,
         database_user=_database_part(app, "user", _DATABASE_USER),
         database_name=_database_part(app, "name", _DATABASE_NAME),
     )
 
 
-def login_in_code(app: App, output: Iterable[str]) -> tuple[str, str] | None:
+def _login_in_code(app: App, output: Iterable[str]) -> tuple[str, str] | None:
     """Explain the refusal of a database in ``output``, if the code ignores the app's own login."""
     if not any(map(_REFUSED_LOGIN.search, output)):
         return None
@@ -204,6 +206,8 @@ def _missing_directory(output: str, app: App) -> str:
         directory = created[1]
     elif (written := _WRITES.search(output)) and not written[1].endswith(CODE):
         directory = os.path.dirname(written[1])
+    elif re.search(SQLITE_UNOPENED, output):
+        return sqlite_directory(Sources(Project(Directory(Path(app.cwd), confined=True))))
     else:
         return ""
     cwd = Path(app.cwd)
