@@ -92,6 +92,8 @@ async def show_readiness(session: CommandContext, app: str) -> None:
     elif (current.get("tables") or {}).get("failure"):
         state = f"not ready: its tables are not set up. If it creates them itself: {start}"
         session.invocation.is_incomplete = True
+    elif (current.get("tables") or {}).get("lacksSchema"):
+        state = f"not ready: its database has no tables. Once it has them: {start}"
     elif current.get("unusedDatabases"):
         state = f"not ready: it doesn't use its database. Once that is corrected: {start}"
     else:

@@ -148,20 +148,22 @@ class FirstStart:
             return found
         if page.status == NOT_FOUND:
             found += _missing_frontend(name, placed)
-        return found + await self._missing_scripts(placed.main_host(name), app, page)
+        return found + await self._missing_files(placed.main_host(name), app, page)
 
-    async def _missing_scripts(self, host: str, app: IApp, page: Page) -> list[str]:
-        """Return a warning if a page loads scripts that the app lacks, and so may stay blank."""
+    async def _missing_files(self, host: str, app: IApp, home: Page) -> list[str]:
+        """Return a warning if the first page loads scripts or style sheets that the app lacks."""
+        page = await self._ask_page(app, host, home.location) if home.location else home
         missing = [
             path
-            for path in page.scripts()
+            for path in page.files(home.location or "/")
             if (await self._ask_page(app, host, path)).status == NOT_FOUND
         ]
         if not missing:
             return []
         return [
             f"its home page loads {', '.join(missing)}, which the app doesn't have (404). If the "
-            "page is blank, a front end wasn't built: see the app's README, and ood help projects"
+            "page is blank or has no styles, a front end wasn't built: see the app's README, and "
+            "ood help projects"
         ]
 
     async def _home_page(self, host: str, app: IApp) -> Page:

@@ -1,4 +1,4 @@
-"""Requests an app's home page as its first visitor would, and the scripts that it loads."""
+"""Requests an app's home page as its first visitor would, and the files that it loads."""
 
 from __future__ import annotations
 
@@ -16,8 +16,9 @@ PAGE_SECONDS_MAX = 5.0
 """Timeout for a page; a slower one may still be correct."""
 PAGE_BYTES_MAX = 1 << 16
 """Bytes to read from a page; pages that only load scripts have a few kilobytes."""
-SCRIPTS_MAX = 4
-"""Maximum number of a page's scripts to request while the user waits."""
+FILES_MAX = 4
+"""Maximum number of a page's scripts, and of its style sheets, to request while the user waits."""
+REDIRECTS = frozenset({301, 302, 303, 307, 308})
 
 _HTML = re.compile(rb"\ncontent-type:[ \t]*text/html", re.IGNORECASE)
 _COMMENT = re.compile(r"<!--(?:.*?-->|.*)", re.DOTALL)
@@ -25,22 +26,32 @@ _PATH = r"""["']?((?!//)[\w./@~+-]{1,200})(?=[?"'\s>])"""
 """An attribute value that is a path on the same site."""
 _BASE = re.compile(rf"<base\s[^>]{{0,200}}?\bhref={_PATH}", re.IGNORECASE)
 _SCRIPT = re.compile(rf"<script(?:\s[^>]{{0,200}}?)?\ssrc={_PATH}", re.IGNORECASE)
+_STYLE = re.compile(
+    rf"""<link(?=[^>]{{0,200}}?\srel=["']?stylesheet)(?:\s[^>]{{0,200}}?)?\shref={_PATH}""",
+    re.IGNORECASE,
+)
+_LOCATION = re.compile(rb"\nlocation:[ \t]*(/(?!/)[\w./~-]{0,200})(?=[?\r])", re.IGNORECASE)
 
 
 class Page(NamedTuple):
     """:ivar status: 0 without a response.
     :ivar html: the beginning of a successful response, if it is HTML.
+    :ivar location: the path on the same site to which it redirects.
     """
 
     status: int
     html: str = ""
+    location: str = ""
 
-    def scripts(self) -> list[str]:
-        """Return the paths of the first scripts that a home page loads from its own site."""
+    def files(self, path: str = "/") -> list[str]:
+        """Return the first scripts and style sheets that the page at a path loads from its site."""
         html = _COMMENT.sub("", self.html)
-        base = urljoin("/", next(iter(_BASE.findall(html)), ""))
-        paths = (urljoin(base, one) for one in _SCRIPT.findall(html))
-        return [one for one in dict.fromkeys(paths) if one.startswith("/")][:SCRIPTS_MAX]
+        base = urljoin(path, next(iter(_BASE.findall(html)), ""))
+        found: list[str] = []
+        for tag in (_SCRIPT, _STYLE):
+            paths = dict.fromkeys(urljoin(base, written) for written in tag.findall(html))
+            found += [file for file in paths if file.startswith("/")][:FILES_MAX]
+        return found
 
 
 async def ask_page(
@@ -59,8 +70,13 @@ async def ask_page(
             return None
         head, ended, body = data.partition(b"\r\n\r\n")
         is_html = status == 200 and _HTML.search(head) is not None
-        page = Page(status, body.decode("latin-1") if is_html else "")
-        wants_more = b"</html>" not in body if is_html else status == 200 and not ended
+        moved = _LOCATION.search(head + ended) if status in REDIRECTS else None
+        page = Page(
+            status, body.decode("latin-1") if is_html else "", moved[1].decode() if moved else ""
+        )
+        wants_more = (
+            b"</html>" not in body if is_html else status in {200, *REDIRECTS} and not ended
+        )
         return None if wants_more and len(data) < PAGE_BYTES_MAX else page
 
     request = health_request(path, host, piped=upstream.pipe)

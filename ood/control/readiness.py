@@ -13,12 +13,13 @@ from ood.detect.core.connections import MONGODB
 from ood.detect.core.databases import SQL, SiteDatabases, advice
 from ood.detect.core.loginadvice import login_warnings, old_mongodb_driver
 from ood.detect.core.migrations import is_journal
+from ood.detect.core.pitfalls import no_schema
 from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.directory import Directory
 from ood.errors import OodError
 from ood.interfaces.data import IDatabases
 from ood.model.document import App
-from ood.model.release import Release
+from ood.model.release import Release, Tables
 from ood.model.remarks import NOT_READY
 
 
@@ -34,8 +35,12 @@ async def unreadiness(parts: Parts, name: str) -> list[str]:
     if missing:
         missing &= {*await parts.in_thread(_needed, parts.releases.placed(name, app))}
     found = [advice(name, engine) for engine in sorted(missing)]
-    if record.tables and record.tables.failure and not await _has_tables(databases, name):
-        found.append(f"its database has no tables. To try again: ood update {quote(name)}")
+    tables = record.tables or Tables()
+    if (tables.failure or tables.lacks_schema) and not await _has_tables(databases, name):
+        if tables.lacks_schema:
+            found.append(no_schema(name).removeprefix("warning: "))
+        else:
+            found.append(f"its database has no tables. To try again: ood update {quote(name)}")
     found += await _mongodb_faults(parts, name, record)
     return [f"{NOT_READY}: {text}" for text in found]
 

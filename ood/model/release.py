@@ -122,11 +122,13 @@ class Tables(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar engines: the databases that it has dealt with.
     :ivar step: the kind of step that keeps the tables up to date; empty if there is none.
     :ivar failure: why the project's step hasn't set the tables up; empty if it has.
+    :ivar lacks_schema: whether the app needs tables, has none, and has nothing that creates them.
     """
 
     engines: tuple[str, ...] = ()
     step: str = ""
     failure: str = ""
+    lacks_schema: bool = False
 
 
 class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

@@ -66,6 +66,17 @@ class FirstStartTests(SynchronousTestCase):
         found = Deferred.fromCoroutine(self.first.warnings(NAME, self.app, App(), Page(200)))
         self.assertIn("lack their rendered text", self.successResultOf(found)[0])
 
+    def test_missing_style_sheet_is_reported_behind_a_redirect(self) -> None:
+        html = '<link rel="icon" href="/a.ico"><link href="out.css" rel="stylesheet">'
+        pages = {"/posts/all": Page(200, html)}
+        logs: Any = SimpleNamespace(tail=lambda *_: succeed([]))
+        first = FirstStart(
+            self.clock, self.events, logs, lambda _, __, path: succeed(pages.get(path, Page(404)))
+        )
+        home = Page(302, location="/posts/all")
+        found = Deferred.fromCoroutine(first.warnings(NAME, self.app, App(), home))
+        self.assertIn("loads /posts/out.css, which", self.successResultOf(found)[0])
+
     def test_death_fails_the_start_at_once_with_the_log(self) -> None:
         """The app's death fails the start at once with its log; other apps' are ignored."""
         watched = self.watch(min_uptime=5)
@@ -126,4 +137,4 @@ class ScriptTests(SynchronousTestCase):
             ('<script src="//cdn.example/a.js"><script src="https://cdn.example/a.js">', []),
             ('<!-- <script src="old.js"> --><script data-src="lazy.js"><script src="\x1b[">', []),
         ):
-            self.assertEqual(Page(200, html).scripts(), wanted, html)
+            self.assertEqual(Page(200, html).files(), wanted, html)

@@ -10,7 +10,7 @@ from ood.detect import detection
 from ood.detect.core import pitfalls
 from ood.detect.core.databases import SiteDatabases
 from ood.detect.core.examples import uncopied_modules
-from ood.detect.core.migrations import lacks_schema, schema_step, setup_for_file
+from ood.detect.core.migrations import Effect, SchemaStep, lacks_schema, schema_step, setup_for_file
 from ood.detect.core.plan import Build
 from ood.detect.core.project import Project
 from ood.detect.core.schematools import Sources
@@ -102,6 +102,17 @@ class SetupTests(SynchronousTestCase):
         self.assertEqual(setup_for_file(project(files)), "node tools/make.js")
         files["app.js"] += "; require('./tools/make')"
         self.assertEqual(setup_for_file(project(files)), "")
+
+    def test_file_that_runs_migrations_is_run_on_a_new_database_only(self) -> None:
+        files = {
+            "app.js": "app.listen(1)",
+            "db/migrate.js": "require('./users')()",
+            "db/users.js": "module.exports = () => run('CREATE TABLE users (id int)')",
+        }
+        step = schema_step(project(files), "mariadb")
+        self.assertEqual(step, SchemaStep("node db/migrate.js", Effect.UNKNOWN))
+        for other in ({"app.js": "require('./db/migrate')"}, {"db/users.js": "copyRows()"}):
+            self.assertIsNone(schema_step(project(files | other), "mariadb"))
 
     def test_migration_script_without_a_direction_goes_up(self) -> None:
         for script, suffix in (("node-pg-migrate -m db", " up"), ("node-pg-migrate up", "")):

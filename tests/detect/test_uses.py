@@ -201,6 +201,7 @@ class LoginWarningTests(SynchronousTestCase):
             (f"{connect}('')", True),
             ("db.mongoose.connect('mongodb://mongo/shop')", True),
             (f"{connect}(`mongodb://${{env.HOST_A}}/${{env.NAME_A}}`)", True),
+            (f"{connect}('mongodb://a/b'); require('connect-mongo')(require('session'))", True),
             (f"{connect}(`mongodb+srv://{login}/shop`)", True),
             (f"{connect}(`mongodb://{login}:${{env.CUATRO}}/${{env.CINCO}}`)", False),
             (f"{connect}(env.ENLACE || 'mongodb://localhost/shop')", False),

@@ -218,9 +218,12 @@ class TablesTests(SiteCase):
         self.write({"db.js": "new (require('pg').Pool)({ host: process.env.DB_HOST })"})
         self.assertIn("created 1 table", self.ood("update", HOST))
 
-    def test_site_without_any_schema_gets_a_warning(self) -> None:
+    def test_site_without_any_schema_is_not_ready_until_it_has_tables(self) -> None:
         output = self.init(plain_site(), "--database", "postgres")
         self.assertIn("nothing in its sources that creates them", output)
+        self.assertIn("ood database shell", self.ood("start", HOST, status=3))
+        self.ood("run", HOST, "--", "sh", "-c", CREATE)
+        self.ood("start", HOST)
 
     def test_inferred_steps_leave_a_database_with_data_alone(self) -> None:
         self.init(plain_site(), "--database", "postgres")

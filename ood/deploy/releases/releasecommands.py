@@ -104,7 +104,7 @@ class ReleaseCommands:
             return
         owner, step = find_step(project, plan.base, tables.engine)
         if step is None:
-            if tables.is_new and tables.engine and lacks_schema(project):
+            if tables.engine and tables.may_be_empty and lacks_schema(project):
                 await tables.warn_if_empty()
             return
         if not step.title and has_own_login(owner, step.command):

@@ -71,6 +71,11 @@ class SiteTables:
             f"OOD_DATABASE_{part.upper()}": known[f"{{{self.engine}.{part}}}"] for part in PARTS
         }
 
+    @property
+    def may_be_empty(self) -> bool:
+        """Whether no build has seen tables in the database yet."""
+        return self.is_new or (self._earlier is not None and self._earlier.lacks_schema)
+
     def bypass(self) -> None:
         """Record that the step has a login of its own."""
         if self.engine:
@@ -215,6 +220,7 @@ class SiteTables:
 
     async def warn_if_empty(self) -> None:
         if await self._counts() == {}:
+            self.record = structs.replace(self.record, lacks_schema=True)
             self.notes.append(no_schema(self._name))
 
     def offer_setup(self, command: str) -> None:

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
-from ood.detect.core.flow import Flow, Imported, Joined, Record, Text, Values, Variable
+from ood.detect.core.flow import Flow, Imported, Joined, Record, Text, Value, Values, Variable
 from ood.detect.core.javascript import Call, Script, entries
 
 POSTGRES, MARIADB, REDIS, MONGODB, SQLITE = "postgres", "mariadb", "redis", "mongodb", "sqlite"
@@ -155,8 +155,7 @@ def _of_call(flow: Flow, script: Script, written: Call) -> Iterator[Connection]:
                 connection.add(part, values)
         elif arguments and callee.member != "db":
             _add_url(connection, arguments[0])
-            is_url = not any(isinstance(value, Record) for value in arguments[0])
-            if is_url and connection.engine == MONGODB:
+            if connection.engine == MONGODB and all(map(_may_be_url, arguments[0])):
                 connection.call = Text(
                     written.callee[-1].text, script.path, call.arguments[0][0].line
                 )
@@ -164,6 +163,11 @@ def _of_call(flow: Flow, script: Script, written: Call) -> Iterator[Connection]:
             _add_options(flow, connection, values)
         if connection.parts or connection.call or callee.member in {"Pool", "Client"}:
             yield _with_dialect(connection)
+
+
+def _may_be_url(value: Value) -> bool:
+    """Options are no URL, and neither is the whole package that a session store is made for."""
+    return bool(value.member) if isinstance(value, Imported) else not isinstance(value, Record)
 
 
 def _add_options(flow: Flow, connection: Connection, values: Values, depth: int = 2) -> None:

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto
+from pathlib import PurePosixPath
 from shlex import quote
 
 from ood.detect.core import appjson
@@ -38,6 +39,8 @@ _SETUP_SCRIPTS = re.compile(
     r"|(?:init|setup|sync)[:_-]?(?:db|database|schema)|create[:_-]?tables",
     re.IGNORECASE,
 )
+_RUNNER = re.compile(r"(?i)(?:run[_-]?)?migrat(?:e|ions?)(?:[_-]?runner)?")
+"""Names of files that load and apply migrations; those in :data:`_SETUP_SCRIPTS` count, too."""
 _SEED_SCRIPTS = re.compile(r"(?:\w+[:-])?seeds?(?:[:-](?:run|all|db|prod))?")
 _FOR_DEVELOPERS = re.compile(r"\b(?:dev|reset|create|generate|make|rollback|down|undo)\b")
 _UNSUITABLE = re.compile(
@@ -220,6 +223,18 @@ def _pushes(sources: Sources, tools: Sequence[Tool], engine: str) -> Iterator[Sc
         yield SchemaStep(_call(name), Effect.UNKNOWN)
     if not any(tool.has_migrations for tool in tools) and (schema := sql_schema(sources, engine)):
         yield SchemaStep(_CLIENTS[engine], Effect.UNKNOWN, title=schema.title, schema=schema)
+    for path in () if tools or not engine else _runners(sources):
+        yield SchemaStep(running(project, path), Effect.UNKNOWN)
+
+
+def _runners(sources: Sources) -> Iterator[str]:
+    """Yield the files that developers run by hand to create tables, without a script for it."""
+    for path in sources.code:
+        name = PurePosixPath(path).stem
+        if (_RUNNER.fullmatch(name) or _SETUP_SCRIPTS.fullmatch(name)) and sources.is_script(path):
+            texts = (module.text for module in loaded_files(sources.project, [path]))
+            if any(CREATES_TABLE.search(text) or ".sql" in text for text in texts):
+                yield path
 
 
 def _of_tool(tool: Tool, command: str) -> SchemaStep:
