@@ -214,9 +214,9 @@ class Backups(TaskService):
             self._context.adopt(place)
         if place != self._context.place:
             await self._context.configure(None, {"backupTo": place})
-        self._context.record.change(
-            wanted=place != OFF, since=self._context.wall(), error="", hint=""
-        )
+        self._context.record.change(wanted=place != OFF, since=self._context.wall())
+        if place == OFF:  # otherwise a failure lasts until a backup succeeds
+            self._context.record.change(error="", hint="")
         return self.status()
 
     def make(self, report: OnStep) -> Deferred[BackupStatus]:

@@ -147,4 +147,4 @@ class Certificates:
         if status.source == "acme":
             return f"{expires}, and can't be renewed{reason}" if reason else ""
         end = datetime.fromisoformat(status.not_after.replace("Z", "+00:00"))
-        return f"{expires}; replace its file" if end - self._now() < EXPIRY_WARNING else ""
+        return f"{expires}; replace its file{reason}" if end - self._now() < EXPIRY_WARNING else ""

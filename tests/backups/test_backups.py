@@ -318,6 +318,18 @@ class BackupTests(BackupCase):
         for status in (here.backups.status(), await here.backups.use(str(place), KEY)):
             self.assertEqual((status.state, status.good), ("waiting", None))
 
+    async def test_failure_lasts_until_a_backup_succeeds_even_at_another_place(self) -> None:
+        here, (first, second) = self.machine(), (Path(self.mktemp()).absolute() for _ in range(2))
+        make_repository(first)
+        make_repository(second)
+        await here.backups.use(str(first), KEY)
+        shutil.rmtree(first)
+        with self.assertRaises(BackupError):
+            await here.make()
+        self.assertEqual((await here.backups.use(str(second), KEY)).state, FAILED)
+        await here.make(hours=1)
+        self.assertEqual(here.backups.status().state, GOOD)
+
     async def test_vanished_snapshot_is_not_reported_as_saved(self) -> None:
         here, retain = self.machine(), Restic.retain
         await here.sites.add("shop", SHOP)

@@ -220,6 +220,12 @@ class SecretTests(SynchronousTestCase):
         harmless = "shop.example runs in production from /srv/shop/data"
         self.assertEqual(mask(harmless, secrets), harmless)
 
+    def test_simple_password_is_masked_by_an_abbreviated_name(self) -> None:
+        for name in ("DB_PW", "DBPW", "adminPin", "WIFI_PSK", "MAIL_LOGIN", "INVITE_CODE"):
+            self.assertEqual(secrets_of([(name, "hunter2")]), {"hunter2"}, name)
+        for name in ("PING_HOST", "MAPPING", "ENCODE", "PWA_NAME"):
+            self.assertEqual(secrets_of([(name, "shop")]), set(), name)
+
     def test_secret_is_masked_as_javascript_encodes_it(self) -> None:
         secrets = secrets_of([("SMTP_PASS", "Summer 24!#~")])
         for spelling in ("Summer%2024!%23~", "Summer+24%21%23%7E"):

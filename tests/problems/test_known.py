@@ -31,6 +31,9 @@ class CertificateTests(SynchronousTestCase):
         self.assertIn("has expired", self.cause("file", "expired", not_after=SOON))
         self.assertIn("expires on 2026-01-05", self.cause("file", "due", not_after=SOON))
 
+    def test_expiring_certificate_says_why_its_renewed_file_is_not_used(self) -> None:
+        self.assertIn("wrong key", self.cause("file", "due", not_after=SOON, trouble="wrong key"))
+
     def test_ordinary_states_and_stopped_apps_are_no_problems(self) -> None:
         self.assertEqual(self.cause("acme", "pending", trouble="terms"), "")
         self.assertEqual(self.cause("acme", "due", not_after=SOON), "")

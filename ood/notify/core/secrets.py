@@ -14,7 +14,11 @@ HIDDEN = "***"
 SECRET_CHARACTERS_MIN = 4
 """Masking shorter values would garble every line."""
 _WORDS = r"pass|pwd|secret|token|key|auth|credential|salt|cookie|session|signature|private"
-_SECRET_NAME = re.compile(_WORDS, re.IGNORECASE)
+_SHORT_WORDS = r"pin|psk|otp|code|seed|pepper|login|creds?"
+"""These count only as whole words of a name, unlike in ``MAPPING``."""
+_SECRET_NAME = re.compile(
+    rf"(?i:{_WORDS})|(?:(?i:pw)|(?:(?<![A-Za-z])|(?<=[a-z])(?=[A-Z]))(?i:{_SHORT_WORDS}))(?![A-Za-z])"
+)
 _HARMLESS = re.compile(r".{,7}|[a-z]{,12}|[\d.:]{,21}|(/[a-z_.-]+)+/?|https?://[\w.:-]+/?")
 """Values of variables with ordinary names: short ones, a word, an address, a path, an origin."""
 _URL_PASSWORD = re.compile(r"://[^:/@\s]*:([^\s]+)@")

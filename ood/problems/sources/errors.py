@@ -26,7 +26,7 @@ from ood.problems.sources.homepages import HomePages
 from ood.problems.sources.looking import Errands, held
 from ood.procmon.core.crashreport import masked
 from ood.traffic.failures import is_scanned, is_unasked
-from ood.traffic.traffic import CLIENT_LEFT, HANDED, PIPE, TCP, AppTraffic, Traffic
+from ood.traffic.traffic import CLIENT_LEFT, HANDED, PAGE, PIPE, TCP, AppTraffic, Traffic
 
 KIND = "errors"
 LOOK_SECONDS = 10.0
@@ -51,7 +51,7 @@ def responses(traffic: AppTraffic, app: App) -> Responses:
     """Return a site's responses since ood's start. Errors include ood's own pages."""
     served = refused = failed = 0
     for via, tally in traffic.tallies.items():
-        if via in OF_WORKERS or app.type == STATIC:
+        if via in OF_WORKERS or (app.type == STATIC and via != PAGE):
             served += sum(tally.classes[1:4])
         refused += tally.classes[4]
         failed += tally.classes[5]

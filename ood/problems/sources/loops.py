@@ -65,7 +65,9 @@ class RedirectLoops:
 
     def _lasts(self, name: str, loop: _Loop) -> bool:
         app = self._store.document.apps.get(name)
-        if app is None or app.https == "off" or _is_among(loop.proxy, self._trusted):
+        if app is None or not app.running:
+            return False
+        if app.https == "off" or _is_among(loop.proxy, self._trusted):
             return False
         return self._now() - loop.at < CALM_SECONDS or self._served(name) <= loop.served
 

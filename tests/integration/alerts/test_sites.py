@@ -366,3 +366,23 @@ class SiteTests(WatchedTests):
         wait_until(lambda: through_cdn() == 200, "the loop has ended")
         self.assertIn("10.0.0.1", self.service.ood("config"))
         self.told(OVER, "redirect loop")
+
+    def test_redirects_of_a_static_site_do_not_end_its_loop_but_stopping_it_does(self) -> None:
+        (files := self.service.directory / "files").mkdir()
+        (files / "index.html").touch()
+        self.service.ood("init", "files.example", "--static", str(files))
+        self.service.ood("start", "files.example")
+        self.service.ood("config", "-a", "files.example", "-s", "https", "only")
+        self.service.add_script("blog", SITE)  # its problem shows that enough time has passed
+        port = self.service.http_port
+        self.told("redirect loop", meanwhile=lambda: get(port, "files.example", "/", **CLOUDFLARE))
+        self.break_path("blog")
+
+        def visit_both() -> None:
+            self.assertEqual(get(port, "files.example", "/").status, 308)
+            self.visit("blog")
+
+        self.told("blog answers", meanwhile=visit_both)
+        self.assertIn("redirect-loop", {found["kind"] for found in self.problems()})
+        self.service.ood("stop", "files.example")
+        self.told("Over (files.example is stopped)", "redirect loop")
