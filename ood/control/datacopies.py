@@ -141,7 +141,7 @@ class UpdateCopy:
         for app in self._apps:
             whose = "its data" if app == self._apps[0] else f"the data of {app}"
             try:
-                copy = await self._copies.keep(app, self._occasion)
+                copy = await self._copies.keep(app, self._occasion, whole=False)
             except OodError as error:
                 self._note(f"no copy of {whose} from before the update is kept: {error.message}")
                 continue
@@ -164,8 +164,14 @@ class UpdateCopy:
         """Say how to get the data back, which the new code may have changed."""
         kind = FAILED if self._migrated else UNSTARTED
         await self._conclude(kind, "the failed update")
-        if not self._kept or self._occasion is None:
+        if self._kept is None or self._occasion is None:
             return
+        if self._migrated:
+            for app in (app for app in self._apps if app not in self._kept):
+                self._note(
+                    f"the release command may have changed the data of {app}, and no copy has the "
+                    "previous data; a backup may have it: ood backup list"
+                )
         site, name = self._apps[0], self._occasion.name
         copies = self._listed(site)
         own = next((copy for copy in copies if copy.name == name), None)

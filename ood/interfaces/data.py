@@ -325,10 +325,13 @@ class ISiteData(IOccasions):
 class ISiteCopies(IOccasions):
     """Copies of sites on their own machine, from before commands changed their data."""
 
-    def keep(app: str, occasion: Occasion, deleted: App | None = None) -> Awaitable[KeptCopy]:
+    def keep(
+        app: str, occasion: Occasion, deleted: App | None = None, *, whole: bool = True
+    ) -> Awaitable[KeptCopy]:
         """Create another copy.
 
         :param deleted: the last settings of a site that no longer exists.
+        :param whole: if False, a file or database that can't be read is a gap, not a failure.
         :raises NoRoomError: the disk is too full.
         """
 

@@ -40,7 +40,9 @@ class MemoryCopies:
     def occasion(self, reason, *, apps=(), kind=REPLACED) -> Occasion:
         return Occasion(name=next(self._names), reason=reason, kind=kind)
 
-    def keep(self, app: str, occasion: Occasion, deleted: object = None) -> Deferred[KeptCopy]:
+    def keep(
+        self, app: str, occasion: Occasion, deleted: object = None, *, whole: bool = True
+    ) -> Deferred[KeptCopy]:
         if self.full:
             raise UnavailableError("there is no room")
         name, release = occasion.name, self._case.app(app).release or ""
@@ -185,6 +187,11 @@ class CopiesTests(ControllerCase):
         self.assertIn(
             "no copy of its data from before the update is kept: there is no room", self.notes
         )
+
+    def test_failed_migration_says_that_no_copy_undoes_it(self) -> None:
+        self.copies.full = self.releases.migrates = True
+        self.fail_to_deploy()
+        self.assertIn("no copy has the previous data", self.notes[-1])
 
     def test_data_rollback_fails_without_copies(self) -> None:
         """A data rollback fails with NotFoundError if the service keeps no copies."""

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import errno
+import os
 from pathlib import Path
 from typing import Any
+from unittest import skipUnless
 
 from msgspec.structs import replace
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.data.contents.copying import UnreadableError
 from ood.data.contents.directories import ReplaceableDirectory
 from ood.data.contents.recovery import RETRY_SECONDS
 from ood.data.core.copies import KEPT, before_last_update, retained
@@ -70,6 +73,30 @@ class UndoTests(SiteDataCase):
             self.done(self.sites.load("shop", self.saved))
         self.undo(first.copy)
         self.assertEqual(self.machine.state(), self.new)
+
+    @skipUnless(os.geteuid() == 0, "only root can read what the site can't")
+    def test_copy_for_an_update_has_all_but_an_unreadable_file(self) -> None:
+        stray = self.machine.apps / "shop/data/stray"
+        stray.touch(0o600)
+        self.refused(self.keep(), UnreadableError)
+        copy = self.done(self.sites.keep("shop", self.sites.occasion("the update"), whole=False))
+        stray.unlink()
+        self.machine.make()
+        (gap,) = self.undo(copy.name).gaps
+        self.assertIn("stray is not readable", gap.text)
+        self.assertEqual(self.machine.state(), self.new)
+
+    def test_copy_for_an_update_has_all_but_a_database_that_is_down(self) -> None:
+        def down(*_: object) -> None:
+            raise UnavailableError("it doesn't run")
+
+        outage = self.patch(self.engine, "dump", down)
+        self.refused(self.keep(), UnavailableError)
+        copy = self.done(self.sites.keep("shop", self.sites.occasion("the update"), whole=False))
+        outage.restore()
+        self.machine.make()
+        self.assertIn("couldn't be dumped: it doesn't run", self.undo(copy.name).gaps[0].text)
+        self.assertEqual(self.machine.state(), {**self.new, "database": [OLD]})
 
     def test_failed_load_neither_pauses_the_site_nor_leaves_a_copy(self) -> None:
         documents = []

@@ -54,6 +54,10 @@ class UnreadableError(OodError):
     http_status = 409
 
 
+class SkippedError(UnreadableError):
+    """The copy is complete, except for the files that the message names."""
+
+
 class NoRoomError(UnavailableError):
     """The disk is too full for a copy."""
 
@@ -178,7 +182,7 @@ class TreeCopy:
             more = len(self._problems) - PROBLEMS_SHOWN_MAX
             named = "; ".join(self._problems[:PROBLEMS_SHOWN_MAX])
             named += f"; and {more} more" if more > 0 else ""
-            raise UnreadableError(
+            raise SkippedError(
                 f"in {shown} {named}", "remove them, or give them to the site's user"
             )
 

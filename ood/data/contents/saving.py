@@ -22,7 +22,7 @@ from ood.common.background import InThread
 from ood.common.clock import Periodic, stamp, wall_time
 from ood.data import namedfiles
 from ood.data.clients import server_of
-from ood.data.contents.copying import EarlierCopy, NoRoomError, Reader, TreeCopy
+from ood.data.contents.copying import EarlierCopy, NoRoomError, Reader, SkippedError, TreeCopy
 from ood.data.contents.directories import has_closed_parent, opened
 from ood.data.contents.interruption import Interruption, check_interrupted
 from ood.data.contents.saved import (
@@ -54,9 +54,15 @@ SPACE_CHECK_SECONDS = 0.25
 
 Undumped = Callable[[Login, OodError], Gap]
 """Decides about a database that can't be dumped: returns the gap, or raises."""
+Skipped = Callable[[OodError], Gap]
+"""Decides likewise about files that can't be copied."""
 
 
 def _refuse(_login: Login, error: OodError) -> Gap:
+    raise error
+
+
+def _refuse_files(error: OodError) -> Gap:
     raise error
 
 
@@ -114,15 +120,17 @@ class Saver:
         *,
         earlier: SavedDirectory | None,
         interrupt: Event,
-    ) -> None:
-        """Copy a site's directory trees.
+        skipped: Skipped = _refuse_files,
+    ) -> list[Gap]:
+        """Copy a site's directory trees; return what the copy lacks.
 
         :param earlier: a previous copy on this machine, whose unchanged files are shared.
         """
-        account = find(app.user, app.group)
+        account, workers = find(app.user, app.group), self.workers(name)
         cache = cache_directory(str(self.apps), name, account.uid)
-        copy = _TreesCopy(name, account, trees, cache, self.workers(name), earlier, interrupt)
-        await self.in_thread(copy.write, target)
+        copy = _TreesCopy(name, account, trees, cache, workers, earlier, interrupt, skipped)
+        gaps: list[Gap] = await self.in_thread(copy.write, target)
+        return gaps
 
     async def write(
         self,
@@ -134,14 +142,17 @@ class Saver:
         earlier: SavedDirectory | None,
         interrupt: Interruption,
         undumped: Undumped = _refuse,
+        skipped: Skipped = _refuse_files,
     ) -> SavedSite:
         """Save a site, and return its description, which :meth:`complete` writes.
 
         :raises OodError: something can't be saved.
         """
         trees = inventory.trees
-        await self.write_trees(name, app, trees, target, earlier=earlier, interrupt=interrupt)
         gaps = list(inventory.gaps)
+        gaps += await self.write_trees(
+            name, app, trees, target, earlier=earlier, interrupt=interrupt, skipped=skipped
+        )
         target.write_certificates(self.certificates.copies(app.hosts(name) if trees else ()))
         if trees:
             gaps += await self.in_thread(self._write_extras, name, app, inventory, target)
@@ -248,20 +259,25 @@ class _TreesCopy:
     workers: tuple[int, ...]
     earlier: SavedDirectory | None
     interrupt: Event
+    skipped: Skipped
 
-    def write(self, target: SavedDirectory) -> None:
+    def write(self, target: SavedDirectory) -> list[Gap]:
         target.path.mkdir(parents=True, exist_ok=True, mode=0o700)
         target.path.chmod(0o700)
         if os.listdir(target.path):
             raise ConflictError(f"{target.path} is not empty", "specify a new or empty directory")
         inside = [os.path.realpath(path) for path in (*self.trees.values(), self.cache)]
+        gaps: list[Gap] = []
         for tree, path in self.trees.items():
             if userfiles.is_directory(path):
-                self._copy(tree, path, target, inside)
+                gaps += self._copy(tree, path, target, inside)
             elif tree == RELEASE:
                 raise NotFoundError(f"the files of {self.name} are not on this machine")
+        return gaps
 
-    def _copy(self, tree: str, path: str, target: SavedDirectory, inside: Sequence[str]) -> None:
+    def _copy(
+        self, tree: str, path: str, target: SavedDirectory, inside: Sequence[str]
+    ) -> list[Gap]:
         owners = frozenset({self.account.uid, userfiles.owner_of(path)})
         work = TreeCopy(
             Reader(self.account.identity, owners, tuple(inside), self.workers),
@@ -272,9 +288,14 @@ class _TreesCopy:
         )
         copy = target.tree(tree)
         copy.mkdir(mode=0o700)
-        with opened(path) as source:
-            work.copy(source, str(copy), path)
+        gaps = []
+        try:
+            with opened(path) as source:
+                work.copy(source, str(copy), path)
+        except SkippedError as error:
+            gaps.append(self.skipped(error))
         target.write_copied(tree, work.copied)
+        return gaps
 
     def _earlier_copy(self, tree: str) -> EarlierCopy | None:
         if self.earlier is None:

@@ -21,7 +21,7 @@ from ood.data.inventory import Inventory, borrowed_gaps
 from ood.errors import ConflictError, OodError, UnavailableError
 from ood.interfaces.data import ISiteCopies
 from ood.model.apptypes import PROXY
-from ood.model.copies import KeptCopy, Occasion, Replaced, rollback_command
+from ood.model.copies import Gap, KeptCopy, Occasion, Replaced, rollback_command
 from ood.model.document import App, to_plain
 from ood.model.logins import Login
 
@@ -32,26 +32,45 @@ class SiteCopies(DataService):
         return self._copies.listed(app)
 
     @operation
-    async def keep(self, name: str, occasion: Occasion, deleted: App | None = None) -> KeptCopy:
+    async def keep(
+        self, name: str, occasion: Occasion, deleted: App | None = None, *, whole: bool = True
+    ) -> KeptCopy:
         async with self._locked(name):
             app = deleted or self._store.document.app(name)
             inventory = await self._saver.inventory(name, app)
             try:
-                copy = await self._keep(name, app, inventory, occasion)
+                copy = await self._keep(name, app, inventory, occasion, whole=whole)
             except NoRoomError:
                 await self._in_thread(lambda: self._copies.prune(name, disk_is_full=True))
-                copy = await self._keep(name, app, inventory, occasion)
+                copy = await self._keep(name, app, inventory, occasion, whole=whole)
             lacking = borrowed_gaps(name, inventory.borrowed, occasion.apps)
             return replace(copy, gaps=(*copy.gaps, *lacking))
 
     async def _keep(
-        self, name: str, app: App, inventory: Inventory, occasion: Occasion
+        self, name: str, app: App, inventory: Inventory, occasion: Occasion, *, whole: bool = True
     ) -> KeptCopy:
         """Make a copy. Older ones go only once it is known what kind it is."""
+
+        def skipped(error: OodError) -> Gap:
+            if whole:
+                raise error
+            return Gap(app=name, text=error.message, hint=error.hint)
+
+        def undumped(login: Login, error: OodError) -> Gap:
+            text = f"the database {login.database} couldn't be dumped: {error.message}"
+            return replace(skipped(error), text=text)
+
         earlier, copy = self._copies.newest_files(name), self._copies.new(name, occasion)
         try:
             site = await self._saver.write(
-                name, app, inventory, copy, earlier=earlier, interrupt=self._interrupt
+                name,
+                app,
+                inventory,
+                copy,
+                earlier=earlier,
+                interrupt=self._interrupt,
+                undumped=undumped,
+                skipped=skipped,
             )
             self._copies.label(copy.path, occasion)
             await self._saver.complete(copy, site, app)
