@@ -28,10 +28,11 @@ from ood.data.engines.redis import RedisEngine
 from ood.deploy.releases.steps import Progress
 from ood.errors import UnavailableError, UnsafeError
 from ood.interfaces.data import ISiteData
-from ood.model.apptypes import WORKER
+from ood.model.apptypes import PROXY, WORKER
 from ood.model.document import App
 from ood.model.release import Order
 from ood.model.rules import Route
+from ood.model.upstreams import UPSTREAMS
 from ood.model.written import STAGING
 from ood.system.accounts import find
 from tests.data.support import NEW, OLD, LineDatabases, LineEngine, Machine
@@ -121,6 +122,18 @@ class LoadTests(SiteDataCase):
         saved.write(saved.site(), app)
         text = self.refused(self.machine.sites.load("shop", self.saved, spent=True), UnsafeError)
         self.assertIn(f"lacks its directory {app.cwd}", text)
+
+    def test_backup_of_a_moved_sites_proxy_does_not_replace_the_site_unasked(self) -> None:
+        before, old = self.machine.state(), Machine(self.top / "old")
+        proxy = App(type=PROXY, port=3001, upstreams=UPSTREAMS.parse("127.0.0.1:9"))
+        old.store.update(lambda document: document.with_app("shop", proxy))
+        self.done(old.sites.save("shop", self.saved))
+        text = self.refused(self.machine.sites.load("shop", self.saved, spent=True), UnsafeError)
+        self.assertIn("would become that proxy", text)
+        self.assertEqual(self.machine.state(), before)
+        old.sites.remember("shop", self.machine.store.document.app("shop"))
+        (note,) = self.done(old.sites.load("shop", self.saved, spent=True)).notes
+        self.assertIn("has no files or databases", note)
 
     def test_directory_from_a_private_home_stays_closed_on_another_machine(self) -> None:
         home = self.top / "ann"

@@ -115,7 +115,8 @@ class SameMachineTests(RestoreCase):
         pages.mkdir()
         (pages / "index.html").write_text("old")
         self.old.ood("init", "shop", "--static", str(pages))
-        undo = re.search("To undo that: ood (.*)", self.old.ood("restore", "shop", "--yes"))
+        restored = self.old.ood("restore", "shop", "--yes", "--overwrite")
+        undo = re.search("To undo that: ood (.*)", restored)
         assert undo is not None, "no undo was printed"
         self.old.ood(*undo[1].split(), "--yes")
         self.old.ood("start", "shop")

@@ -208,6 +208,8 @@ class Restoration:
                         f"this backup of {target.name} lacks its directory {directory}, so only "
                         "its other data would be restored; an earlier one (--at) may have it"
                     )
+                if target.spent:
+                    self._survey_proxy(target, target.saved)
                 for number, database in enumerate(target.saved.site().databases):
                     await target.loads.add(database, target.saved.dump(number))
             target.loads.spare(self._restored_databases(target))
@@ -218,6 +220,19 @@ class Restoration:
             self._risks += (*target.loads.risks, *shared)
         if self._risks and not self._overwrite:
             raise UnsafeError("; ".join(self._risks))
+
+    def _survey_proxy(self, target: Target, saved: SavedDirectory) -> None:
+        """After a move, the old machine's backups have only a proxy, which leads to the new one."""
+        name = target.name
+        if not is_new_here(saved.app(saved.site().name)):
+            return
+        text = "only forwards visitors, as after a move, and has no files or databases"
+        if not is_new_here(self._replacer.store.document.apps.get(name)):
+            self._risks.append(
+                f"this backup of {name} {text}; the site on this machine would become that proxy"
+            )
+        elif self._tools.copies.former(name) is not None:
+            target.notes.append(f"this backup {text}; an earlier one (--at) may have them")
 
     async def run(self) -> Replaced:
         """:raises OodError: it failed; the message says so if anything has changed."""
