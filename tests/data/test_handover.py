@@ -602,6 +602,29 @@ class OwnDirectoryTests(HandoverCase):
         self.assert_has("server.js", text="version 1")
         self.assertRegex(self.notes, f"^[^\n]*stay in {self.cwd}: reports/a.pdf$")
 
+    def test_copy_from_a_failed_deployment_is_renewed_also_after_a_restore(self) -> None:
+        put(self.cwd, "uploads/a.png")
+        self.app = replace(self.app, shared=("uploads",))
+        self.update("server.js", fails=True)
+        put(self.cwd, "uploads/b.png")
+        os.utime(self.cwd / "uploads/b.png", (0, 0))
+        (self.apps / "shop/pending.json").unlink()  # no backup has it
+        self.update("server.js")
+        self.assert_has("uploads/a.png", "uploads/b.png")
+        self.assertEqual(os.listdir(self.data), ["uploads"])
+
+    @run
+    async def test_files_of_cwd_that_a_migration_has_not_had_are_named(self) -> None:
+        self.app = replace(self.app, shared=("uploads",))
+        put(self.data, "uploads/earlier.png")
+        put(self.cwd, "uploads/a.png")
+        os.utime(self.cwd / "uploads/a.png", (0, 0))
+        number = self.build("server.js")
+        async with self.keeper.attached("shop", self.app, self.app, self.path(number).name, ""):
+            pass
+        self.switch(number)
+        self.assertRegex(self.notes, f"stay in {self.cwd}: uploads/a.png$")
+
     def test_release_after_a_return_to_cwd_has_the_last_releases_files(self) -> None:
         put(self.update(), "uploads/a.png")
         before, self.app = self.app, replace(self.app, release=None)

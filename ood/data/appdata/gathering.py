@@ -137,10 +137,12 @@ def _gather(
         pending, earlier = site.pending, set(site.pending.notes)
         if before is not None and before.release not in {None, app.release}:
             site.note_replaced(before)
-        changed = bool(pending.releases or pending.copied or (tell and earlier))
+        changed = bool(pending.releases or (tell and earlier))
+        if app.release is not None or (before is not None and before.release is not None):
+            owndirectory.forget_copied(site)
         lingering: list[Process] = []
         if app.release is not None and site.has(app.release):
-            current, pending.copied = site.release(app.release, app.directory), []
+            current = site.release(app.release, app.directory)
             if before is not None and before.release != app.release and before.cwd:
                 lingering += _leave_directory(before, current)
             if pending.releases:

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 
 from ood.common.clock import wall_time
 from ood.data.appdata.carrying import follow_renames
-from ood.data.appdata.owndirectory import copy_shared
+from ood.data.appdata.owndirectory import copy_shared, is_copied
 from ood.data.appdata.records import Migration
 from ood.data.appdata.release import BESIDE, ReleaseTree, below, named
 from ood.data.appdata.sharing import Sharing
@@ -79,7 +79,8 @@ def share_own_directory(new: ReleaseTree, app: App) -> dict[str, bool]:
     site, shared = new.site, [path.rstrip("/") for path in outermost(app.shared)]
     copy_shared(new, app.cwd, shared)
     keys = tuple(key for key in shared if site.data.status(key) is not None)
-    site.pending.migration = Migration(new.name, int(wall_time().timestamp() * 1e9), keys)
+    copies = tuple(key for key in keys if is_copied(site, key))
+    site.pending.migration = Migration(new.name, int(wall_time().timestamp() * 1e9), keys, copies)
     site.save()
     return dict.fromkeys(keys, True)
 

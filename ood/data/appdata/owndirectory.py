@@ -7,6 +7,7 @@ and changes nothing in that directory. All of it is done with the rights of the 
 from __future__ import annotations
 
 import filecmp
+import hashlib
 import os
 import shutil
 import stat
@@ -16,7 +17,7 @@ from pathlib import Path
 
 from ood.common.userfiles import acting_as
 from ood.data.appdata.records import is_installed
-from ood.data.appdata.release import ReleaseTree
+from ood.data.appdata.release import ReleaseTree, SiteFiles
 from ood.data.core.written import (
     LOCKS,
     PLACEHOLDERS,
@@ -33,6 +34,11 @@ from ood.system.sealing import unseal
 
 FROM_CWD = "because the site may have written them in its own directory, which no longer has them"
 
+COPIED = ".copied"
+"""Directory in the data directory with a mark for each shared path that is only a copy from
+``cwd``. It is there so that every backup, copy and move has the marks that fit its files.
+"""
+
 
 def copy_shared(new: ReleaseTree, cwd: str, shared: Iterable[str]) -> None:
     """Copy the shared paths that no release has used yet, or what has changed in them since."""
@@ -40,19 +46,33 @@ def copy_shared(new: ReleaseTree, cwd: str, shared: Iterable[str]) -> None:
     for key in (path.rstrip("/") for path in shared):
         if key in new.migration.keys:  # the copy is ahead
             continue
-        if key not in site.pending.copied and site.data.status(key) is not None:
+        if not is_copied(site, key) and site.data.status(key) is not None:
             continue
         with acting_as(site.account.identity):
             exists = os.path.exists(Path(cwd, key))
         if not exists:
             continue
-        if key not in site.pending.copied:
-            site.pending.copied.append(key)
-            site.save()
+        if not is_copied(site, key):
+            site.data.write(_mark(key), b"")
         with acting_as(site.account.identity):
             source, target = Path(cwd, key), site.data.path / key
             for end in ("",) if source.is_dir() else (*SQLITE_SIDECARS, ""):
                 _mirror(Path(os.path.realpath(source) + end), Path(f"{target}{end}"))
+
+
+def is_copied(site: SiteFiles, key: str) -> bool:
+    """Whether a shared path is a copy from ``cwd`` that no release has used yet."""
+    return site.data.is_real(_mark(key))
+
+
+def forget_copied(site: SiteFiles) -> None:
+    """Record that a release has run on the copies, which makes them the site's data."""
+    if (site.home / "data").is_dir():
+        site.data.remove(COPIED)
+
+
+def _mark(key: str) -> str:
+    return f"{COPIED}/{hashlib.sha256(os.fsencode(key)).hexdigest()}"
 
 
 def _mirror(source: Path, target: Path) -> None:
@@ -93,7 +113,7 @@ def catch_up(release: ReleaseTree, cwd: str, since_ns: int | None) -> None:
         for path, status in files.items():
             if is_cache(path) or path.endswith(LOCKS) or database_of(path, files):
                 continue
-            is_migrated = path in migration.keys or is_below(path, migration.keys)
+            is_migrated = path in migration.copies or is_below(path, migration.copies)
             if is_migrated and status.st_mtime_ns < migration.began_ns:
                 continue
             place = release.places(path)[0]

@@ -59,24 +59,24 @@ class Migration(msgspec.Struct):
     """A release command that ran on a copy of the files in ``cwd``.
 
     :ivar keys: the shared paths that it had.
+    :ivar copies: those of them that were copied from ``cwd``; an earlier release left the others.
     """
 
     release: str = ""
     began_ns: int = 0
     keys: tuple[str, ...] = ()
+    copies: tuple[str, ...] = ()
 
 
 class Pending(msgspec.Struct):
     """:ivar releases: the app's directory in each release whose workers may have written more.
     :ivar replaced: the one of them that was current.
-    :ivar copied: shared paths that were copied from ``cwd``, and that no release has used yet.
     :ivar migration: the last release command that ran while the app was in ``cwd``.
     :ivar notes: what the admin hasn't been told yet.
     """
 
     releases: dict[str, str] = {}
     replaced: str | None = None
-    copied: list[str] = []
     migration: Migration | None = None
     notes: list[str] = []
 
