@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
+from datetime import datetime, timezone
 from http.client import HTTPException
 
+from ood.backups.core.plan import FIRST_HOUR, HOURS
 from tests.support.http import ANSWER_SECONDS, Answer, Client
 from tests.support.machines import Machine, Machines
 
@@ -24,7 +26,7 @@ class Server:
     names: tuple[str, ...] = ("server",)
 
     def __init__(self) -> None:
-        self.machines = Machines(*self.names, disks=True)
+        self.machines = Machines(*self.names, environment={"TZ": _zone_by_day()}, disks=True)
         self.machine = self.machines[self.names[0]]
         self.elsewhere = self.machine.directory
         self._disk = self.machines.disks[self.machine.name]
@@ -61,6 +63,11 @@ class Server:
         """Send a visitor's request to a machine."""
         with machine.network():
             return request("127.0.0.1", app, path, body)
+
+
+def _zone_by_day() -> str:
+    """Return a time zone in which no nightly backup is due: the model can't tell its content."""
+    return "Asia/Tokyo" if datetime.now(timezone.utc).hour < FIRST_HOUR + HOURS else "UTC"
 
 
 def request(
