@@ -3,7 +3,7 @@
 const { execFile } = require("child_process");
 const { createHash } = require("crypto");
 const fs = require("fs");
-const { psql, schemas } = require("./site.json");
+const { psql, registry, schemas } = require("./site.json");
 
 const { env } = process;
 const NO_TABLE = /relation "writes" does not exist|writes' doesn't exist|no such table/;
@@ -97,7 +97,11 @@ function inRedis(...command) {
   return run("redis-cli", args, "", { REDISCLI_AUTH: url.password });
 }
 const redis = {
-  write: (number, body) => inRedis("HSET", "writes", `${number}`, body.toString("hex")),
+  async write(number, body) {
+    await inRedis("HSET", "writes", `${number}`, body.toString("hex"));
+    // Only a cluster's machines lose power, which Redis survives with what it has saved.
+    if (registry) await inRedis("SAVE");
+  },
   async read() {
     const fields = (await inRedis("HGETALL", "writes")).matchAll(/^(\d+)\n(.*)$/gm);
     return [...fields].map(([, number, hex]) => [number, md5(Buffer.from(hex, "hex"))]);
