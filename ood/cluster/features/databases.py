@@ -53,7 +53,9 @@ descriptors.
 CONNECT_SECONDS = 5.0
 """Timeout of a connection to a database's server."""
 RETRY_SECONDS = 5.0
-"""Retry interval for a database that was not reached."""
+"""Retry interval for a database that was not reached, and for a restart."""
+RESTART_ATTEMPTS = 5
+"""Attempts to give a site's workers a login that they lack; then its errors are a problem."""
 
 Key = tuple[str, str]
 """App and engine."""
@@ -194,6 +196,7 @@ class SharedDatabases(BackgroundService):
         self._ports: dict[Key, DatabasePort] = {}
         self._errors: dict[Key, str] = {}
         self._forwarded: set[Side] = set()
+        self._sharing = Background()
 
     def startService(self) -> None:
         """Open the ports for sites, and follow changes of other machines."""
@@ -210,7 +213,8 @@ class SharedDatabases(BackgroundService):
         for side in tuple(self._forwarded):
             side.end()
         closing = [Deferred.fromCoroutine(port.close()) for port in self._ports.values()]
-        return DeferredList([*closing, super().stopService()]).addCallback(lambda _: None)
+        ending = [*closing, self._sharing.stop(), super().stopService()]
+        return DeferredList(ending).addCallback(lambda _: None)
 
     # -- the cluster's state
 
@@ -235,15 +239,24 @@ class SharedDatabases(BackgroundService):
 
     async def _restart(self, app: str) -> None:
         """Replace workers that lack a database's login, as those from before a join do."""
-        with suppress(NotFoundError):
-            if self._parts.apps.find(app).status().workers:
-                await self._parts.controller.machines.restart_here(app, None)
+        for _ in range(RESTART_ATTEMPTS):
+            await self._standing.until_member()  # no worker may start before that
+            try:
+                if self._parts.apps.find(app).status().workers:
+                    await self._parts.controller.machines.restart_here(app, None)
+            except NotFoundError:
+                return
+            except OodError as error:
+                self.log.warn("{app} still lacks its database: {error}", app=app, error=str(error))
+                await deferLater(self._clock, RETRY_SECONDS)
+            else:
+                return
 
     def _share_soon(self) -> None:
         """Announce databases that predate the cluster."""
         is_member = self._standing.state is State.MEMBER and self._shared.majority
-        if self._complete and is_member and not len(self._background):
-            self._background.run("sharing databases", self._share())
+        if self._complete and is_member and not len(self._sharing):
+            self._sharing.run("sharing databases", self._share())
 
     async def _share(self) -> None:
         databases = self._databases

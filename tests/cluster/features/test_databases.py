@@ -14,11 +14,12 @@ from twisted.internet.protocol import Factory, Protocol
 from twisted.internet.threads import deferToThread
 from twisted.trial.unittest import SkipTest
 
+from ood.cluster.features import databases as feature
 from ood.cluster.features.databases import connect
 from ood.cluster.features.parts import Cluster, Parts
 from ood.common.userfiles import NOBODY
 from ood.data.databases import Databases
-from ood.errors import ConflictError
+from ood.errors import ConflictError, WorkerError
 from ood.model.document import App
 from ood.model.logins import Login
 from ood.net.connect import LOOPBACK
@@ -100,6 +101,8 @@ class DatabasesTests(ChannelCase):
 
         async def restart_here(app: str, _: None) -> None:
             self.restarts.append((member.machine.name, app))
+            if len(self.restarts) == 1:
+                raise WorkerError("the first attempt fails")
 
         running = SimpleNamespace(status=lambda: SimpleNamespace(workers=[0]))
         parts = SimpleNamespace(
@@ -120,15 +123,16 @@ class DatabasesTests(ChannelCase):
     def port(self) -> int:
         return int(self.databases["two"].placeholders("shop")["{lines.port}"])
 
-    async def test_workers_from_before_a_join_are_restarted_with_the_login(self) -> None:
+    async def test_workers_from_before_a_join_are_restarted_until_they_have_the_login(self) -> None:
+        self.patch(feature, "RETRY_SECONDS", 0.05)
         one, _ = await self.begin()
         await self.databases["one"].keep("shop", self.login)
         three = self.make("three")
         self.connect(three)
         await one.channel.roster.add(three.machine, three.identity.pin)
         three.start()
-        await until(lambda: self.restarts)
-        self.assertEqual(self.restarts, [("three", "shop")])
+        await until(lambda: len(self.restarts) > 1)
+        self.assertEqual(self.restarts, [("three", "shop")] * 2)
 
     async def test_site_reaches_a_remote_database_through_a_local_port(self) -> None:
         """A site reaches a remote database through a local port that survives restarts."""
