@@ -21,8 +21,8 @@ from ood.backups.errors import (
 from ood.system.runner import TOO_SLOW, CommandResult
 
 INSTALL = "install it: sudo apt install restic"
-_STATUS = '{"message_type":"status"'
-"""Beginning of progress reports, which contain arbitrary file names."""
+NOISE = re.compile(r'\{"message_type":"status".*|\t\S+:\d+|[\w./-]+\.[\w.()*]+')
+"""Lines that would displace the reason for a failure: progress reports, and Go's stack traces."""
 _MISSING = re.compile(r"does not exist|no such file|not exist", re.IGNORECASE)
 _FULL = re.compile(r"no space left|quota exceeded", re.IGNORECASE)
 _SILENT = re.compile(r"timed out|i/o timeout|Timeout, server .* not responding")
@@ -52,8 +52,8 @@ SILENT_HINT = "check that it is running, and the network"
 
 
 def error_of(result: CommandResult, place: str) -> BackupError:
-    """Return the error of a restic that has failed."""
-    text = "\n".join(line for line in result.lines if not line.startswith(_STATUS))
+    """Return the error of a restic that has failed, from its last lines without :data:`NOISE`."""
+    text = "\n".join(result.lines)
     if "wrong password or no key found" in text:
         hint = "check the recovery key: ood backup key shows it on the machine that made them"
         return WrongKeyError(f"this recovery key doesn't open the backups in {place}", hint)
@@ -68,6 +68,13 @@ def error_of(result: CommandResult, place: str) -> BackupError:
         return NoRoomError(f"there is no space left in {place}", "free some space there")
     if _SILENT.search(text):
         return SilentError(f"{place} doesn't respond: {_reason(result)}", SILENT_HINT)
+    return _other_error(result, place, text)
+
+
+def _other_error(result: CommandResult, place: str, text: str) -> BackupError:
+    """Return an error that no caller treats specially."""
+    if "read-only file system" in text:
+        return BackupError(f"{place} is on a read-only disk", "look at that disk")
     for pattern, hint in HINTS.items():
         if pattern in text:
             return BackupError(f"can't use {place}: {_reason(result)}", hint)

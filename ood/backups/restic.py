@@ -6,6 +6,7 @@ import os
 import re
 import shlex
 import shutil
+from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import datetime, timedelta
@@ -17,7 +18,7 @@ from twisted.internet.interfaces import IReactorProcess, IReactorTime
 from twisted.internet.task import deferLater
 
 from ood.backups.core.snapshots import LAST_TAG, TAG, Snapshot, parse_snapshot
-from ood.backups.diagnosis import INSTALL, SILENT_HINT, error_of
+from ood.backups.diagnosis import INSTALL, NOISE, SILENT_HINT, error_of
 from ood.backups.errors import BackupError, LockedError, SilentError
 from ood.backups.machine import ThisMachine
 from ood.common import activity
@@ -28,7 +29,7 @@ from ood.model.backups import is_elsewhere
 from ood.system import accounts, processes
 from ood.system.command import ResolvedCommand
 from ood.system.environment import INHERITED
-from ood.system.runner import Runner
+from ood.system.runner import LINES_KEPT, CommandResult, Runner
 
 QUERY_SECONDS = 300.0
 """Timeout for queries: a slow repository has to send its index."""
@@ -266,6 +267,12 @@ class Restic:
         if not remote:
             argv += ("--no-cache",)
         running: list[activity.Activity] = []
+        said: deque[str] = deque(maxlen=LINES_KEPT)
+
+        def note(line: str) -> None:
+            if not NOISE.fullmatch(line):
+                said.append(line)
+            on_line(line)
 
         def started(pid: int) -> None:
             running.append(activity.Activity(pid, self._clock.seconds()))
@@ -281,13 +288,13 @@ class Restic:
             ResolvedCommand(argv, cwd, account),
             environment,
             seconds=seconds,
-            on_line=on_line,
+            on_line=note,
             on_start=started,
             stdout=stdout,
         )
         result = await watched(self._clock, ACTIVITY_SECONDS, check_activity, work)
         if result.fault:
-            raise error_of(result, self._place)
+            raise error_of(CommandResult(result.fault, tuple(said)), self._place)
 
 
 def _ssh(place: str) -> str:

@@ -299,6 +299,15 @@ class BackupTests(BackupCase):
         self.assertEqual(here.backups.status().state, GOOD)
 
     @unittest.skipUnless(os.geteuid() == 0, "only root can mount a small disk")
+    async def test_disk_without_room_for_a_lock_is_named_as_full(self) -> None:
+        here, disk = self.machine(), self.small_disk()
+        await here.backups.use(str(disk / "ood"), KEY)
+        (disk / "other").write_bytes(bytes(shutil.disk_usage(disk).free))
+        with self.assertRaises(NoRoomError):
+            await here.make()
+        self.assertIn("no space left", here.backups.status().error)
+
+    @unittest.skipUnless(os.geteuid() == 0, "only root can mount a small disk")
     async def test_unchanged_data_needs_no_space(self) -> None:
         """It is saved even if other files have taken a part of the disk's reserve."""
         here, disk = self.machine(), self.small_disk()
