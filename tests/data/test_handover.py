@@ -331,6 +331,28 @@ class StandaloneTests(HandoverCase):
         (release / "web/built/standalone/web/uploads/a.png").write_text("written")
         self.assertEqual(os.listdir(self.data / "uploads"), ["a.png"])
 
+    def test_data_follows_a_directory_that_is_set_ahead_of_the_release(self) -> None:
+        put(self.update("server.js"), "db.json")
+        self.update("server.js")
+        for number, directory in enumerate(("apps/web", "server", "")):
+            running = self.current / self.app.directory
+            save(running / "db.json", directory)
+            put(running, f"uploads{number}/a.png")
+            self.app = replace(self.app, directory=directory)
+            server = os.path.join(directory, "server.js")
+            self.update(server, fails=True)
+            self.update(server)
+            self.assert_has(os.path.join(directory, "db.json"), text=directory)
+            self.assert_has(os.path.join(directory, f"uploads{number}/a.png"))
+        self.assert_set_aside({})
+
+    def test_files_outside_a_corrected_directory_are_named(self) -> None:
+        put(self.update("web/server.js"), "uploads/a.png", "web/db.json")
+        self.app = replace(self.app, directory="web")
+        self.update("web/server.js")
+        self.assert_has("uploads/a.png", "web/db.json")
+        self.assertIn("outside web, the app's new directory: uploads", self.notes)
+
     def test_release_of_an_earlier_version_gives_up_its_uploads(self) -> None:
         """Its manifest has the earlier format, and ``shared`` wasn't linked for the server."""
         self.app = replace(self.app, directory="web", shared=("uploads",))

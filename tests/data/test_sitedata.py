@@ -157,6 +157,13 @@ class LoadTests(SiteDataCase):
         self.assertIn("other values for deny, env.KEY;", note)
         self.assertNotIn("secret", note)
 
+    def test_release_from_before_the_project_moved_runs_where_it_did(self) -> None:
+        self.save()
+        self.machine.make(release=NEW, directory="apps/web")
+        (note,) = self.done(self.machine.sites.load("shop", self.saved)).notes
+        self.assertEqual(self.machine.store.document.app("shop").directory, "")
+        self.assertIn("ood deploy shop --directory apps/web", note)
+
     def test_portless_program_stays_portless(self) -> None:
         """A portless program stays portless, even next to other portless programs."""
         self.machine.make(release=NEW, port=0, type=WORKER)

@@ -142,7 +142,7 @@ def _gather(
             owndirectory.forget_copied(site)
         lingering: list[Process] = []
         if app.release is not None and site.has(app.release):
-            current = site.release(app.release, app.directory)
+            current = site.current(app)
             if before is not None and before.release != app.release and before.cwd:
                 lingering += _leave_directory(before, current)
             if pending.releases:

@@ -64,13 +64,13 @@ def share_current(new: ReleaseTree, app: App, earlier: Collection[str]) -> dict[
     site = new.site
     if app.release is None or not site.has(app.release):
         return {}
-    follow_renames(site.release(app.release, app.directory))
-    current = site.release(app.release, app.directory)
+    follow_renames(site.current(app))
+    current = site.current(app)
     current.adopt(new)
     sharing = Sharing(current, current, app.shared, earlier)
     sharing.take_from(current)
     current.save()
-    keys = outermost(sorted({*site.release(app.release, app.directory).links.values()}))
+    keys = outermost(sorted({*site.current(app).links.values()}))
     return {key: sharing.is_declared(key) for key in keys}
 
 
@@ -103,7 +103,7 @@ def attach(new: ReleaseTree, keys: Mapping[str, bool], app: App) -> Attachment:
                 links[place] = key
     joined = {}
     if app.release is not None and new.site.has(app.release):
-        joined = _join(new, new.site.release(app.release, app.directory), closed)
+        joined = _join(new, new.site.current(app), closed)
     return Attachment(links, joined, new.tree.files(UNWATCHED) if links or joined else {})
 
 

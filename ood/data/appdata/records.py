@@ -47,12 +47,14 @@ class Handover(msgspec.Struct):
         they were looked at, or later with the same content.
     :ivar aside: files that were set aside.
     :ivar linked: links into the data directory, with the version of a target that is a file.
+    :ivar directory: the app's directory for which they were made; None if that isn't known.
     """
 
     carried: dict[str, Version] = {}
     placed: dict[str, Version | None] = {}
     aside: dict[str, Version] = {}
     linked: dict[str, Version | None] = {}
+    directory: str | None = None
 
 
 class Migration(msgspec.Struct):

@@ -128,7 +128,8 @@ class SiteFiles:
     def note_replaced(self, before: App) -> None:
         """Remember that the release of ``before`` is being replaced."""
         assert before.release is not None
-        self.pending.releases[before.release] = before.directory
+        directory = self.current(before).directory if self.has(before.release) else before.directory
+        self.pending.releases[before.release] = directory
         self.pending.replaced = before.release
 
     def forget_removed(self) -> None:
@@ -140,6 +141,21 @@ class SiteFiles:
     def release(self, name: str, directory: str = "") -> ReleaseTree:
         tree = self._stack.enter_context(Tree(self.home / "releases" / name, self.account))
         return ReleaseTree(self, tree, directory)
+
+    def current(self, app: App) -> ReleaseTree:
+        """Return an app's release, with the directory in which it has run.
+
+        The setting may be meant for the next release, as when the project has moved. Only a
+        directory inside the earlier one, which the release has too, is taken for a correction.
+        """
+        assert app.release is not None
+        release = self.release(app.release, app.directory)
+        earlier = release.prepared_directory
+        if earlier == app.directory or (
+            below(app.directory, earlier) and app.directory in release.held
+        ):
+            return release
+        return ReleaseTree(self, release.tree, earlier)
 
     def set_aside(self, tree: Tree, path: str, why: str, *, move: bool = False) -> None:
         """Keep a file where no release uses it, and tell the admin.
@@ -303,6 +319,16 @@ class ReleaseTree:
             self.handover.aside[path] = self.files[path]
 
     # -- keys and places
+
+    @property
+    def prepared_directory(self) -> str:
+        """The app's directory for which it was last linked, or else built."""
+        found = {} if self.record is None else self.record.found
+        built = found.get("directory", "") if found else None
+        for directory in (self.handover.directory, built):
+            if directory is not None and (directory == self.directory or directory in self.held):
+                return directory
+        return self.directory
 
     @cached_property
     def workplace(self) -> str:

@@ -116,6 +116,7 @@ class Sharing:
                 new.handover.carried[place] = new.tree.version(place) or old.files[path]
             old.save()
         self._forget_refused()
+        new.handover.directory = new.directory
         new.save()
 
     def _forget_refused(self) -> None:
@@ -131,6 +132,10 @@ class Sharing:
         """Move the shared paths to the data directory, and leave links to them."""
         forget_deleted(old)
         old.tell_of_executables(old.changes.data)
+        if old.directory != old.prepared_directory:
+            for path in outermost((*old.changes.shared, *old.changes.along)):
+                if below(path, old.directory) is None:
+                    self._site.tell(f"kept outside {old.directory}, the app's new directory", path)
         for key in (path.rstrip("/") for path in self._paths):
             for place in reversed(old.places(key)):  # the server's own file comes last, and wins
                 self._absorb(old, place, key, found=key in self._found)

@@ -211,9 +211,9 @@ class AppData(Service):
         with self._opened(name, app) as site:
             if app.release is None or not site.has(app.release):
                 return Written()
-            release = site.release(app.release, app.directory)
+            release = site.current(app)
             keys = (release.key(path) for path in release.changes.shared)
-            along = (below(path, app.directory) for path in release.changes.along)
+            along = (below(path, release.directory) for path in release.changes.along)
             return Written(
                 tuple(sorted({key for key in keys if not below(key, BESIDE)})),
                 tuple(filter(None, along)),

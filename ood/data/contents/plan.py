@@ -35,7 +35,7 @@ from ood.interfaces import IAppData, INodeVersions, IReleases, IStore
 from ood.model.apptypes import PROXY
 from ood.model.audit import Fix
 from ood.model.conflicts import check_change
-from ood.model.document import App, Document, free_port, to_plain
+from ood.model.document import BY_HAND, App, Document, free_port, to_plain
 from ood.model.nodeversions import SYSTEM
 from ood.model.openings import openings
 from ood.model.release import FixOrder, Release, data_directory
@@ -118,6 +118,8 @@ class Planner:
             app = await self._moved(name, app, document, saved)
             notes += _remarks(name, app, saved)
         else:
+            if app.release and not (saved.tree(RELEASE) / present.directory).is_dir():
+                present = _with_directory_of_release(name, present, notes)
             app = self._over(name, present, app, saved)
             notes += openings(document, document.with_app(name, app))
         if (here := self.adopted(app, is_new_here(present))) != app:
@@ -331,6 +333,17 @@ def _has_shape(present: App, saved: App) -> bool:
     """Whether an existing site is of the same kind as a saved one, so that its settings suit it."""
     kinds = [(app.type, bool(app.cwd), app.source is None) for app in (present, saved)]
     return kinds[0] == kinds[1]
+
+
+def _with_directory_of_release(name: str, app: App, notes: list[str]) -> App:
+    """Drop the setting ``directory``, which a release from before the project moved lacks."""
+    if app.origins.get("directory", BY_HAND) != BY_HAND:
+        return app
+    notes.append(
+        f"its release has no {app.directory}, so the setting directory is unset; for the next "
+        f"update: ood deploy {quote(name)} --directory {quote(app.directory)}"
+    )
+    return msgspec.structs.replace(app, directory="")
 
 
 def _remarks(name: str, app: App, saved: SavedDirectory) -> Iterator[str]:
