@@ -38,7 +38,7 @@ from ood.errors import (
     QuestionError,
     SiteWithApi,
 )
-from ood.model.apptypes import PROXY
+from ood.model.apptypes import PROXY, STATIC
 from ood.model.copies import FAILED, UPDATE, Occasion, rollback_command
 from ood.model.document import App, Document, to_plain
 from ood.model.guardwarnings import check_new_guards
@@ -326,12 +326,14 @@ class InitialDeployments:
     def _former(self, name: str, app: App) -> App | None:
         """Return the settings of a deleted app whose release has the data for ``app``.
 
-        If the last app of that name had no release, an earlier one may have left some.
+        If the last app of that name had no release or was static, as a placeholder is, an earlier
+        one may have left some.
         """
         former = None if self._sites is None else self._sites.former(name)
-        if former is not None and former.release is not None:
+        if former is not None and former.release is not None and former.is_program:
             return former
-        names = (release.name for release in self._releases.listed(name, None))
+        releases = self._releases.listed(name, None)
+        names = (release.name for release in releases if release.found.get("type") != STATIC)
         last = next((release for release in names if release != app.release), None)
         shared = app.shared if former is None else former.shared
         return None if last is None else msgspec.structs.replace(app, release=last, shared=shared)

@@ -148,11 +148,16 @@ class UploadTests(SynchronousTestCase):
             self.assertLessEqual({"shared.png", "late.png"}, set(files))
         self.assertEqual(self.answer()["key"], key)
 
-    def test_uploads_outlast_a_namesake_without_releases(self) -> None:
+    def test_uploads_outlast_static_namesakes_with_and_without_releases(self) -> None:
         self.upload("shared.png")
         self.write_version(2)
         self.service.ood("update", HOST)
         self.upload("late.png")
+        self.service.ood("delete", HOST)
+        placeholder = self.service.directory / "placeholder"
+        placeholder.mkdir()
+        (placeholder / "index.html").write_text("Back soon")
+        self.service.ood("init", HOST, str(placeholder))
         self.service.ood("delete", HOST)
         self.service.ood("init", HOST, "--static", str(self.site))
         self.service.ood("delete", HOST)
