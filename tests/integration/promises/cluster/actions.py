@@ -289,7 +289,7 @@ class ClusterActions(Actions):
         restarted = self._at(machine, CUT).run("restart", self._name)
         status = machine.run("cluster").returncode
         yield from self._keep()
-        if restarted.ok:
+        if restarted.ok and "Not in effect" not in restarted.text:  # it may not have heard yet
             raise BrokenPromiseError(f"{restarted.command} succeeded on a removed machine")
         if status != DEGRADED:
             raise BrokenPromiseError(f"ood cluster exits with {status} on a removed machine")
