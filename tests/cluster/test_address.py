@@ -114,6 +114,14 @@ class KeepalivedTests(SynchronousTestCase):
         self.end()
         self.assertEqual((len(self.processes), self.keepalived.problem), (2, None))
 
+    def test_keepalived_that_dies_of_an_early_reload_is_no_problem(self) -> None:
+        self.run_it()
+        self.processes[0].pid = 0
+        self.patch(keepalived, "os", SimpleNamespace(kill=lambda *_: None, environ={}, defpath=""))
+        self.keepalived.configure("other text")
+        self.end()
+        self.assertEqual((len(self.processes), self.keepalived.problem), (2, None))
+
     def test_does_not_come_up(self) -> None:
         """A keepalived that exits at startup is retried, and reported until it stays up."""
         self.run_it()

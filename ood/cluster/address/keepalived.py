@@ -91,6 +91,7 @@ class Keepalived:
         self._may_start = True
         self._process: RunningProcess | None = None
         self._failed = False
+        self._reloaded = False
         self._changed = Waiters()
         self._background = Background()
         self.problem: OodError | None = None
@@ -167,6 +168,7 @@ class Keepalived:
             return
         if self._write() and process is not None:
             os.kill(process.pid, signal.SIGHUP)
+            self._reloaded = True
         if process is None and self._may_start:
             failed, self._failed = self._failed, False
             self._process = self._spawn()
@@ -202,10 +204,11 @@ class Keepalived:
         ]
         command = [find_program(), "--vrrp", "--dont-fork", *options]
         process = start_program(self._reactor, command, {"PATH": _path()}, Path("/"))
-        began = self._clock.seconds()
+        began, self._reloaded = self._clock.seconds(), False
 
         def ended(_: None) -> None:
-            self._failed = self._clock.seconds() - began < RETRY_SECONDS
+            # The signal to reload ends a keepalived that hasn't set up its handlers yet.
+            self._failed = self._clock.seconds() - began < RETRY_SECONDS and not self._reloaded
             if not self._failed:  # else wait until the next check
                 self._changed.release()
 
