@@ -47,7 +47,7 @@ class OtherMachines(Protocol):
     async def pass_on(self, app: str, commits: Collection[str]) -> bool:
         """Hand a push to the machine on which an app is deployed; False if that is this one.
 
-        :raises UnavailableError: that machine is away.
+        :raises UnavailableError: that machine is away, or has no majority.
         """
 
 

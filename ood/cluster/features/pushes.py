@@ -79,6 +79,7 @@ class SharedPushes(BackgroundService):
     async def pass_on(self, app: str, commits: Collection[str]) -> bool:
         machine = self._parts.controller.machines.of_data(app)
         if machine is None:
+            self._check_majority()
             return False
         try:
             await self._members.ask(machine, "POST", f"/cluster/{KEYS}{app}", {"commits": commits})
@@ -92,8 +93,15 @@ class SharedPushes(BackgroundService):
     async def take(self, request: WebRequest, app: str) -> object:
         """Deploy after a push that another machine has received."""
         self._parts.store.document.app(app)
+        self._check_majority()
         self._parts.pushes.deploy_here(app, json_body(request)["commits"])
         return {}
+
+    def _check_majority(self) -> None:
+        """:raises UnavailableError: a deployment would be refused, so the push has to wait."""
+        if not self._shared.majority:
+            reason = f"{self._members.me} can't reach a majority of the cluster's machines"
+            raise UnavailableError(reason, "see: ood cluster")
 
     async def renewed(self, app: str) -> None:
         last = max((record.renewal for record in self._records.get(app, {}).values()), default=0)

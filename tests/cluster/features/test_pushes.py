@@ -1,0 +1,52 @@
+"""A push that reaches the site's machine while that has no majority."""
+
+from __future__ import annotations
+
+import json
+from functools import partial
+from io import BytesIO
+from types import SimpleNamespace
+from typing import Any, cast
+
+from twisted.internet.defer import Deferred
+
+from ood.cluster.features import pushes
+from ood.cluster.features.parts import Cluster, Parts
+from ood.control.pushes import BUSY_SECONDS, PushHooks
+from ood.errors import UnavailableError
+from ood.model.pushes import derived_secret
+from tests.control.test_pushes import KEY, NAME, PUSH, signed
+from tests.support.seen import SeenCase
+
+
+class WithoutMajorityTests(SeenCase):
+    def setUp(self) -> None:
+        super().setUp()
+        self.add(self.one, NAME)
+        self.deployed: list[str] = []
+        store: Any = self.one.controller
+        secret = partial(derived_secret, KEY)
+        self.hooks = PushHooks(store, self.cluster.clock, self.deploy, secret, lambda *_: None)
+        self.addCleanup(self.hooks.stopService)
+        controller = SimpleNamespace(machines=SimpleNamespace(of_data=lambda _: None))
+        parts = SimpleNamespace(store=store, secrets=None, controller=controller, pushes=self.hooks)
+        cluster = Cluster(self.cluster.members[0], self.cluster.shared, self.one.routes)
+        self.hooks.others = self.pushes = pushes.SharedPushes(cluster, cast(Parts, parts))
+        self.cluster.shared.majority = False
+
+    def deploy(self, app: str, *_: object) -> Deferred[Any]:
+        self.deployed.append(app)
+        return Deferred()
+
+    def test_push_is_deployed_when_the_majority_is_back(self) -> None:
+        body = json.dumps(PUSH).encode()
+        self.hooks.take(NAME, signed(body), body)
+        self.cluster.clock.advance(BUSY_SECONDS)
+        self.assertEqual(self.deployed, [])
+        self.cluster.shared.majority = True
+        self.cluster.clock.advance(BUSY_SECONDS)
+        self.assertEqual(self.deployed, [NAME])
+
+    def test_another_machine_is_told_to_keep_its_push(self) -> None:
+        request: Any = SimpleNamespace(content=BytesIO(b'{"commits": []}'))
+        self.failureResultOf(self.pushes.take(request, NAME), UnavailableError)
