@@ -20,6 +20,7 @@ from ood.backups.core.snapshots import (
     expired_snapshots,
     irreplaceable,
     last_snapshots,
+    member_tags,
     settings_tags,
     site_tags,
 )
@@ -181,6 +182,7 @@ class _Backup:
             if done := _DONE.search(line):
                 report(f"{round(float(done[1]) * 100)} %")
 
+        tags += member_tags(self._context.member)
         try:
             await self._space.watch(lambda: self._restic.save(directory, self._time, tags, on_line))
         except NoRoomError:

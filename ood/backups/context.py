@@ -91,6 +91,7 @@ class BackupContext:
     """:ivar runs_here: returns whether an app runs on this machine of a cluster.
     :ivar check_here: raises an error if a site has to be restored on another machine.
     :ivar elsewhere: returns the other machines that have a site's databases, by engine.
+    :ivar member: this machine's name in its cluster; empty if it is standalone.
     :ivar stopping: set when ood stops.
     :ivar users_changed: called after the web page's users were restored.
     :ivar unanswering: waits for sites to answer; returns the state of those that don't.
@@ -111,6 +112,7 @@ class BackupContext:
     wall: Callable[[], datetime]
     locked: SiteLock
     unanswering: Callable[[Sequence[str]], Awaitable[Mapping[str, str]]]
+    member: str = ""
 
     @property
     def origin(self) -> Origin:

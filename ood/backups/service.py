@@ -60,6 +60,7 @@ class Backups(TaskService):
     :param ready: waits until this machine's data is known to be current, for the nightly work.
     :param check_here: raises an error if a site has to be restored on another machine.
     :param elsewhere: returns the other machines that have a site's databases, by engine.
+    :param member: this machine's name in its cluster; empty if it is standalone.
     :param actions: the history, for the nightly work; the API records the rest.
     :param users_changed: called after the web page's users were restored.
     """
@@ -82,6 +83,7 @@ class Backups(TaskService):
         ready: Callable[[], Awaitable[None]] = lambda: succeed(None),
         check_here: Callable[[str], None] = lambda _: None,
         elsewhere: Callable[[str], Mapping[str, str]] = lambda _: {},
+        member: str = "",
         wall: Callable[[], datetime] = wall_time,
         locked: SiteLock = nullcontext,
         actions: ActionLog | None = None,
@@ -103,6 +105,7 @@ class Backups(TaskService):
             runs_here=runs_here,
             check_here=check_here,
             elsewhere=elsewhere,
+            member=member,
             wall=wall,
             locked=locked,
             unanswering=partial(readiness.unanswering, clock, status_of),

@@ -429,7 +429,9 @@ class Parts:
                 certificate=self.certificates.app_certificate,
                 push_secret=self.secrets.push,
                 renew=self.upgrade,
-                confinement=lambda: in_force(self.confiner, self.monitor.apps.values()),
+                confinement=lambda: in_force(
+                    self.confiner, self.monitor.apps.values(), self.controller.machines.runs_here
+                ),
                 sites=self.sites,
                 audits=self.audits,
                 commands=self.commands,
@@ -461,6 +463,7 @@ class Parts:
             elsewhere=lambda name: {
                 remote.login.engine: remote.machine for remote in self.databases.remote(name)
             },
+            member=self.cluster.machine_name if self.cluster else "",
             locked=self.controller.restoring,
             users_changed=lambda: self.api.users.read(),  # noqa: PLW0108 - made later
         )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Protocol
 
@@ -29,7 +29,11 @@ class Program(Protocol):
     def workers(self) -> Sequence[Worker]: ...
 
 
-def in_force(confiner: Confiner, apps: Iterable[Program]) -> ConfinementStatus:
+def in_force(
+    confiner: Confiner, apps: Iterable[Program], runs_here: Callable[[App], bool]
+) -> ConfinementStatus:
+    """Leave out the confined apps of other machines, whose users and files aren't here."""
+    apps = (app for app in apps if runs_here(app.settings) or not app.settings.confine)
     confiner.ports.repair()
     return ConfinementStatus(
         landlock=landlock.version(),

@@ -93,6 +93,12 @@ class SelectionTests(SynchronousTestCase):
         for backup in sets_of((*SNAPSHOTS, *more)):
             selected(WEB, more, at=backup.name, machine=backup.machine)
 
+    def test_machine_is_found_by_its_name_in_the_cluster(self) -> None:
+        clone = Origin("db", "ff")
+        more = [Snapshot("8", FRIDAY, clone, "shop", member="third")]
+        self.assertEqual(selected(WEB, more, machine="third", sites=("shop",)), ["8"])
+        self.assertEqual(selected(clone, more, machine="db", sites=("shop",)), ["7"])
+
     def test_namesake_without_id_does_not_pass_for_this_machine(self) -> None:
         more = [Snapshot("8", FRIDAY, BEFORE_IDS, "shop")]
         self.assertEqual(selected(WEB, more, sites=("shop",)), ["5"])

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Sequence
+from collections.abc import Callable, Container, Iterable, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from shlex import quote
@@ -168,11 +168,16 @@ def _has_replaced(new: Machine, old: Machine) -> bool:
 
 
 def _called(machines: Sequence[Machine], name: str) -> list[Machine]:
-    return [machine for machine in machines if name == machine.origin.host] or [
-        machine
-        for machine in machines
-        if any(name == snapshot.origin.name for snapshot in machine.snapshots)
-    ]
+    """Find machines by ID, by their name in a cluster, or else by host name."""
+
+    def named(name_in: Callable[[Snapshot], str]) -> list[Machine]:
+        return [machine for machine in machines if name in map(name_in, machine.snapshots)]
+
+    return (
+        [machine for machine in machines if name == machine.origin.host]
+        or named(lambda snapshot: snapshot.member or snapshot.origin.name)
+        or named(lambda snapshot: snapshot.origin.name)
+    )
 
 
 def _described(machine: Machine, now: datetime) -> str:

@@ -52,6 +52,7 @@ class Snapshot(NamedTuple):
     :ivar part_of: the site to which this one belongs; may be empty.
     :ivar is_last: whether the site was deleted after it, or lost its directory.
     :ivar is_partial: whether it lacks the site's own directory.
+    :ivar member: its machine's name in a cluster, which may not be the host name; else empty.
     """
 
     id: str
@@ -63,10 +64,15 @@ class Snapshot(NamedTuple):
     part_of: str = ""
     is_last: bool = False
     is_partial: bool = False
+    member: str = ""
 
 
 def site_tags(site: str, size: int, part_of: str | None) -> tuple[str, ...]:
     return f"site={site}", f"bytes={size}", *([f"partOf={part_of}"] if part_of else [])
+
+
+def member_tags(member: str) -> tuple[str, ...]:
+    return (f"member={member}",) if member else ()
 
 
 def settings_tags(sites: Iterable[str]) -> tuple[str, ...]:
@@ -93,6 +99,7 @@ def parse_snapshot(plain: Mapping[str, Any]) -> Snapshot | None:
         part_of=named.get("partOf", ""),
         is_last=LAST_TAG in tags,
         is_partial=PARTIAL_TAG in tags,
+        member=named.get("member", ""),
     )
 
 

@@ -102,6 +102,7 @@ class ClusterPart(Service):
     ) -> None:
         membership = read_membership(home.path)
         machine = membership.machine
+        self.machine_name = machine.name
         self._link = link = Link(reactor, clock, home, membership)
         self.store = ClusterStore(file, link.values, link.directory, deferToThread)
         self._channel = channel = Channel(

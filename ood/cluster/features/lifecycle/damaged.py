@@ -91,7 +91,7 @@ class DamagedCluster:
         self._error = DamagedError(f"nothing can be changed here: {fault.message}", fault.hint)
         self._directory = home.path / CLUSTER_DIRECTORY
         machine = _this_machine(self._directory)
-        self._name = machine.name if machine else ""
+        self.machine_name = machine.name if machine else ""
         if machine:
             keep_shared_files(home.path / CERTS_DIRECTORY, machine.name)
         self.store = FixedStore(
@@ -128,7 +128,7 @@ class DamagedCluster:
         if not force:
             return fail(self._error)
         leaving = become_standalone(
-            self._home, self._name, self.store.document, close=self.close, renew=self._renew
+            self._home, self.machine_name, self.store.document, close=self.close, renew=self._renew
         )
         return Deferred.fromCoroutine(leaving)
 
