@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
@@ -241,11 +242,21 @@ async def leave_command(session: CommandContext, force: bool) -> None:
 async def remove(session: CommandContext, machine: str) -> None:
     """Remove a machine that won't return."""
     with session.waiting(f"removing {machine}"):
+        apps = (await session.client.ask("GET", "/apps"))["apps"]
         await session.client.ask("DELETE", f"/cluster/machines/{url_quote(machine, safe='')}")
+    stranded = [
+        app["name"] for app in apps if [on["name"] for on in app.get("machines", ())] == [machine]
+    ]
     if session.output.json:
-        session.output.value({"name": machine, "removed": True})
+        lost = {"stopped": stranded} if stranded else {}
+        session.output.value({"name": machine, "removed": True, **lost})
     else:
         session.output.say(f"{machine} is no longer in the cluster.")
+        if stranded:
+            restore = shlex.join(("ood", "restore", *stranded, "--machine", machine))
+            session.output.sentence(
+                f"No machine runs {', '.join(stranded)} now. To continue here: {restore}"
+            )
         session.output.sentence(
             "It still holds shared secrets, such as certificate keys. If others "
             "could read its disk, replace them: ood help cluster.md"

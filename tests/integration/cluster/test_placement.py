@@ -230,13 +230,20 @@ class RestoreTests(PlacementCase):
 
         self.fail_for_good(three, two)
         self.assertIn("server3", self.refused(two, "restore", "notes", "--yes"))
-        two.ood("cluster", "remove", "server3")
+        restore = "ood restore notes --machine server3"
+        self.assertIn(restore, " ".join(two.ood("cluster", "remove", "server3").split()))
         self.machines.agree("server1", "server2")
+
+        def is_problem() -> bool:
+            return restore in (found["command"] for found in two.api("/problems")["problems"])
+
+        wait_until(is_problem, "the site that runs nowhere is a problem")
         error = self.refused(two, "restore", "wiki", "--yes")
         self.assertIn("lacks its database in Redis, which only the backups of server3 have", error)
         two.ood("restore", "wiki", "notes", "--machine", "server3", "--yes")
         self.assertEqual(self.redis(two, "get page"), "saved")
         self.assertEqual(self.visit_once(two, "notes.example"), "v1 server2 /a")
+        wait_until(lambda: not is_problem(), "the problem is over")
 
         one.ood("backup", "--to", place, "--key-file", str(key))
         self.site_moves_with_files_and_database_as_the_hint_says(two, one)

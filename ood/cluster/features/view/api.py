@@ -26,7 +26,11 @@ from ood.cluster.features.view.events import ClusterEvents
 from ood.cluster.features.view.logs import ClusterLogs, ClusterLogSearch
 from ood.cluster.features.view.machines import TOPIC, OtherMachines
 from ood.cluster.features.view.merging import Plain, merged_apps, merged_deaths, merged_history
-from ood.cluster.features.view.problemlist import ClusterProblems, machine_troubles
+from ood.cluster.features.view.problemlist import (
+    ClusterProblems,
+    machine_troubles,
+    stranded_troubles,
+)
 from ood.cluster.membership.identity import MACHINE_FILE
 from ood.common.background import in_slices
 from ood.common.leafresource import LeafResource
@@ -190,6 +194,9 @@ def connect(cluster: Cluster, parts: Parts) -> None:
     events.bus.subscribe(parts.edges.caches.follow)  # visitors of all machines see a new release
     problems = ClusterProblems(parts.problems, others)
     parts.problems.add("the machines", lambda: machine_troubles(others.summary()))
+    parts.problems.add(
+        "the apps' machines", lambda: stranded_troubles(cluster.members, parts.store.document.apps)
+    )
 
     async def read_states() -> list[Plain]:
         await problems.refresh()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from shlex import join
 from typing import Any
 
 import msgspec
@@ -11,9 +12,11 @@ from ood.api.operations.problems import SILENCE
 from ood.api.problems import WebRequest
 from ood.cluster.features.view.machines import OtherMachines
 from ood.cluster.features.view.merging import Plain
-from ood.cluster.versions import FIRST_SERIES
+from ood.cluster.versions import FIRST_SERIES, spokesman
 from ood.errors import NotFoundError
+from ood.interfaces import IMembers
 from ood.interfaces.problems import IProblems
+from ood.model.document import App
 from ood.model.problems import Trouble
 
 AWAY_SECONDS = 45.0
@@ -50,6 +53,25 @@ def machine_troubles(cluster: Plain) -> Iterator[Trouble]:
             cause=cause,
             command="ood cluster",
             after_seconds=AWAY_SECONDS,
+        )
+
+
+def stranded_troubles(members: IMembers, apps: Mapping[str, App]) -> Iterator[Trouble]:
+    """Report apps that should run, but only on machines that are no longer in the cluster."""
+    if spokesman(members) != members.me:
+        return
+    known = members.machines.keys()
+    stranded: dict[str, list[str]] = {}
+    for name, app in apps.items():
+        if app.running and app.machines and known.isdisjoint(app.machines):
+            stranded.setdefault(min(app.machines), []).append(name)
+    for machine, names in stranded.items():
+        yield Trouble(
+            kind="machine",
+            subject=f"the apps of {machine}",
+            apps=tuple(names),
+            cause=f"No machine runs {', '.join(names)}: {machine} is no longer in the cluster.",
+            command=join(("ood", "restore", *names, "--machine", machine)),
         )
 
 
