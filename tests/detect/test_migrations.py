@@ -102,6 +102,21 @@ class ChoiceTests(SynchronousTestCase):
         scripts = {"migrate": "npm run clean && node up.js", "clean": "knex migrate:rollback --all"}
         self.assertIs(step_of(files, **scripts).effect, Effect.UNKNOWN)
 
+    def test_migration_is_followed_into_modules_and_directories(self) -> None:
+        anew = "DROP TABLE IF EXISTS users; CREATE TABLE users (id int);"
+        each = "for (const file of readdirSync(join(__dirname, 'steps'))) query(read(file));"
+        files = {"package.json": package("pg"), "db/steps/1.sql": anew, "tables.js": f"q('{anew}')"}
+        for script, code, effect in (
+            ("node up.js", "require('./tables')", Effect.UNKNOWN),
+            ("node up.js", each, Effect.UNKNOWN),
+            ("cat db/steps/*.sql | psql", "", Effect.UNKNOWN),
+            ("node up.js", f"{each} query('INSERT INTO applied VALUES ($1)')", Effect.MIGRATES),
+            ("node up.js", each.replace("steps", "changes"), Effect.MIGRATES),
+            ("node up.js", "require('./tables').runMigrations()", Effect.MIGRATES),
+            ("node up.js", "source.dropDatabase(); source.runMigrations()", Effect.UNKNOWN),
+        ):
+            self.assertIs(step_of({**files, "up.js": code}, migrate=script).effect, effect, code)
+
     def test_mikro_orm_is_not_trusted_with_the_column_types_of_a_server(self) -> None:
         files = orms.ORMS["mikro-orm-push"]
         self.assertIs(step_of(files).effect, Effect.UNKNOWN)

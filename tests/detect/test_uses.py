@@ -2,7 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.detect.core.databases import SiteDatabases
+from ood.detect.core.databases import SiteDatabases, published_logins
 from ood.detect.core.loginadvice import fixed_login, login_warnings, old_mongodb_driver
 from ood.detect.core.project import Project
 from tests.detect.support import Tree, package
@@ -323,3 +323,23 @@ class SecretTests(SynchronousTestCase):
             self.assertEqual(found(env), [], env)
         database = MYSQL + "mysql.createPool({ password: process.env.PASSWORD })"
         self.assertEqual(found("PASSWORD=root", database), [])
+
+
+class OtherServicesTests(SynchronousTestCase):
+    POOL = "new (require('pg').Pool)({{ connectionString: process.env.{} }});"
+
+    def test_name_alone_does_not_get_the_login_to_visitors_or_other_services(self):
+        names = ("VITE_DB_URL", "REACT_APP_DB_PASSWORD", "FIREBASE_DATABASE_URL", "MOVIE_DB_URL")
+        files = {
+            "db.js": self.POOL.format("DATABASE_URL"),
+            "page.js": "".join(f"use(process.env.{name});" for name in names),
+            "songs.js": "use(process.env.SONG_DB_URL || 'https://songs.example')",
+            ".env": "MOVIE_DB_URL=https://movies.example/3",
+        }
+        self.assertEqual(traced(files, "postgres"), {})
+
+    def test_public_variable_that_the_driver_needs_is_set_with_a_warning(self):
+        name = "NEXT_PUBLIC_DATABASE_URL"
+        for code in (self.POOL.format(name), f"unknown(process.env.{name})"):
+            [warning] = published_logins("shop", site(code, "pg").variables("postgres"))
+            self.assertIn(name, warning)

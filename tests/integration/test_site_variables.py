@@ -135,6 +135,22 @@ class SiteVariableTests(SynchronousTestCase):
         self.said("update", NAME)
         self.assertNotIn("not ready", self.said("start", NAME))
 
+    def test_documents_that_a_release_command_deletes_are_named(self) -> None:
+        if NO_MONGODB:
+            raise SkipTest(NO_MONGODB)
+        change = (
+            "const client = new (require('mongodb').MongoClient)(process.env.MONGODB_URI)\n"
+            "client.db().collection('users').%s({}).then(() => client.close())"
+        )
+        files = {
+            "package.json": {"dependencies": {"mongodb": "6.10.0"}},
+            "server.js": LISTEN % "(_, out) => out.end()",
+            "Procfile": "release: node change.js\n",
+        }
+        self.init({**files, "change.js": change % "insertOne"}, "--database", "mongodb")
+        self.write({"change.js": change % "deleteMany"})
+        self.assertIn("users (from 1 to 0)", self.said("update", NAME))
+
     def test_site_is_not_ready_until_its_sqlite_file_has_a_directory(self) -> None:
         opens = (
             "const file = require('path').join(__dirname, '../cache/a.db');"

@@ -198,6 +198,13 @@ class TablesTests(SiteCase):
         self.ood("start", HOST)
         self.assert_user_survives_update()
 
+    def test_release_command_that_creates_no_tables_leaves_the_site_not_ready(self) -> None:
+        schema = {"schema.sql": "CREATE TABLE users (name text)", "Procfile": "release: true\n"}
+        output = self.init({**plain_site(), **schema}, "--database", "postgres", status=3)
+        self.assertIn("ood then applies schema.sql", output)
+        self.write({"Procfile": ""})
+        self.assertIn("created 1 table", self.follow(output, "To try again"))
+
     def test_dump_of_a_newer_server_creates_the_tables(self) -> None:
         dump = (
             "SET transaction_timeout = 0;\nCREATE TABLE public.users (name text);\n"

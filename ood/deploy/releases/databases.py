@@ -13,7 +13,7 @@ from shlex import quote
 from ood.deploy.releases.steps import Steps
 from ood.detect.core import appjson
 from ood.detect.core.connections import MONGODB, REDIS
-from ood.detect.core.databases import SQL, SiteDatabases, advice, question
+from ood.detect.core.databases import SQL, SiteDatabases, advice, published_logins, question
 from ood.detect.core.loginadvice import fixed_login, login_warnings, usual_mongodb
 from ood.detect.core.passwords import file_variables, is_guessable, prefers_env_file
 from ood.detect.core.pitfalls import (
@@ -252,6 +252,7 @@ async def provide(
         if engine in SQL
     )
     notes += erasing_start(sources, name)
+    notes += published_logins(name, env | dict(app.env))
     if app.release is None:
         notes += development_settings(sources, name, app.env)
     if new or (app.release is None and site.is_in_files()):

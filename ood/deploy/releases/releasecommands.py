@@ -96,6 +96,11 @@ class ReleaseCommands:
         await drizzle.skip_confirmation(self._steps, project)
         if commands := release_commands(project):
             await self._run(plan, project, {command: command for command in commands}, shared)
+            if tables.engine and tables.may_be_empty:
+                if replaced := find_step(project, plan.base, tables.engine)[1]:
+                    await tables.confirm_own(replaced)
+                elif lacks_schema(project):
+                    await tables.warn_if_empty()
             if tables.is_new and tables.engine:
                 self._offer_seed(plan, project, " ".join(commands))
             return

@@ -8,6 +8,7 @@ from shlex import quote
 
 from msgspec import structs
 
+from ood.detect.core.connections import MONGODB
 from ood.detect.core.databases import SQL
 from ood.detect.core.migrations import Effect, SchemaStep, is_journal
 from ood.detect.core.pitfalls import no_schema
@@ -23,7 +24,7 @@ TABLES_SHOWN = 8
 
 
 class SiteTables:
-    """The tables of a site's SQL database, during one build.
+    """The tables of a site's database, during one build.
 
     :param env: the variables that the user and the site's own file have set.
     :param wanted: the variables that lead the site to its databases; None if its code ignores them.
@@ -140,19 +141,13 @@ class SiteTables:
             and cuts their values without asking.
         """
         before = await self._counts() if self._before is None else self._before
-        filled = {name: rows for name, rows in (before or {}).items() if rows}
+        documents = await self._counts(MONGODB)
+        filled = {name for name, rows in (before or {}).items() if rows}
         types = await self._types() if filled and is_push else {}
         yield
-        if not filled or (after := await self._counts()) is None:
-            return
-        self._warn(
-            f"while {actor} ran, the number of rows has fallen in",
-            [
-                f"{name} (from {rows} to {after.get(name, 0)})"
-                for name, rows in filled.items()
-                if after.get(name, 0) < rows and not is_journal(name)
-            ],
-        )
+        fallen = f"while {actor} ran, the number of {{}} has fallen in"
+        self._warn(fallen.format("rows"), await self._fallen(self.engine, before))
+        self._warn(fallen.format("documents"), await self._fallen(MONGODB, documents))
         self._warn(
             "the push may have rounded or cut values, because it has converted",
             [
@@ -161,6 +156,15 @@ class SiteTables:
                 if table in filled and types.get((table, column), kind) != kind
             ],
         )
+
+    async def _fallen(self, engine: str, before: Mapping[str, int] | None) -> list[str]:
+        if not before or not any(before.values()) or (after := await self._counts(engine)) is None:
+            return []
+        return [
+            f"{name} (from {rows} to {after.get(name, 0)})"
+            for name, rows in before.items()
+            if after.get(name, 0) < rows and not is_journal(name)
+        ]
 
     def _warn(self, loss: str, places: Sequence[str]) -> None:
         if places:
@@ -218,6 +222,14 @@ class SiteTables:
             self._fail(f"{step.title or step.command} has created none")
         return bool(created)
 
+    async def confirm_own(self, step: SchemaStep) -> None:
+        """Look at a new database after the project's own commands, which replace ``step``."""
+        if (after := await self._counts()) is not None and all(map(is_journal, after)):
+            self._fail(
+                "its release command has created none. Make it do so, or remove it from the "
+                f"sources; ood then applies {step.title or step.command}"
+            )
+
     async def warn_if_empty(self) -> None:
         if await self._counts() == {}:
             self.record = structs.replace(self.record, lacks_schema=True)
@@ -240,14 +252,17 @@ class SiteTables:
         again = f"To try again: ood update {quote(self._name)}"
         self.notes.append(f"its tables are not set up: {reason}. {again}")
 
-    async def _counts(self) -> Mapping[str, int] | None:
-        """Return the number of rows by table; None if that can't be known."""
+    async def _counts(self, engine: str = "") -> Mapping[str, int] | None:
+        """Return the number of rows by table; None if that can't be known.
+
+        :param engine: by default, that of the SQL database.
+        """
         if self._databases is None:
             return None
         for login in self._databases.of(self._name):
-            if login.engine == self.engine:
+            if login.engine == (engine or self.engine):
                 try:
-                    return await self._databases.engine(self.engine).counts(login)
+                    return await self._databases.engine(login.engine).counts(login)
                 except OodError:
                     return None
         return None

@@ -33,6 +33,7 @@ from ood.detect.core.variables import (
     usual_values,
 )
 from ood.errors import Choice
+from ood.model.builtin import is_built_in
 from ood.model.logins import DATABASE, NONE
 
 SQL = (POSTGRES, MARIADB)
@@ -110,7 +111,7 @@ PARTS: Mapping[str, str] = {
     "password": "PASS|PASSWORD|PASSWD|PWD",
 }
 """Variable name suffixes for each part of a login."""
-UNRELATED = "TEST|TESTING|SHADOW|ELASTIC|ADMIN|ROOT|SQLITE"
+UNRELATED = "TEST|TESTING|SHADOW|ELASTIC|ADMIN|ROOT|SQLITE|FIREBASE|TURSO|INFLUX|NEO4J|COUCH"
 """Words that mark a variable as unrelated to the site's main database."""
 LOCATING = frozenset({"url", "host", SERVER})
 """Parts of a login that a site needs to locate its database."""
@@ -140,6 +141,8 @@ USUAL: Mapping[str, str] = {
 _NAME = re.compile(r"\b[A-Z][A-Z0-9_]{2,60}\b")
 _MONGODB_URL = re.compile(r"\b([A-Z]\w{1,60})[\"']?[ \t]*[=:][ \t]*[\"']?mongodb(?:\+srv)?://")
 """A MongoDB variable in an example file or a container definition."""
+_WEB_URL = re.compile(r"""\b([A-Z]\w{1,60})["'\] ]{0,3}(?:[=:]|\|\||\?\?)[\s"'`]{0,20}https?://""")
+"""A variable whose value or default shows that it is for a web service, like ``MOVIE_DB_URL``."""
 LIFETIME = "1d"
 """For a site that can't sign a token without one, and whose examples name none."""
 
@@ -369,7 +372,8 @@ class SiteDatabases:
         pattern = re.compile(rf"(?:[A-Z0-9]+_)*?(?:{words})_?(?:{ends})")
         others = "|".join(one for other, one in WORDS.items() if other != engine)
         unrelated = re.compile(rf"(?:^|_)(?:{others}|{UNRELATED})(?:_|$)")
-        found = dict.fromkeys(_PRISMA_URL.findall(self._prisma) if is_main else (), "url")
+        of_prisma = dict.fromkeys(_PRISMA_URL.findall(self._prisma) if is_main else (), "url")
+        found: dict[str, str] = {}
         for text in self._beside_code() if engine == MONGODB else ():
             urls = (name for name in _MONGODB_URL.findall(text) if not unrelated.search(name))
             found |= dict.fromkeys(urls, "url")
@@ -377,7 +381,19 @@ class SiteDatabases:
             match = pattern.fullmatch(name)
             if match is not None and not unrelated.search(name):
                 found[name] = str(match.lastgroup)
-        return found
+        found = {
+            name: part for name, part in found.items() if part != "url" or name not in self._for_web
+        }
+        private = {name: part for name, part in found.items() if not is_built_in(name)}
+        # A build shows the others to visitors, so a name counts only if nothing else leads there.
+        has_way = of_prisma or self.code.connections(engine) or LOCATING & {*private.values()}
+        return of_prisma | (private if has_way else found)
+
+    @cached_property
+    def _for_web(self) -> frozenset[str]:
+        own = (f"{name}={value}" for name, value in file_variables(self.project).items())
+        found = (text for text in (*own, *self._texts()) if "http" in text)
+        return frozenset(name for text in found for name in _WEB_URL.findall(text))
 
     def _dialects(self, engine: str) -> Iterator[tuple[str, str]]:
         """Yield the variables that choose an engine."""
@@ -429,6 +445,17 @@ def question(engines: Sequence[str]) -> Question:
     return Question(
         DATABASE, text, (yes, Choice(NONE, "no, I will set the variables for another one"))
     )
+
+
+def published_logins(name: str, variables: Mapping[str, str]) -> Iterator[str]:
+    """Yield a warning for each variable with a database's password that a build may publish."""
+    for variable, value in variables.items():
+        if is_built_in(variable) and (".url}" in value or ".password}" in value):
+            yield (
+                f"warning: {variable} has the password of its database, and builds put variables "
+                "with that prefix into pages that visitors can read; in its sources, remove the "
+                f"prefix, then: ood update {quote(name)}"
+            )
 
 
 def advice(name: str, engine: str) -> str:

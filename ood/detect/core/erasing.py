@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import posixpath
 import re
+from collections.abc import Iterator, Mapping, Sequence
+from itertools import islice
 
+from ood.detect.core.imports import loaded_files
 from ood.detect.core.passwords import file_variables
 from ood.detect.core.project import Project
 from ood.detect.core.schematools import Sources
 from ood.detect.core.scripts import expanded, own_files
 
-FILES_MAX = 20
-"""SQL files to examine; a script that names more applies migrations one by one."""
+FILES_MAX = 50
+"""Applied files to examine; a script with more of them keeps a journal."""
 
 _FORCED = re.compile(r"\bpush\b[^&;]*--(?:force|accept-data-loss)")
 _WIPING_COMMAND = re.compile(
@@ -37,6 +40,14 @@ _CREATED = re.compile(
 _KEEPS_JOURNAL = re.compile(
     r"\bINSERT\s+INTO\s+\S{0,40}(?:migrat|version)|user_version|umzug", re.IGNORECASE
 )
+_CALLS_TOOL = re.compile(
+    r"\.(?:runMigrations|migrateToLatest|migrate\s*\.latest)\(|[mM]igrator\b|postgrator"
+)
+"""Code that leaves the files which it loads to a tool with a journal."""
+_LISTS_FILES = re.compile(r"\b(?:readdir|glob)(?:Sync)?\(|\*\.sql\b")
+_APPLIED = re.compile(r"\.sql\Z|(?:migrations?|seed(?:er)?s)/[^/]+\.[cm]?[jt]s\Z")
+_INSERTS = re.compile(r"\bINSERT\s+INTO\b", re.IGNORECASE)
+_WAY_BACK = re.compile(r"(?<![a-z])(?:down|undo|revert|rollback|tests?)(?![a-z])", re.IGNORECASE)
 _URL = re.compile(r"\b(?:postgres(?:ql)?|mysql|mariadb)://[^\s$]+(?:\s|\Z)")
 _ENV_FILE = re.compile(
     r"(?:^|[\s;&('\"])(?:\.|source|cat|grep) [^&;]{0,100}\.env\b"
@@ -61,17 +72,40 @@ def erases(sources: Sources, command: str) -> bool:
     """Whether a command drops or empties tables each time that it runs."""
     project = sources.project
     line = expanded(project, command)
-    scripts = [*own_files(project, line)]
-    code = "\n".join((line, *map(project.text, scripts)))
+    scripts = {path: project.text(path) for path in own_files(project, line)}
+    if _wipes(sources, line, scripts):
+        return True
+    loaded = {module.path: module.text for module in loaded_files(project, scripts)}
+    if any(map(_CALLS_TOOL.search, loaded.values())):
+        return False
+    listed = islice(_listed_files(sources, (line, *loaded.values())), FILES_MAX)
+    return _wipes(sources, line, loaded | {path: project.text(path) for path in listed})
+
+
+def _wipes(sources: Sources, line: str, scripts: Mapping[str, str]) -> bool:
+    """:param scripts: the texts of the files that the command line runs, by path."""
+    code = "\n".join((line, *scripts.values()))
     names = {posixpath.basename(name) for name in _SQL_FILE.findall(code)}
     files = [path for path in sources.paths if posixpath.basename(path) in names] if names else []
-    texts = {path: project.text(path) for path in (*scripts, *files[:FILES_MAX])}
+    texts = {**scripts, **{path: sources.project.text(path) for path in files[:FILES_MAX]}}
     text = "\n".join((line, *texts.values()))
     if _KEEPS_JOURNAL.search(_COMMENT.sub("", text)):  # it records migrations, but not seeds
         text = "\n".join(texts[path] for path in texts if "seed" in path.lower())
     text = _COMMENT.sub("", text)
     found = _WIPING_COMMAND.search(line) or _WIPING_CODE.search(text) or _EMPTYING.search(text)
     return bool(found) or _recreates(text)
+
+
+def _listed_files(sources: Sources, code: Sequence[str]) -> Iterator[str]:
+    """Yield the files in the directories that code goes through.
+
+    Code that inserts rows while it does so records what it has applied.
+    """
+    listing = (text for text in code if _LISTS_FILES.search(text) and not _INSERTS.search(text))
+    words = {word for text in listing for word in re.findall(r"[\w-]+", text)}
+    for path in sorted(sources.named(_APPLIED)):
+        if posixpath.basename(posixpath.dirname(path)) in words and not _WAY_BACK.search(path):
+            yield path
 
 
 def has_emptying_seeds(sources: Sources) -> bool:
