@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import datetime, timedelta
 
 from cryptography import x509
-from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.x509.oid import NameOID
 
@@ -53,6 +53,13 @@ def unsigned(
         .not_valid_before(now - backdated)
         .not_valid_after(now + lifetime)
     )
+
+
+def self_signed(name: str, now: datetime, lifetime: timedelta) -> bytes:
+    """Return a new key and a certificate for it, as PEM."""
+    key = ec.generate_private_key(ec.SECP256R1())
+    certificate = unsigned(name, name, key, now, lifetime).sign(key, hashes.SHA256())
+    return key_pem(key) + certificate.public_bytes(serialization.Encoding.PEM)
 
 
 def _named(name: str) -> x509.Name:

@@ -423,6 +423,7 @@ class Parts:
                     self.logs,
                     partial(ask_page, self.reactor, self.clock),
                     self.home_pages.note,
+                    logins=self.databases.placeholders,
                 ),
                 builds=self.builds,
                 databases=self.databases,

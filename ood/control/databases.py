@@ -135,7 +135,7 @@ class DatabaseAdmin:
             login = await self._databases.provide(app, engine)
         else:
             raise InvalidError([Fault("engine", "is missing", ", ".join(self._databases.kinds()))])
-        variables, warnings = await self._variables(app, login.engine)
+        variables, warnings = await self._variables(app, login)
         new = {f"env.{name}": value for name, value in variables.items() if name not in site.env}
         if new:
             await self._configure(app, new)
@@ -175,13 +175,14 @@ class DatabaseAdmin:
             )
             raise InvalidError([Fault("url", str(error), allowed)]) from None
 
-    async def _variables(self, name: str, engine: str) -> tuple[Mapping[str, str], list[str]]:
+    async def _variables(self, name: str, login: Login) -> tuple[Mapping[str, str], list[str]]:
         """Return the variables for a database, and warnings if the site won't use them."""
         placed = self._releases.placed(name, self._store.document.app(name))
         try:
             project = Project(Directory(Path(placed.cwd)))
             site: SiteDatabases = await self._in_thread(SiteDatabases.examined, project)
-            return site.variables(engine), login_warnings(site, name, engine)
+            warnings = login_warnings(site, name, login.engine, str(login.port))
+            return site.variables(login.engine), warnings
         except BrokenPackageError as error:
             raise ConflictError(str(error)) from None
 

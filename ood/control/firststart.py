@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import timedelta
 from pathlib import Path
 from shlex import quote
@@ -64,17 +64,11 @@ def _missing_frontend(name: str, placed: App) -> list[str]:
     ]
 
 
-def _logged_cause(name: str, placed: App, log: Sequence[str]) -> Cause | None:
-    """Return the error of a database that an app has logged, and survived."""
-    if explain_page(name, log) is None:  # the facts take a search of the sources
-        return None
-    return explain_page(name, log, site_facts(placed, log), placed.cwd)
-
-
 class FirstStart:
     """:param events: reports deaths.
     :param logs: the apps' logs.
     :param note_status: called with an app's name and the status of its home page.
+    :param logins: returns the values for placeholders of an app's databases.
     """
 
     def __init__(
@@ -84,12 +78,15 @@ class FirstStart:
         logs: ILogs,
         ask_page: AskPage,
         note_status: Callable[[str, int], None] = lambda *_: None,
+        *,
+        logins: Callable[[str], Mapping[str, str]] = lambda _: {},
     ) -> None:
         self._clock = clock
         self._events = events
         self._logs = logs
         self._ask_page = ask_page
         self._note_status = note_status
+        self._logins = logins
 
     async def watch(self, name: str, app: IApp, placed: App) -> Page:
         """Return the app's home page once the app has stayed up for a while and is ready.
@@ -141,7 +138,7 @@ class FirstStart:
         since = stamp(wall_time() - timedelta(milliseconds=uptime_ms))
         log = [line.text for line in await self._logs.tail(name, LINES_READ) if line.time >= since]
         found = [NOT_RENDERED] if any(map(DISTRUSTS.search, log)) else []
-        if cause := _logged_cause(name, placed, log):
+        if cause := self._logged_cause(name, placed, log):
             lead = f"{NOT_READY}:" if cause.kind == NO_SQLITE else "it runs, but its log shows that"
             found.append(f"{lead} {cause.text}; {cause.advice}")
         if placed.proxied_because():  # rules may serve the page and its scripts
@@ -149,6 +146,13 @@ class FirstStart:
         if page.status == NOT_FOUND:
             found += _missing_frontend(name, placed)
         return found + await self._missing_files(placed.main_host(name), app, page)
+
+    def _logged_cause(self, name: str, placed: App, log: Sequence[str]) -> Cause | None:
+        """Return the error of a database that an app has logged, and survived."""
+        if explain_page(name, log) is None:  # the facts take a search of the sources
+            return None
+        facts = site_facts(placed, log, logins=self._logins(name))
+        return explain_page(name, log, facts, placed.cwd)
 
     async def _missing_files(self, host: str, app: IApp, home: Page) -> list[str]:
         """Return a warning if the first page loads scripts or style sheets that the app lacks."""
@@ -185,7 +189,7 @@ class FirstStart:
         lines = await self._logs.tail(name, LINES_READ)
         message = f"{name} runs, but its home page is an error: GET / returned {status}"
         log = tuple(line.text for line in lines if line.stream != "ood")
-        hint, cause = f"see its log: ood log {quote(name)}", _logged_cause(name, placed, log)
+        hint, cause = f"see its log: ood log {quote(name)}", self._logged_cause(name, placed, log)
         if cause is not None:
             message, hint = f"{message}, because {cause.text}", cause.advice
         raise WorkerError(message, hint, log[-LINES_SHOWN:])

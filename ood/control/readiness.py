@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
 from shlex import quote
@@ -11,14 +11,17 @@ from ood.control.parts import Parts
 from ood.deploy.releases.databases import has_usual_mongodb
 from ood.detect.core.connections import MONGODB
 from ood.detect.core.databases import SQL, SiteDatabases, advice
-from ood.detect.core.loginadvice import login_warnings, old_mongodb_driver
+from ood.detect.core.databasetls import required_tls, tls_demands
+from ood.detect.core.loginadvice import fixed_login, login_warnings, old_mongodb_driver
 from ood.detect.core.migrations import is_journal
 from ood.detect.core.pitfalls import no_schema
 from ood.detect.core.project import BrokenPackageError, Project
+from ood.detect.core.schematools import Sources
 from ood.detect.directory import Directory
 from ood.errors import OodError
 from ood.interfaces.data import IDatabases
 from ood.model.document import App
+from ood.model.logins import Login
 from ood.model.release import Release, Tables
 from ood.model.remarks import NOT_READY
 
@@ -41,7 +44,7 @@ async def unreadiness(parts: Parts, name: str) -> list[str]:
             found.append(no_schema(name).removeprefix("warning: "))
         else:
             found.append(f"its database has no tables. To try again: ood update {quote(name)}")
-    found += await _mongodb_faults(parts, name, record)
+    found += await _login_faults(parts, name, record)
     return [f"{NOT_READY}: {text}" for text in found]
 
 
@@ -69,36 +72,50 @@ def _needed(placed: App) -> Collection[str]:
         return ()
 
 
-async def _mongodb_faults(parts: Parts, name: str, record: Release) -> list[str]:
-    """Return why a site can't save anything in the MongoDB that ood runs for it.
+async def _login_faults(parts: Parts, name: str, record: Release) -> list[str]:
+    """Return why a site can't save anything in the databases that ood runs for it.
 
-    Such a site usually starts and shows its pages nevertheless.
+    Such a site usually starts and shows its pages nevertheless. Saved data disproves a fault.
     """
     assert parts.databases is not None, "the caller has checked it"
     placed = parts.releases.placed(name, parts.store.document.app(name))
-    is_suspect = MONGODB in {*record.unused_databases, *record.missing_databases}
+    suspects = {*record.unused_databases, *record.missing_databases}
+    found: list[str] = []
     for login in parts.databases.of(name):
-        if login.engine == MONGODB and not login.external:
+        if login.engine in {*SQL, MONGODB} and not login.external:
             with suppress(OodError, BrokenPackageError):
-                faults: list[str] = await parts.in_thread(_in_sources, name, placed, is_suspect)
-                if faults and not await parts.databases.engine(MONGODB).counts(login):
-                    return faults
-    return []
+                is_suspect = login.engine in suspects
+                faults = await parts.in_thread(_in_sources, name, placed, login, is_suspect)
+                counts = await parts.databases.engine(login.engine).counts(login) if faults else {}
+                found += () if any(counts.values()) else faults
+    return found
 
 
-def _in_sources(name: str, placed: App, is_suspect: bool) -> list[str]:
-    site = _site(placed)
-    faults = [*old_mongodb_driver(site.project, name)]
-    given = {key for key, value in placed.env.items() if f"{{{MONGODB}." in value}
-    if (
-        is_suspect and given <= site.variables(MONGODB).keys()
-    ):  # else the user has set the right one
+def _in_sources(name: str, placed: App, login: Login, is_suspect: bool) -> list[str]:
+    site, engine, port = _site(placed), login.engine, str(login.port)
+    if engine == MONGODB:
+        faults = [*old_mongodb_driver(site.project, name)]
+    else:
+        faults = [*_tls_faults(name, placed, site, engine)]
+        is_suspect = is_suspect and fixed_login(site, engine, port) is not None
+    given = {key for key, value in placed.env.items() if f"{{{engine}." in value}
+    # A user who has set a variable of another name has found the right one.
+    if is_suspect and given <= site.variables(engine).keys():
         faults += [
-            f"{text.removeprefix('warning: ')}. If it is meant to use another database: "
-            f"ood database remove {quote(name)} mongodb"
-            for text in login_warnings(site, name, MONGODB)
+            f"{text}. If it is meant to use another database: "
+            f"ood database remove {quote(name)} {quote(engine)}"
+            for text in login_warnings(site, name, engine, port)
         ]
-    return faults
+    return [fault.removeprefix("warning: ") for fault in faults]
+
+
+def _tls_faults(name: str, placed: App, site: SiteDatabases, engine: str) -> Iterable[str]:
+    sources = Sources(site.project)
+    if any("sslmode=" in value for value in placed.env.values()):
+        return ()
+    if not any(demand.is_certain for demand in tls_demands(sources, engine)):
+        return ()
+    return required_tls(sources, name, engine, site.code.parts(engine))
 
 
 async def _has_tables(databases: IDatabases, name: str) -> bool:

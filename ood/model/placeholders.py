@@ -31,6 +31,11 @@ It is replaced only in the environment of processes, so that no setting contains
 """
 
 
+def database_port(known: Mapping[str, str], engine: str) -> str:
+    """Return the port at which an app reaches a database; empty if it has none."""
+    return known.get(f"{{{engine}.port}}", "")
+
+
 def with_databases(env: Mapping[str, str], known: Mapping[str, str]) -> dict[str, str]:
     """Substitute database credentials into ``env``, dropping variables that refer to a database the
     app doesn't have.

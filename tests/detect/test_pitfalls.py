@@ -9,6 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.detect import detection
 from ood.detect.core import pitfalls
 from ood.detect.core.databases import SiteDatabases
+from ood.detect.core.databasetls import refused_tls, required_tls, tls_demands
 from ood.detect.core.examples import uncopied_modules
 from ood.detect.core.migrations import Effect, SchemaStep, lacks_schema, schema_step, setup_for_file
 from ood.detect.core.plan import Build
@@ -68,9 +69,36 @@ class WarningTests(SynchronousTestCase):
             ("mariadb", "{ rejectUnauthorized: false }", "remove the option ssl"),
         ):
             sources = Sources(project({"db.js": f"open({{ database, ssl: {option} }})"}, "pg"))
-            warning = "".join(pitfalls.required_tls(sources, "shop", engine, {"DB": "url"}))
+            warning = "".join(required_tls(sources, "shop", engine, {"DB": "url"}))
             self.assertIn(remedy, warning)
             self.assertEqual(bool(warning), bool(remedy), option)
+
+    def test_demand_for_a_certificate_is_certain_unless_it_has_a_condition(self) -> None:
+        for driver, code, certainty in (
+            ("pg", "pg.defaults.ssl = true", [True]),
+            ("pg", "open(`${env.DB_URL}?sslmode=require`)", [True]),
+            ("postgres", "open(env.DB_URL + '?sslmode=verify-full')", [True]),
+            ("postgres", "open(`${env.DB_URL}?sslmode=require`)", []),
+            ("pg", "x = { staging: { database, ssl: true }, production: { database } }", []),
+            ("pg", "x = { database, ssl: true, extra: { ssl: { rejectUnauthorized: 0 } } }", []),
+            ("pg", "if (env.SECURE) open({ database, ssl: true })", [False]),
+            ("pg", "open({ database, ...(isSecure && { ssl: true }) })", [False]),
+            ("pg", "open(isSecure ? { database, ssl: true } : { database })", [False]),
+        ):
+            demands = tls_demands(Sources(project({"db.js": code}, driver)), "postgres")
+            self.assertEqual([demand.is_certain for demand in demands], certainty, code)
+
+    def test_self_signed_certificate_is_the_databases_only_if_the_code_demands_one(self) -> None:
+        plain, demanding = (
+            Sources(project({"db.js": f"open({{ database, ssl: {option} }})"}))
+            for option in ("false", "true")
+        )
+        error = "Error: self-signed certificate"
+        self.assertIn("(db.js, line 1)", str(refused_tls(demanding, "postgres", error)))
+        self.assertIsNone(refused_tls(demanding, "postgres", "syntax error"))
+        self.assertIsNone(refused_tls(plain, "postgres", error))
+        error = "Error: Server does not support secure connection"
+        self.assertIn("remove the option ssl", str(refused_tls(plain, "mariadb", error)))
 
     def test_settings_only_for_development_are_migrated_and_offered(self) -> None:
         files = {"db.js": "knex(require('./knexfile')[process.env.NODE_ENV])"}
@@ -85,6 +113,12 @@ class WarningTests(SynchronousTestCase):
         site = project({"mail.js": "send(process.env.RELAY, process.env.DB, process.env.N || 1)"})
         (note,) = pitfalls.unset_settings(SiteDatabases(site), "shop", ["DB"])
         self.assertIn("not set: RELAY. ", note)
+
+    def test_variables_behind_the_getter_of_a_framework_are_listed(self) -> None:
+        code = """this.configService.get<string>('ADMIN'); Env.get("RELAY"); headers.get('ETAG')
+        Env.get('DRIVER', 'argon'); configService.get('LIMIT') ?? 5"""
+        (note,) = pitfalls.unset_settings(SiteDatabases(project({"a.ts": code})), "shop", ())
+        self.assertIn("not set: ADMIN, RELAY. ", note)
 
 
 class SetupTests(SynchronousTestCase):
@@ -118,6 +152,31 @@ class SetupTests(SynchronousTestCase):
         for script, suffix in (("node-pg-migrate -m db", " up"), ("node-pg-migrate up", "")):
             site = project({"package.json": package(scripts={"migrate": script})})
             self.assertEqual(command(site), f"npm run migrate{suffix}")
+
+    def test_adonis_migrates_with_the_program_that_its_version_has(self) -> None:
+        for ace in ("ace", "ace.js"):
+            site = project({ace: ""}, "@adonisjs/lucid")
+            self.assertEqual(command(site), f"node build/{ace} migration:run --force")
+
+    def test_adonis_is_built_again_without_type_checks_by_each_manager(self) -> None:
+        build = ("node", "ace", "build", "--ignore-ts-errors")
+        for lock, arguments in (
+            ("yarn.lock", build),
+            ("pnpm-lock.yaml", ("exec", *build)),
+            ("package-lock.json", ("exec", "--call", " ".join(build))),
+        ):
+            files = {"package.json": package("@adonisjs/core", scripts={"build": "x"}), lock: ""}
+            self.assertEqual(detection.plan(Tree(files)).build[-1].unchecked, arguments)
+
+    def test_old_automatic_adapter_of_sveltekit_is_replaced(self) -> None:
+        for version, added in (("^2.0.0", "1"), ("^3.0.0", "5"), ("^6.0.0", "")):
+            packages = {"@sveltejs/kit": "*", "@sveltejs/adapter-auto": version}
+            files = {
+                "package.json": {"devDependencies": packages},
+                "svelte.config.js": "import adapter from '@sveltejs/adapter-auto'",
+            }
+            first = detection.plan(Tree(files)).build[0].arguments
+            self.assertEqual(first[-1].partition("@sveltejs/adapter-node@")[2], added)
 
     def test_old_drizzle_kit_gets_its_own_commands(self) -> None:
         files = {

@@ -193,6 +193,26 @@ class LoginWarningTests(SynchronousTestCase):
             self.assertIn(remedy, fixed_login(site(files), engine)[1])
         self.assertIsNone(fixed_login(site(MYSQL + "mysql.createPool({ port: 3306 })"), "mariadb"))
 
+    def test_code_that_misses_a_server_on_another_port_is_named(self):
+        sequelize = "new (require('sequelize'))"
+        add = "add port: Number(process.env.DB_PORT), after the opening brace in app.js, line 2"
+        for engine, driver, code, remedy in (
+            ("mariadb", "mysql2", f"{MYSQL}mysql.createPool({FROM_ENV})", add),
+            ("mariadb", "mysql2", MYSQL + "mysql.createPool({ port: 3306 })", "DB_PORT) there"),
+            ("mariadb", "mysql2", MYSQL + "mysql.createPool(`mysql://${env.UNO}@/`)", "whole URL"),
+            ("mariadb", "mysql2", MYSQL + "mysql.createPool({ port: 4000 })", ""),
+            ("mariadb", "mysql2", MYSQL + "mysql.createPool({ host, port: env.PUERTO })", ""),
+            ("mariadb", "mysql2", MYSQL + "mysql.createPool(env.ENLACE)", ""),
+            ("postgres", "sequelize", f"\n{sequelize}({FROM_ENV})", add),
+            ("postgres", "pg", f"new (require('pg').Pool)({FROM_ENV})", ""),  # it reads PGPORT
+        ):
+            found = site(code, driver)
+            _, advised = fixed_login(found, engine, "4000") or ("", "")
+            self.assertIn(remedy, advised, code)
+            self.assertEqual(bool(advised), bool(remedy), code)
+        found = site(f"{MYSQL}mysql.createPool({FROM_ENV})")
+        self.assertIsNone(fixed_login(found, "mariadb", "3306"))
+
     def test_url_that_cannot_lead_to_the_sites_mongodb_is_named(self):
         connect = "require('mongoose').connect"
         login = "${env.UNO}:${env.DOS}@${env.TRES}"

@@ -26,6 +26,10 @@ const pool = new (require('pg').Pool)({ host: SERVIDOR, port: PUERTO, user: USUA
 pool.query('CREATE TABLE IF NOT EXISTS rooms (id int)').then(() => {
   %s})
 """ % (LISTEN % "(_, response) => response.end('rooms')")
+ON_REQUEST = "const pool = new (require('pg').Pool)({ OPTIONS })\n" + LISTEN % (
+    """async (request, response) => response.end(request.url === '/' ? '' : String(
+    (await pool.query('SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()')).rows[0].ssl))"""
+)
 ADS = """
 const db = require('@libsql/client').createClient({ url: `${process.env.DONDE}` })
 if (process.argv[2] !== 'build') db.execute('CREATE TABLE IF NOT EXISTS ads (n)').then(() => {
@@ -121,6 +125,34 @@ class SiteVariableTests(SynchronousTestCase):
         self.said("update", NAME)
         self.said("start", NAME)
         self.assertEqual(self.page(), "rooms")
+
+    def test_site_is_not_ready_until_it_can_reach_its_postgres(self) -> None:
+        if NO_POSTGRES or (os.geteuid() == 0 and SYSTEMD.is_dir()):
+            raise SkipTest(NO_POSTGRES or THIS_MACHINES)
+
+        def server(options: str) -> dict[str, str]:
+            return {"server.js": ON_REQUEST.replace("OPTIONS", options)}
+
+        package = {"package.json": {"dependencies": {"pg": "8.13.1"}}}
+        said = self.init({**package, **server("port: 1")}, "--database", "postgres")
+        self.assertIn("is not ready", said)
+        self.assertIn("port '1' (server.js, line 1)", self.said("start", NAME, status=3))
+        self.write(server("database: process.env.DB_NAME, ssl: true"))
+        self.assertIn("demands a certificate", self.said("update", NAME, status=3))
+        self.write(server("database: process.env.DB_NAME, ssl: { rejectUnauthorized: false }"))
+        self.said("update", NAME)
+        self.assertEqual(self.page("/encrypted"), "true")
+
+    def test_failed_migration_names_the_variables_that_it_reads(self) -> None:
+        files = {
+            "server.js": LISTEN % "(_, out) => out.end(process.env.GREETING)",
+            "Procfile": "release: node migrate.js\n",
+            "migrate.js": "process.env.ADMIN_EMAIL.trim()",
+        }
+        self.write(files)
+        said = self.said("init", NAME, str(self.source), *AS, status=1)
+        self.assertIn("add --env ADMIN_EMAIL=VALUE, then repeat", said)
+        self.init(files, "--env", "ADMIN_EMAIL=VALUE")
 
     def test_site_that_ignores_its_mongodb_is_not_ready_until_it_is_changed(self) -> None:
         if NO_MONGODB:

@@ -4,18 +4,22 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
+from pathlib import Path
 
 from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.model.death import DeathReport, RequestInFlight
+from ood.model.document import App
 from ood.procmon.core.advice import SiteFacts
 from ood.procmon.core.causes import Cause, ExitFacts, explain
 from ood.procmon.core.crashreport import NOTHING, SLOT_BYTES, Thrown, masked, parse, pattern
 from ood.procmon.core.nodeerrors import ERRORS, STATUSES
 from ood.procmon.crashes.evidence import Growth
 from ood.procmon.crashes.record import describe_exit
+from ood.procmon.crashes.site import site_facts
+from tests.support.sources import write_sources
 
 UNCAUGHT = """/srv/shop/server.js:3
     throw new TypeError('no price');
@@ -56,6 +60,19 @@ class CauseTests(SynchronousTestCase):
         self.assertIn("not set: SMTP_HOST", found.text)
         self.assertIn("-s env.SMTP_PORT VALUE", found.advice)
         self.assertEqual(cause(code=1, log=log).kind, "exit")  # it has been set since
+
+    def test_variable_that_a_schema_names_in_quotes_is_the_cause(self) -> None:
+        found = cause(code=1, err=('Error: Config validation error: "JWT_TIME" is required',))
+        self.assertIn("-s env.JWT_TIME VALUE", found.advice)
+
+    def test_refused_connection_is_blamed_on_the_code_only_if_the_server_is_elsewhere(self) -> None:
+        directory = Path(self.mktemp()).absolute()
+        write_sources(directory, {"db.js": "require('mysql2').createPool({ host: env.DB_HOST })"})
+        app = App(cwd=str(directory), script="db.js", env={"DB_HOST": "{mariadb.host}"})
+        err = ("Error: connect ECONNREFUSED 127.0.0.1:3306",)
+        for port, kind in (("3307", "fixed-login"), ("3306", "refused")):
+            site = site_facts(app, err, logins={"{mariadb.port}": port})
+            self.assertEqual(cause(code=1, err=err, site=site).kind, kind)
 
     def test_marked_as_error(self) -> None:
         """A line logged at error level is taken as the reason for the exit, in any log format."""

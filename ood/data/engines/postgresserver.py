@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import os
 import pwd
 import re
 import shlex
 import signal
 from collections.abc import Sequence
+from datetime import timedelta
 from pathlib import Path
 from typing import TypeVar
 
 import msgspec
 
+from ood.common.atomic import replace_file
+from ood.common.clock import wall_time
+from ood.common.signing import self_signed
 from ood.data.clients import Clients
 from ood.data.core import postgres as sql
 from ood.data.engines.shared import ManagedServer, Server
@@ -30,6 +35,10 @@ USUAL_PORT = 5432
 ADMINISTRATION = "postgres"
 """Database for administrative connections."""
 QUERY = ("--no-psqlrc", "--quiet", "--no-align", "--tuples-only", "--set=ON_ERROR_STOP=1")
+CERTIFICATE = "server.pem"
+"""File of a managed server's key and certificate."""
+CERTIFICATE_LIFETIME = timedelta(days=3650)
+"""Like that of Debian's; no client verifies it."""
 
 T = TypeVar("T")
 
@@ -121,9 +130,25 @@ class ManagedPostgres(ManagedServer):
             "listen_addresses": LOOPBACK,
             "unix_socket_directories": self.sockets,
             "unix_socket_permissions": "0700",
+            **self._offer_tls(),
         }
         words = [word for key, value in settings.items() for word in ("-c", f"{key}={value}")]
         return (program("postgres", version), "-D", str(self.data), *words)
+
+    def _offer_tls(self) -> dict[str, str]:
+        """Write a self-signed certificate, as Debian's server has; return the settings for it.
+
+        Sites that were written for a cloud database refuse to connect without TLS.
+        """
+        path = self.directory / CERTIFICATE
+        try:
+            pem = self_signed("localhost", wall_time(), CERTIFICATE_LIFETIME)
+            replace_file(path, pem, durable=False)
+            if (user := self.user) is not None:
+                os.chown(path, user.pw_uid, user.pw_gid)
+        except OSError:  # a full disk must not keep the other sites from their data
+            return {}
+        return {"ssl": "on", "ssl_cert_file": str(path), "ssl_key_file": str(path)}
 
     def ping_command(self) -> tuple[str, ...]:
         return (program("pg_isready"), f"--host={self.sockets}", f"--port={self.port}")

@@ -16,6 +16,8 @@ DISK_FULL = ("the disk is full", "free some space, then deploy again")
 """The reason, and what to do about it."""
 NO_COMPILER = "it contains native code to be compiled, and this machine has no compiler"
 UNSET = "it requires an environment variable that is not set"
+UNEXPLAINED = "see the lines above"
+"""The hint for a failure without a known reason."""
 NPM_GAVE_UP = "npm gave up without a reason, as it does if downloads keep failing"
 _REASONS = (
     (r"ENOSPC|No space left on device", *DISK_FULL),
@@ -112,8 +114,8 @@ _IN_USE = re.compile(r"node -v v(\d+)|using node@(\d+)")
 """The major version of Node for which node-gyp compiles."""
 OLDER_USUAL = 20
 """The version to suggest if that is unknown."""
-_VARIABLE = re.compile(r"(?<![\w/])[A-Z][A-Z0-9]*_[A-Z0-9_]+(?!\w)")
-"""The name of an environment variable in a sentence."""
+_VARIABLE = re.compile(r"(?<![\w/])(?!E(?:RR)?_)[A-Z][A-Z0-9]*_[A-Z0-9_]+(?!\w)")
+"""The name of an environment variable in a sentence, as opposed to an error's code."""
 _ERROR = re.compile(r"npm (error|ERR!)|fatal:|error[: ]|\w+Error: ")
 """Beginning of lines with errors."""
 _THROWN = re.compile(r"\s*(?:Uncaught )?(\w*Error(?: \[\w+\])?: \S.{,200})")
@@ -170,13 +172,13 @@ class CommandErrors:
         found = min(self._explanatory, default=None) if found is None else found
         if found is None:
             thrown = next(filter(None, map(_THROWN.match, reversed(self._last))), None)
-            return thrown[1] if thrown else "", "see the lines above"
+            return thrown[1] if thrown else "", UNEXPLAINED
         _, reason, hint = _REASONS[found]
         text = "\n".join(self.lines)
         if host := _HOST.search(text):
             reason = reason.replace("the server", host[1])
         if "NAME" in reason:
-            names = [name for name in _VARIABLE.findall(text) if not name.startswith("ERR_")]
+            names = _VARIABLE.findall(text)
             reason = reason.replace("NAME", names[0]) if names else reason.removesuffix(": NAME")
             hint = hint.replace("NAME", names[0]) if names else hint
         if "OLDER" in hint:

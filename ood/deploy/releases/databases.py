@@ -14,12 +14,12 @@ from ood.deploy.releases.steps import Steps
 from ood.detect.core import appjson
 from ood.detect.core.connections import MONGODB, REDIS
 from ood.detect.core.databases import SQL, SiteDatabases, advice, published_logins, question
+from ood.detect.core.databasetls import required_tls
 from ood.detect.core.loginadvice import fixed_login, login_warnings, usual_mongodb
 from ood.detect.core.passwords import file_variables, is_guessable, prefers_env_file
 from ood.detect.core.pitfalls import (
     development_settings,
     erasing_start,
-    required_tls,
     unset_settings,
 )
 from ood.detect.core.project import Project
@@ -35,7 +35,7 @@ from ood.interfaces.data import IDatabases
 from ood.model.builtin import ACTIONS_KEY
 from ood.model.document import App
 from ood.model.logins import ASK, DATABASE, NONE
-from ood.model.placeholders import DATA, URL, with_databases
+from ood.model.placeholders import DATA, URL, database_port, with_databases
 from ood.model.release import Order
 from ood.net.listen import port_is_free
 
@@ -238,18 +238,19 @@ async def provide(
         if engine == REDIS and site.needs(()).usual_redis:
             notes.append(USUAL_REDIS)
         else:
-            notes += login_warnings(site, name, engine)
+            notes += login_warnings(site, name, engine, str(login.port))
             notes += required_tls(sources, name, engine, site.code.parts(engine))
     env = site.variables_of((*existing, *new), app.env)
     env = {key: value for key, value in env.items() if new or key not in ignored}
     own = {key: value for key, value in env.items() if key not in app.env}
-    resolved = with_databases(own, databases.placeholders(name))
-    steps.context = steps.context.with_variables(resolved)
+    logins = databases.placeholders(name)
+    steps.context = steps.context.with_variables(with_databases(own, logins))
+    ports = {engine: database_port(logins, engine) for engine in (*existing, *new) if engine in SQL}
     overridden = file_variables(site.project) if prefers_env_file(site.code.files.values()) else {}
     is_bypassed = not env.keys().isdisjoint(overridden) or any(
-        site.code.fixed(engine).keys() & {"host", "database"}
-        for engine in (*existing, *new)
-        if engine in SQL
+        site.code.fixed(engine, port).keys() & {"host", "port", "database"}
+        or site.code.without_port(engine, port)
+        for engine, port in ports.items()
     )
     notes += erasing_start(sources, name)
     notes += published_logins(name, env | dict(app.env))
@@ -257,11 +258,11 @@ async def provide(
         notes += development_settings(sources, name, app.env)
     if new or (app.release is None and site.is_in_files()):
         notes += unset_settings(site, name, steps.context.env)
-    fixed = (fixed_login(site, engine) for engine in new if engine in SQL)
+    fixed = {engine: fixed_login(site, engine, port) for engine, port in ports.items()}
     unused = tuple(
         engine
         for engine in (*existing, *new)
-        if (engine in SQL and is_bypassed)
+        if (engine in SQL and (is_bypassed or fixed[engine]))
         or (engine == MONGODB and login_warnings(site, name, engine))
     )
     return Provided(
@@ -271,5 +272,5 @@ async def provide(
         unused=unused,
         migrates=bool(env),
         is_bypassed=is_bypassed,
-        fixed_login=next(filter(None, fixed), None),
+        fixed_login=next(filter(None, map(fixed.get, new)), None),
     )

@@ -8,11 +8,13 @@ from contextlib import AbstractAsyncContextManager, asynccontextmanager, context
 from shlex import quote
 
 from ood.common.rights import check_rights
+from ood.deploy.core.commanderrors import UNEXPLAINED, UNSET
 from ood.deploy.releases import drizzle
 from ood.deploy.releases.databases import Provided
 from ood.deploy.releases.steps import Steps
 from ood.deploy.releases.tables import SiteTables
 from ood.detect.core.databases import SiteDatabases
+from ood.detect.core.databasetls import refused_tls
 from ood.detect.core.erasing import has_own_login
 from ood.detect.core.migrations import (
     SchemaStep,
@@ -23,10 +25,13 @@ from ood.detect.core.migrations import (
     setup_for_file,
 )
 from ood.detect.core.passwords import file_variables
+from ood.detect.core.pitfalls import VARIABLES_SHOWN
 from ood.detect.core.plan import Plan
 from ood.detect.core.project import Files, Project
+from ood.detect.core.schematools import Sources
 from ood.detect.core.scripts import expanded, needs_tools
 from ood.detect.core.sqlschema import Schema
+from ood.detect.core.variables import unset_variables
 from ood.errors import ReleaseError
 from ood.system.command import OWN_PROGRAMS
 
@@ -180,14 +185,44 @@ class ReleaseCommands:
                             ("sh", "-c", command), directory=project.directory, env=env, stdin=stdin
                         )
         except ReleaseError as error:
-            if needed := ",".join(self._databases.missing):
-                hint = f"create its database, too: --database {quote(needed)}"
-                raise ReleaseError(error.message, hint, error.log) from None
-            if fixed := self._databases.fixed_login:
-                hint = f"{fixed[1]}, then repeat the command"
-                raise ReleaseError(f"{error.message}; {fixed[0]}", hint, error.log) from None
-            raise
+            raise self._explained(error, project) from None
         return output
+
+    def _explained(self, error: ReleaseError, project: Project) -> ReleaseError:
+        """Add the cause of a command's failure, if the site's databases or variables show it."""
+        if needed := ",".join(self._databases.missing):
+            hint = f"create its database, too: --database {quote(needed)}"
+            return ReleaseError(error.message, hint, error.log)
+        sources, output = Sources(project), "\n".join(error.log)
+        found = (
+            self._databases.fixed_login
+            or refused_tls(sources, self._tables.engine, output)
+            or self._unset(sources, error)
+        )
+        if found is None:
+            return error
+        message = f"{error.message.rstrip('.')}; {found[0]}"
+        return ReleaseError(message, f"{found[1]}, then repeat the command", error.log)
+
+    def _unset(self, sources: Sources, error: ReleaseError) -> tuple[str, str] | None:
+        """Return the unset variables that a failed command may need, and how to set them."""
+        context, project = self._steps.context, sources.project
+        known = {*context.env, *self._env, *file_variables(project)}
+        unset = unset_variables(project, sources.code.values(), known)
+        if error.hint == UNEXPLAINED:
+            code = [text for path, text in sources.code.items() if "migrat" in path.lower()]
+            unset = tuple(name for name in unset if any(name in text for text in code))
+        elif len(unset) < 2 or error.message.partition(f"{UNSET}: ")[2] not in unset:
+            return None  # a schema names only the first that it misses
+        if not (names := unset[:VARIABLES_SHOWN]):
+            return None
+        if context.is_first:
+            setting = "add " + " ".join(f"--env {quote(name)}=VALUE" for name in names)
+        else:
+            options = " ".join(f"-s {quote(f'env.{name}')} VALUE" for name in names)
+            setting = f"run ood config -a {quote(context.env['OOD_APP'])} {options}"
+        cause = f"it reads variables that are not set: {', '.join(names)}"
+        return cause, f"its README may have their values; {setting}"
 
 
 @contextmanager

@@ -30,8 +30,8 @@ class Adapter:
     :ivar others: matches the names of cloud adapters.
     :ivar package: the Node adapter's package.
     :ivar call: the expression that creates the Node adapter.
-    :ivar framework: the framework's package.
-    :ivar versions: the adapter's major version for each major version of the framework.
+    :ivar framework: the package whose version decides, usually the framework's.
+    :ivar versions: the adapter's major version for each major version of that package.
     """
 
     file: str
@@ -50,6 +50,14 @@ ADAPTERS = (
         "adapter()",
         "@sveltejs/kit",
         {"1": "1", "2": "5"},
+    ),
+    Adapter(  # before 3.2, it can't be told to build for Node
+        "svelte.config",
+        re.compile(r"@sveltejs/adapter-auto(?=[\"'])"),
+        "@sveltejs/adapter-node",
+        "adapter()",
+        "@sveltejs/adapter-auto",
+        {"1": "1", "2": "1", "3": "5"},
     ),
     Adapter(
         "astro.config",

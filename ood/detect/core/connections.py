@@ -80,12 +80,14 @@ class Connection:
     """:ivar parts: the possible values of each part of the login.
     :ivar written_url: the beginning of a URL that the code has, instead of separate options.
     :ivar call: the name of the function that gets a URL for MongoDB as its first argument.
+    :ivar options: the beginning of the object that has its host, user or database.
     """
 
     engine: str
     parts: dict[str, Values] = field(default_factory=dict)
     written_url: Text | None = None
     call: Text | None = None
+    options: Text | None = None
 
     def add(self, part: str, values: Values) -> None:
         if values:
@@ -174,6 +176,10 @@ def _add_options(flow: Flow, connection: Connection, values: Values, depth: int 
     records = tuple(value for value in values if isinstance(value, Record) and value.literal)
     if not records:
         return
+    for record in records:
+        assert record.literal is not None, "they were chosen by that"
+        if {key for key, _ in entries(record.literal)} & {"host", "user", "username", "database"}:
+            connection.options = Text("{", record.script.path, record.literal.line)
     named = flow.member(records, "use_env_variable")
     connection.add("url", tuple(Variable(name.text) for name in named if isinstance(name, Text)))
     for part, keys in _KEYS.items():

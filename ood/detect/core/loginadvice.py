@@ -10,6 +10,7 @@ from ood.detect.core.connections import MONGODB
 from ood.detect.core.databases import SERVER_DIRECTORIES, TITLES, USUAL, SiteDatabases
 from ood.detect.core.flow import Text
 from ood.detect.core.project import PACKAGE, Project, texts
+from ood.detect.core.sitecode import USUAL_PORTS
 
 _NOUNS = {
     "host": "host",
@@ -28,20 +29,29 @@ _OLD_DRIVERS = {
 _NOT_USED = "so it doesn't use the database that ood has for it"
 
 
-def fixed_login(site: SiteDatabases, engine: str) -> tuple[str, str] | None:
-    """Return the parts of a login that are written in the code, and how to replace them."""
+def fixed_login(site: SiteDatabases, engine: str, port: str = "") -> tuple[str, str] | None:
+    """Return the parts of a login that no variable can change, and how to replace them.
+
+    :param port: that of the site's database, if it is known.
+    """
     if engine == MONGODB:
         return _fixed_mongodb(site)
-    fixed, url = site.code.fixed(engine), site.code.written_url(engine)
+    fixed, url = site.code.fixed(engine, port), site.code.written_url(engine)
     named = [
         f"{_NOUNS[part]}{'' if part == 'password' else f' {text.text[:TEXT_LENGTH_MAX]!r}'}"
         f" ({_place(text)})"
         for part, text in fixed.items()
     ]
-    if not named:
+    faults = [f"fixes the database's {' and '.join(named)}"] if named else []
+    if portless := site.code.without_port(engine, port):
+        faults.append(
+            f"takes no port for the database ({_place(portless)}) and goes to "
+            f"{USUAL_PORTS[engine]} instead of {port}"
+        )
+    if not faults:
         return None
-    cause = f"its code fixes the database's {' and '.join(named)}, {_NOT_USED}"
-    return cause, _remedy(site, engine, fixed, url)
+    cause = f"its code {', and '.join(faults)}, {_NOT_USED}"
+    return cause, _remedy(site, engine, fixed, url, portless)
 
 
 def _fixed_mongodb(site: SiteDatabases) -> tuple[str, str] | None:
@@ -72,8 +82,14 @@ def _at_call(site: SiteDatabases) -> str:
     return ""
 
 
-def _remedy(site: SiteDatabases, engine: str, fixed: Mapping[str, Text], url: Text | None) -> str:
-    first = url or next(iter(fixed.values()))
+def _remedy(
+    site: SiteDatabases,
+    engine: str,
+    fixed: Mapping[str, Text],
+    url: Text | None,
+    portless: Text | None = None,
+) -> str:
+    first = next(filter(None, (url, *fixed.values(), portless)))
     if first.path.endswith(".json"):  # it can't read variables
         if "use_env_variable" in "".join(site.code.files.values()):
             line = f'"use_env_variable": "{USUAL[engine]}",'
@@ -90,7 +106,11 @@ def _remedy(site: SiteDatabases, engine: str, fixed: Mapping[str, Text], url: Te
     more = (
         "" if has_password or "user" not in fixed else ", and process.env.DB_PASSWORD as password"
     )
-    return f"in its sources, write {variables} there, without quotes{more}"
+    changes = [f"write {variables} there, without quotes{more}"] if fixed else []
+    if portless is not None:
+        option = "port: Number(process.env.DB_PORT),"
+        changes.append(f"add {option} after the opening brace in {_place(portless)}")
+    return f"in its sources, {', and '.join(changes)}"
 
 
 def _place(text: Text) -> str:
@@ -123,9 +143,9 @@ def old_mongodb_driver(project: Project, app: str) -> Iterator[str]:
             return
 
 
-def login_warnings(site: SiteDatabases, app: str, engine: str) -> list[str]:
+def login_warnings(site: SiteDatabases, app: str, engine: str, port: str = "") -> list[str]:
     """Return a warning if the site's code has a login of its own, or reads none."""
-    if fixed := fixed_login(site, engine):
+    if fixed := fixed_login(site, engine, port):
         return [f"warning: {fixed[0]}; {fixed[1]}, then: ood update {quote(app)}"]
     if site.reads(engine):
         return []

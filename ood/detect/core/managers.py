@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 
@@ -224,7 +225,9 @@ def run_arguments(script: str) -> tuple[str, ...]:
 
 
 def program_arguments(manager: PackageManager, command: tuple[str, ...]) -> tuple[str, ...]:
-    """Return arguments that run a program of an installed package."""
+    """Return arguments that run a program of an installed package, or Node itself."""
+    if command[0] == "node" and manager.name in {"npm", "yarn"}:
+        return command if manager.name == "yarn" else ("exec", "--call", shlex.join(command))
     if manager.name == "npm":
         return ("exec", "--no", "--", *command)
     return ("exec", *command) if manager.name == "pnpm" else ("run", *command)

@@ -193,7 +193,8 @@ def _migrations(project: Project, tools: Sequence[Tool]) -> Iterator[SchemaStep]
             direction = " up" if _NEEDS_DIRECTION.fullmatch(project.scripts[name]) else ""
             yield SchemaStep(_call(name) + direction, files=files, is_conventional=True)
     if project.uses("@adonisjs/lucid"):
-        yield SchemaStep("node build/ace.js migration:run --force", is_conventional=True)
+        ace = "ace" if project.has("ace") else "ace.js"  # version 6 has added the extension
+        yield SchemaStep(f"node build/{ace} migration:run --force", is_conventional=True)
     for tool in with_migrations:
         if tool.is_conventional:
             yield _of_tool(tool, tool.migrate)

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Container, Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator
 from itertools import islice
-from shlex import join, quote
+from shlex import quote
 from typing import NamedTuple
 
-from ood.detect.core.connections import MARIADB, POSTGRES
 from ood.detect.core.databases import SiteDatabases
 from ood.detect.core.erasing import has_emptying_seeds
 from ood.detect.core.schematools import (
@@ -33,12 +32,7 @@ _IN_MEMORY = re.compile(
 _SQLITE_FILE = re.compile(
     r"""(__dirname[,+ ]{1,3})?["'`]([\w./-]{1,200})/[\w.-]{1,100}\.(?:db|sqlite3?)["'`]"""
 )
-_SECTION = re.compile(r"""\b(development|test(?:ing)?|staging|production)["']?\s*:\s*\{""")
-_TLS = re.compile(
-    r"""\bssl["']?\s*:\s*(?:[^,?\n]{0,60}[pP]roduction["']?\s*\?\s*)?(true\b|\{[^{}]{0,300}\})"""
-)
-_IS_LOGIN = re.compile(r"\b(?:connectionString|dialect|database|DATABASE_URL)\b")
-_UNVERIFIED = re.compile(r"""rejectUnauthorized["']?\s*:(?!\s*true)""")
+SECTION = re.compile(r"""\b(development|test(?:ing)?|staging|production)["']?\s*:\s*\{""")
 
 
 class _Loss(NamedTuple):
@@ -81,7 +75,7 @@ def _seeding(sources: Sources) -> Iterator[_Loss]:
 
 def _in_memory(sources: Sources) -> Iterator[_Loss]:
     for path, match in _in_server(sources, _IN_MEMORY):
-        sections = _SECTION.findall(match.string, 0, match.start())
+        sections = SECTION.findall(match.string, 0, match.start())
         used = "development" if is_for_development(sources.project, path) else "production"
         if sections[-1:] in ([], [used]):
             loss = "has a database only in memory, which is empty"
@@ -134,26 +128,3 @@ def unset_settings(site: SiteDatabases, app: str, known: Iterable[str]) -> Itera
             f"them; its README may have their values. To set one: ood config -a {quote(app)} -s "
             f"{quote(f'env.{names[0]}')} VALUE"
         )
-
-
-def required_tls(
-    sources: Sources, app: str, engine: str, parts: Mapping[str, str]
-) -> Iterator[str]:
-    """Yield a warning if the site demands a certificate that a local server doesn't have.
-
-    :param parts: the part of the login that each of its variables holds.
-    """
-    for path in sources.containing(_TLS, _IS_LOGIN) if engine in {POSTGRES, MARIADB} else ():
-        for match in _TLS.finditer(sources.code[path]):
-            if engine == POSTGRES and _UNVERIFIED.search(match[1]):
-                continue  # Debian's server has a self-signed one
-            remedy = f"remove the option ssl in its sources, then: ood update {quote(app)}"
-            url = next((name for name, part in parts.items() if part == "url"), "")
-            if url and engine == POSTGRES and sources.project.uses("pg"):
-                quoted = join((f"env.{url}", "{postgres.url}?sslmode=disable"))
-                remedy = f"turn that off: ood config -a {quote(app)} -s {quoted}"
-            yield (
-                f"warning: it demands a certificate from its database ({path}, line "
-                f"{line_of(match)}). For one on this machine, which needs no encryption, {remedy}"
-            )
-            return

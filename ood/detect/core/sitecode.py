@@ -11,6 +11,7 @@ from ood.detect.core.connections import (
     ANY_SERVER,
     MARIADB,
     POSTGRES,
+    SERVER,
     Connection,
     connections,
 )
@@ -37,8 +38,10 @@ _RESERVED = re.compile(
 """Variables that mean something else to ood or to Node, and those whose database tests erase."""
 _VALID = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,99}")
 _FIXABLE = ("host", "port", "user", "password", "database")
-_PORTS = {POSTGRES: "5432", MARIADB: "3306"}
+USUAL_PORTS = {POSTGRES: "5432", MARIADB: "3306"}
 """Ports of the servers that all sites share; the others have a server each."""
+_WITHOUT_PGPORT = ("sequelize", "sequelize-typescript", "@sequelize/core", "@mikro-orm/core")
+"""Packages that pass the usual port to the driver, which would otherwise read PGPORT."""
 
 
 def is_settable(name: str) -> bool:
@@ -116,8 +119,11 @@ class SiteCode:
             if not any(isinstance(value, Text) and value.text for value in values)
         ]
 
-    def fixed(self, engine: str) -> dict[str, Text]:
-        """Return the parts of the login that are written in the code, in all its connections."""
+    def fixed(self, engine: str, port: str = "") -> dict[str, Text]:
+        """Return the parts of the login that are written in the code, in all its connections.
+
+        :param port: the database's own, which the code may fix; by default the usual one.
+        """
         given = self.connections(engine)
         found: dict[str, Text] = {}
         for part in _FIXABLE:
@@ -126,9 +132,22 @@ class SiteCode:
             texts = (each.fixed(part) for each in given if part != "host" or each.is_elsewhere)
             if text := next(filter(None, texts), None):
                 found[part] = text
-        if "port" in found and found["port"].text == _PORTS.get(engine):
+        if "port" in found and found["port"].text == (port or USUAL_PORTS.get(engine)):
             del found["port"]
         return found
+
+    def without_port(self, engine: str, port: str) -> Text | None:
+        """Return the login in the code if it names no port, and so misses a server on ``port``."""
+        if engine not in USUAL_PORTS or port in {"", USUAL_PORTS[engine]}:
+            return None
+        if engine == POSTGRES and not self._project.uses(*_WITHOUT_PGPORT):
+            return None
+        given = self.connections(engine)
+        if any("port" in each.parts or each.variables("url") for each in given):
+            return None
+        if any(each.variables(SERVER) for each in given):
+            return None
+        return next(filter(None, (each.written_url or each.options for each in given)), None)
 
     def written_url(self, engine: str) -> Text | None:
         """Return the beginning of a URL in the code, unless a variable can take its place."""

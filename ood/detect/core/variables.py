@@ -17,6 +17,11 @@ ENV_FILES = (".env", ".env.production", ".env.local", ".env.production.local")
 _READ = re.compile(
     r"process\.env(?:\.([A-Za-z_]\w*)|\[[\"'](\w+)[\"']\])\s*(\|\||\?\?|&&|[!=]=|\?(?!\.)|=(?!=))?"
 )
+_GOT = re.compile(
+    r"""(?:[cC]onfigService|\b[eE]nv)\.get(?:OrThrow)?(?:<[^<>()]{0,60}>)?\(\s*["']([A-Z]\w*)["']"""
+    r"\s*(,|\)\s*(?:\|\||\?\?|&&|[!=]=|\?(?!\.)))?"
+)
+"""The same through the getters of NestJS and AdonisJS, whose second argument is a default."""
 _DESTRUCTURED = re.compile(r"\{([\w\s,:]+)\}\s*=\s*process\.env\b")
 _USUAL = re.compile(
     r"NODE_\w+|npm_\w+|OOD_\w+|PORT|HOST|HOSTNAME|HOME|PATH|PWD|USER|SHELL|TZ|LANG|TERM|CI|DEBUG"
@@ -247,11 +252,12 @@ def unset_variables(project: Project, code: Iterable[str], known: Iterable[str])
         characters += len(text)
         if characters > CHARACTERS_MAX:
             break
-        for plain, quoted, otherwise in _READ.findall(text):
+        read = ((plain or quoted, otherwise) for plain, quoted, otherwise in _READ.findall(text))
+        for name, otherwise in (*read, *_GOT.findall(text)):
             if otherwise:
-                optional.add(plain or quoted)
+                optional.add(name)
             else:
-                needed[plain or quoted] = None
+                needed[name] = None
         for names in _DESTRUCTURED.findall(text):
             needed.update((one.partition(":")[0].strip(), None) for one in names.split(","))
     examples = (one for text in examples_in(project) for one in _DEFINED.findall(text))

@@ -18,7 +18,7 @@ adonis = Framework(
     name="adonis",
     title="AdonisJS",
     packages=("@adonisjs/core",),
-    build=("node", "ace", "build"),
+    build=("node", "ace", "build", "--ignore-ts-errors"),
     outputs=(
         Output(
             "build/bin/server.js",
@@ -27,6 +27,10 @@ adonis = Framework(
                 env={"HOST": "127.0.0.1", "LOG_LEVEL": "info"},  # it has no defaults
                 writes=("build/tmp/", "build/storage/"),
             ),
+        ),
+        Output(  # up to version 5
+            "build/server.js",
+            Server("build/server.js", env={"HOST": "127.0.0.1"}, writes=("build/tmp/",)),
         ),
     ),
 )

@@ -31,13 +31,18 @@ from ood.procmon.core.advice import (
     variable,
 )
 from ood.procmon.core.servicekeys import service_keys
-from ood.text.phrases import UNSET_VARIABLE
+from ood.text.phrases import NO_DATABASE_TLS, SELF_SIGNED, UNSET_VARIABLE
 
 MONGODB_REFUSES = (
     r"Invalid scheme, expected connection string|Mongo\w*Error\W.*(?:Invalid connection string"
     r"|bad auth|Authentication failed|requires authentication)"
 )
 """Errors for a URL that is a placeholder, or lacks the right login."""
+
+_WITHOUT_TLS = (
+    "one on this machine doesn't need it: remove the option ssl in its sources, then: "
+    "ood update {app}"
+)
 
 NO_SQLITE = "no-sqlite"
 SQLITE_UNOPENED = "SQLITE_CANTOPEN|unable to open database file|Cannot open database because"
@@ -166,10 +171,15 @@ ERRORS: tuple[KnownError, ...] = (
     ),
     _error(
         "database-tls",
-        r"The server does not support SSL|Server does not support secure connection",
+        NO_DATABASE_TLS,
         "it demands encryption from a database that has none",
-        "one on this machine doesn't need it: remove the option ssl in its sources, then: "
-        "ood update {app}",
+        _WITHOUT_TLS,
+    ),
+    _error(
+        "database-tls",
+        SELF_SIGNED,
+        "it demands a trusted certificate from a server, such as its database",
+        _WITHOUT_TLS,
     ),
     _error(
         "configuration",

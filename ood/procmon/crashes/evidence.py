@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import stat
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import pairwise
 from pathlib import Path
@@ -121,11 +121,17 @@ class CrashEvidence:
         self.stack, self.requests = snapshot.stack, snapshot.requests
 
     def evidence(
-        self, app: App, joined: Iterable[JoinedEndpoint], *, running: bool = False
+        self,
+        app: App,
+        joined: Iterable[JoinedEndpoint],
+        logins: Mapping[str, str],
+        *,
+        running: bool = False,
     ) -> CrashFacts:
         """Return all data after the worker's death.
 
         :param joined: processes whose death hasn't been noticed yet.
+        :param logins: the values of its databases' placeholders.
         :param running: whether the worker is still alive, and ood ends it.
         """
         for endpoint in joined:
@@ -155,6 +161,7 @@ class CrashEvidence:
                 ),
                 node=self._runtime.version(app),
                 running=running,
+                logins=logins,
             ),
         )
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 import shlex
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, nullcontext, suppress
 from pathlib import Path
 
@@ -22,7 +22,7 @@ from ood.detect.inplace import is_server, is_worker
 from ood.errors import OodError
 from ood.model.document import App, to_plain
 from ood.model.nodeversions import Version, supported_lts
-from ood.model.placeholders import DATABASE
+from ood.model.placeholders import DATABASE, database_port
 from ood.model.written import CODE
 from ood.procmon.core.advice import SiteFacts
 from ood.procmon.core.nodeerrors import MONGODB_REFUSES, SQLITE_UNOPENED
@@ -56,20 +56,26 @@ _MAJOR = re.compile(r"(?<![\d.])(\d{2})(?!\d)")
 _REFUSED_LOGIN = re.compile(
     r"permission denied for|must be owner of|authentication failed|Access denied for user"
     r'|(?:role|database) "[^"]*" does not exist|Unknown database|ENOTFOUND|EAI_AGAIN'
-    r"|ECONNREFUSED (?!\S+:(?:3306|5432)\b)"  # on these ports, the server itself is down
     rf"|{MONGODB_REFUSES}"
 )
+_REFUSED_PORT = re.compile(r"ECONNREFUSED \S+:(\d+)")
 _WRITES = re.compile(r"ENOENT[^'\n]*, (?:open|mkdir|mkdtemp|copyfile) '(/[^'\n]+)'")
 _CREATES = re.compile(r"EACCES[^'\n]*, mkdir '(/[^'\n]+)'")
 _DENIED = re.compile(r"(?:EACCES|EPERM)[^'\n]*'(/[^'\n]+)'")
 
 
 def site_facts(
-    app: App, output: Iterable[str], *, node: Version | None = None, running: bool = False
+    app: App,
+    output: Iterable[str],
+    *,
+    node: Version | None = None,
+    running: bool = False,
+    logins: Mapping[str, str] | None = None,
 ) -> SiteFacts:
     """:param output: the worker's last output.
     :param node: its version of Node, if known.
     :param running: whether it was alive, and ood ended it.
+    :param logins: the values of its databases' placeholders.
     """
     plain = package(app.cwd)
     dependencies = [plain.get(key) for key in ("dependencies", "optionalDependencies")]
@@ -105,21 +111,27 @@ def site_facts(
         other_node=_other_node(node, unavailable),
         newer_node=_newer_node(node),
         released=app.release is not None,
-        fixed_login=_login_in_code(app, output),
+        fixed_login=_login_in_code(app, output, logins or {}),
         extra_packages=app.extra_packages,
         database_user=_database_part(app, "user", _DATABASE_USER),
         database_name=_database_part(app, "name", _DATABASE_NAME),
     )
 
 
-def _login_in_code(app: App, output: Iterable[str]) -> tuple[str, str] | None:
+def _login_in_code(
+    app: App, output: Iterable[str], logins: Mapping[str, str]
+) -> tuple[str, str] | None:
     """Explain the refusal of a database in ``output``, if the code ignores the app's own login."""
-    if not any(map(_REFUSED_LOGIN.search, output)):
-        return None
+    text = "\n".join(output)
     placeholders = DATABASE.findall(" ".join(app.env.values()))
     engines = sorted({placeholder[1:].partition(".")[0] for placeholder in placeholders})
+    ports = {engine: database_port(logins, engine) for engine in engines}
+    elsewhere = {*_REFUSED_PORT.findall(text)} - {*ports.values()}  # else the server is down
+    if not elsewhere and not _REFUSED_LOGIN.search(text):
+        return None
     site = SiteDatabases(Project(Directory(Path(app.cwd), confined=True)))
-    return next(filter(None, (fixed_login(site, engine) for engine in engines)), None)
+    found = (fixed_login(site, engine, port) for engine, port in ports.items())
+    return next(filter(None, found), None)
 
 
 def _database_part(app: App, part: str, variable: re.Pattern[str]) -> str:

@@ -416,7 +416,10 @@ class Worker:
 
     def _death(self, reason: str) -> Death:
         root = self.root
-        evidence = self.evidence.evidence(self.settings, self.joined(), running=not root.exited)
+        logins = self.app.context.logins(self.app.name)
+        evidence = self.evidence.evidence(
+            self.settings, self.joined(), logins, running=not root.exited
+        )
         return Death(
             time=wall_time(),
             instance=self.instance,
