@@ -32,6 +32,7 @@ from ood.control.configuration import Configuration
 from ood.control.datacopies import DataCopies
 from ood.control.deployments import Deployments
 from ood.control.firstrelease import InitialDeployments
+from ood.control.firststart import LOGGED
 from ood.control.freeing import Freeing
 from ood.control.machines import Machines, RemoteRequest, keeps_node
 from ood.control.nodejs_versions import NodejsVersions
@@ -116,7 +117,8 @@ class Controller:
 
     async def _with_readiness(self, status: AppStatus, *warnings: str) -> AppStatus:
         lacking = await unreadiness(self._parts, status.name) if status.running else ()
-        return structs.replace(status, trouble=(*status.trouble, *lacking, *warnings))
+        others = (text for text in warnings if text.removeprefix(LOGGED) not in "".join(lacking))
+        return structs.replace(status, trouble=(*status.trouble, *lacking, *others))
 
     async def _start(self, name: str, warnings: list[str] | None = None) -> None:
         await self._copies.resumed(name)

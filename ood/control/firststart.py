@@ -47,6 +47,8 @@ NOT_RENDERED = (
     "Angular doesn't trust ood's proxy headers, so its pages may lack their rendered text. In the "
     "sources, give AngularNodeAppEngine the option trustProxyHeaders: true"
 )
+LOGGED = "it runs, but its log shows that"
+"""Beginning of the warning of an error that an app has survived."""
 
 AskPage = Callable[[IApp, str, str], Awaitable[Page]]
 """``ask(app, host, path)``."""
@@ -139,7 +141,7 @@ class FirstStart:
         log = [line.text for line in await self._logs.tail(name, LINES_READ) if line.time >= since]
         found = [NOT_RENDERED] if any(map(DISTRUSTS.search, log)) else []
         if cause := self._logged_cause(name, placed, log):
-            lead = f"{NOT_READY}:" if cause.kind == NO_SQLITE else "it runs, but its log shows that"
+            lead = f"{NOT_READY}:" if cause.kind == NO_SQLITE else LOGGED
             found.append(f"{lead} {cause.text}; {cause.advice}")
         if placed.proxied_because():  # rules may serve the page and its scripts
             return found

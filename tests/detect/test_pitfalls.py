@@ -174,9 +174,11 @@ class SetupTests(SynchronousTestCase):
             files = {
                 "package.json": {"devDependencies": packages},
                 "svelte.config.js": "import adapter from '@sveltejs/adapter-auto'",
+                "pnpm-lock.yaml": "",
             }
             first = detection.plan(Tree(files)).build[0].arguments
             self.assertEqual(first[-1].partition("@sveltejs/adapter-node@")[2], added)
+            self.assertEqual("--prod=false" in first, bool(added))
 
     def test_old_drizzle_kit_gets_its_own_commands(self) -> None:
         files = {

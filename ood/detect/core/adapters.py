@@ -9,8 +9,11 @@ from dataclasses import dataclass, field
 from ood.detect.core.plan import Build, PackageManager
 from ood.detect.core.project import CONFIGURATION_ENDINGS, Project
 
-ADD = {"npm": ("install",), "pnpm": ("add", "--ignore-workspace-root-check")}
-"""Arguments that add a package, for managers that don't use a plain ``add``."""
+ADD = {"npm": ("install",), "pnpm": ("add", "--ignore-workspace-root-check", "--prod=false")}
+"""Arguments that add a package, for managers that don't use a plain ``add``.
+
+In production, pnpm would remove the development dependencies that the build needs.
+"""
 FILE = "ood-adapter.mjs"
 """Module that a framework's configuration imports instead of the original adapter."""
 _PRESET = re.compile(
