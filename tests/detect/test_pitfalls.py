@@ -116,9 +116,10 @@ class WarningTests(SynchronousTestCase):
 
     def test_variables_behind_the_getter_of_a_framework_are_listed(self) -> None:
         code = """this.configService.get<string>('ADMIN'); Env.get("RELAY"); headers.get('ETAG')
-        Env.get('DRIVER', 'argon'); configService.get('LIMIT') ?? 5"""
+        Env.get('DRIVER', 'argon'); configService.get('LIMIT') ?? 5
+        rules({ VIEWS: Env.schema.boolean(), THEME: Env.schema.string.optional() })"""
         (note,) = pitfalls.unset_settings(SiteDatabases(project({"a.ts": code})), "shop", ())
-        self.assertIn("not set: ADMIN, RELAY. ", note)
+        self.assertIn("not set: ADMIN, RELAY, VIEWS. ", note)
 
 
 class SetupTests(SynchronousTestCase):

@@ -22,6 +22,8 @@ _GOT = re.compile(
     r"\s*(,|\)\s*(?:\|\||\?\?|&&|[!=]=|\?(?!\.)))?"
 )
 """The same through the getters of NestJS and AdonisJS, whose second argument is a default."""
+_DECLARED = re.compile(r"\b([A-Z][A-Z0-9_]{1,99}): *Env\.schema\.\w+(\.optional)?")
+"""A variable in the schema without which AdonisJS refuses to start."""
 _DESTRUCTURED = re.compile(r"\{([\w\s,:]+)\}\s*=\s*process\.env\b")
 _USUAL = re.compile(
     r"NODE_\w+|npm_\w+|OOD_\w+|PORT|HOST|HOSTNAME|HOME|PATH|PWD|USER|SHELL|TZ|LANG|TERM|CI|DEBUG"
@@ -253,7 +255,7 @@ def unset_variables(project: Project, code: Iterable[str], known: Iterable[str])
         if characters > CHARACTERS_MAX:
             break
         read = ((plain or quoted, otherwise) for plain, quoted, otherwise in _READ.findall(text))
-        for name, otherwise in (*read, *_GOT.findall(text)):
+        for name, otherwise in (*read, *_GOT.findall(text), *_DECLARED.findall(text)):
             if otherwise:
                 optional.add(name)
             else:
