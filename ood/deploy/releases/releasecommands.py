@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, nullcontext
-from shlex import quote
+from shlex import join, quote
 
 from ood.common.rights import check_rights
 from ood.deploy.core.commanderrors import UNEXPLAINED, UNSET
@@ -219,8 +219,8 @@ class ReleaseCommands:
         if context.is_first:
             setting = "add " + " ".join(f"--env {quote(name)}=VALUE" for name in names)
         else:
-            options = " ".join(f"-s {quote(f'env.{name}')} VALUE" for name in names)
-            setting = f"run ood config -a {quote(context.env['OOD_APP'])} {options}"
+            options = (word for name in names for word in ("-s", f"env.{name}", "VALUE"))
+            setting = f"run {join(('ood', 'config', '-a', context.env['OOD_APP'], *options))}"
         cause = f"it reads variables that are not set: {', '.join(names)}"
         return cause, f"its README may have their values; {setting}"
 
