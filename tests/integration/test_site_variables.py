@@ -120,7 +120,7 @@ class SiteVariableTests(SynchronousTestCase):
         why = self.said("why", NAME)
         self.assertIn(cause, why)
         self.assertIn("write process.env.DB_NAME there", why)
-        self.assertIn("nothing new", self.said("update", NAME))
+        self.assertIn("nothing new", self.said("update", NAME, status=3))
         self.write({"server.js": ROOMS.replace("'postgres'", "process.env.DB_NAME")})
         self.said("update", NAME)
         self.said("start", NAME)
