@@ -11,7 +11,14 @@ from ood.detect.core import pitfalls
 from ood.detect.core.databases import SiteDatabases
 from ood.detect.core.databasetls import refused_tls, required_tls, tls_demands
 from ood.detect.core.examples import uncopied_modules
-from ood.detect.core.migrations import Effect, SchemaStep, lacks_schema, schema_step, setup_for_file
+from ood.detect.core.migrations import (
+    Effect,
+    SchemaStep,
+    lacks_schema,
+    schema_step,
+    seed_command,
+    setup_for_file,
+)
 from ood.detect.core.plan import Build
 from ood.detect.core.project import Project
 from ood.detect.core.schematools import Sources
@@ -154,10 +161,11 @@ class SetupTests(SynchronousTestCase):
             site = project({"package.json": package(scripts={"migrate": script})})
             self.assertEqual(command(site), f"npm run migrate{suffix}")
 
-    def test_adonis_migrates_with_the_program_that_its_version_has(self) -> None:
+    def test_adonis_migrates_and_seeds_with_the_program_that_its_version_has(self) -> None:
         for ace in ("ace", "ace.js"):
-            site = project({ace: ""}, "@adonisjs/lucid")
+            site = project({ace: "", "database/seeders/role.ts": ""}, "@adonisjs/lucid")
             self.assertEqual(command(site), f"node build/{ace} migration:run --force")
+            self.assertEqual(seed_command(site), f"node build/{ace} db:seed")
 
     def test_adonis_is_built_again_without_type_checks_by_each_manager(self) -> None:
         build = ("node", "ace", "build", "--ignore-ts-errors")

@@ -193,8 +193,7 @@ def _migrations(project: Project, tools: Sequence[Tool]) -> Iterator[SchemaStep]
             direction = " up" if _NEEDS_DIRECTION.fullmatch(project.scripts[name]) else ""
             yield SchemaStep(_call(name) + direction, files=files, is_conventional=True)
     if project.uses("@adonisjs/lucid"):
-        ace = "ace" if project.has("ace") else "ace.js"  # version 6 has added the extension
-        yield SchemaStep(f"node build/{ace} migration:run --force", is_conventional=True)
+        yield SchemaStep(f"{_ace(project)} migration:run --force", is_conventional=True)
     for tool in with_migrations:
         if tool.is_conventional:
             yield _of_tool(tool, tool.migrate)
@@ -238,6 +237,11 @@ def _runners(sources: Sources) -> Iterator[str]:
                 yield path
 
 
+def _ace(project: Project) -> str:
+    """Return the command line tool of a built AdonisJS site; version 6 has added the extension."""
+    return "node build/ace" if project.has("ace") else "node build/ace.js"
+
+
 def _of_tool(tool: Tool, command: str) -> SchemaStep:
     return SchemaStep(command, files=tool.files, is_conventional=tool.is_conventional)
 
@@ -278,6 +282,8 @@ def seed_command(project: Project) -> str:
     """Return the command that fills a new database with example or initial data, if any."""
     if script := next(filter(_SEED_SCRIPTS.fullmatch, project.scripts), ""):
         return _call(script)
+    if project.uses("@adonisjs/lucid") and project.has_directory("database/seeders"):
+        return f"{_ace(project)} db:seed"
     settings = project.configuration("prisma.config")
     has_seed = "seed" in project.table("prisma") or re.search(r"\bseed\s*:", settings)
     return "npx prisma db seed" if has_seed else ""
