@@ -138,6 +138,13 @@ def _confirmed(
     )
     for gap in copy["gaps"]:
         output.remark(f"Not in that copy: {gap['text']}")
+    if fuller := copy.get("fuller"):
+        output.remark(f"The copy from a later attempt has more: {command_for(app, fuller)}")
+    if copy.get("doubtful"):
+        output.remark(
+            "An earlier failed update, which had no copy, may have changed that data. A backup may "
+            "have the data from before it: ood backup list"
+        )
     if failed := _failed_before(copies, copy):
         output.remark(
             f"The failed update of {_moment(failed)} may have changed that data. For the data "

@@ -9,7 +9,7 @@ from shlex import quote
 from msgspec.structs import replace
 
 from ood.control.interruptions import Note
-from ood.data.core.copies import before_failures, before_last_update
+from ood.data.core.copies import before_failures, before_last_update, fuller_retry
 from ood.errors import NotFoundError, OodError
 from ood.interfaces import IStore
 from ood.interfaces.data import ISiteCopies
@@ -47,7 +47,11 @@ class DataCopies:
             return all(kept.release <= (document.apps[app].release or "") for app, kept in by_app)
 
         default = before_last_update(merged, is_past)
-        return [replace(copy, previous=copy is default) for copy in merged]
+        retries = (fuller_retry(merged, copy) for copy in merged)
+        return [
+            replace(copy, previous=copy is default, fuller=retry.name if retry else "")
+            for copy, retry in zip(merged, retries, strict=True)
+        ]
 
     def contents(self, site: str, name: str) -> list[tuple[str, str]]:
         """Return the apps that a site's copy contains, each with the name of its own copy.
@@ -105,6 +109,7 @@ def _merged(site: str, release: str, name: str, by_app: dict[str, KeptCopy]) -> 
         apps=tuple(by_app),
         partial=all(copy.partial for copy in copies),
         gaps=tuple(gap for copy in copies for gap in copy.gaps),
+        doubtful=any(copy.doubtful for copy in copies),
     )
 
 
@@ -164,10 +169,11 @@ class UpdateCopy:
         """Say how to get the data back, which the new code may have changed."""
         kind = FAILED if self._migrated else UNSTARTED
         await self._conclude(kind, "the failed update")
-        if self._kept is None or self._occasion is None:
+        if self._copies is None or self._kept is None or self._occasion is None:
             return
         if self._migrated:
             for app in (app for app in self._apps if app not in self._kept):
+                self._copies.doubt_next(app)
                 self._note(
                     f"the release command may have changed the data of {app}, and no copy has the "
                     "previous data; a backup may have it: ood backup list"
@@ -179,11 +185,16 @@ class UpdateCopy:
             return
         first = before_failures(copies, own)
         actor = "the release command" if self._migrated else "the new release"
-        what = (
-            "the previous data" if first is own else "the data from before the first failed update"
-        )
+        what = "the data from before the first failed update"
+        if first.doubtful:
+            what = "the data as an earlier failed update without a copy has left it"
+        elif first is own:
+            what = "the previous data"
         command = rollback_command(site, first.name)
         self._note(f"{actor} may have changed its data; to restore {what}: {command}")
+        if first.fuller:
+            command = rollback_command(site, first.fuller)
+            self._note(f"that copy is incomplete; for the first one that has more: {command}")
         for part in self._apps[1:]:
             earlier = self._listed(part)
             same = next((copy for copy in earlier if copy.name == name), None)

@@ -338,6 +338,9 @@ class ISiteCopies(IOccasions):
     def conclude(app: str, occasion: Occasion) -> Awaitable[None]:
         """Give an occasion's copy its final kind and reason, and remove expired copies."""
 
+    def doubt_next(app: str) -> None:
+        """Record that a migration has failed without a copy, so that the next copy says so."""
+
     def keep_database(app: str, engine: str) -> Awaitable[Replaced]:
         """Create a copy of one database, before it is removed."""
 

@@ -96,6 +96,8 @@ class KeptCopy(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar apps: the site and those of its parts that it contains.
     :ivar partial: whether it contains only a database.
     :ivar gaps: what the site needs, but it doesn't contain.
+    :ivar fuller: the first copy with fewer gaps from a retry of its failed update, if any.
+    :ivar doubtful: whether it follows a failed migration before which no copy could be made.
     """
 
     name: str
@@ -110,6 +112,8 @@ class KeptCopy(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     apps: tuple[str, ...] = ()
     partial: bool = False
     gaps: tuple[Gap, ...] = ()
+    fuller: str = ""
+    doubtful: bool = False
 
 
 def rollback_command(app: str, copy: str) -> str:

@@ -11,7 +11,7 @@ from zope.interface import implementer
 
 from ood.errors import ConflictError, NotFoundError, UnavailableError, WorkerError
 from ood.interfaces.data import ISiteCopies
-from ood.model.copies import REPLACED, UPDATE, KeptCopy, Occasion, Replaced
+from ood.model.copies import REPLACED, UPDATE, Gap, KeptCopy, Occasion, Replaced
 from ood.model.document import App
 from ood.model.release import Order, Step
 from tests.control.test_controller import ControllerCase
@@ -24,6 +24,7 @@ class MemoryCopies:
     """A fake copy store that records only names.
 
     :ivar full: whether there is no room for more copies.
+    :ivar gaps: what new copies lack.
     :ivar inside: the apps whose directories are among any site's files.
     :ivar kept: each app's copies, newest first.
     :ivar taken_back: the apps and copies that were restored.
@@ -33,6 +34,8 @@ class MemoryCopies:
         self._case = case
         self._names = map(str, count(1))
         self.full = False
+        self.gaps: tuple[Gap, ...] = ()
+        self._doubted: set[str] = set()
         self.inside: list[str] = []
         self.kept: defaultdict[str, list[KeptCopy]] = defaultdict(list)
         self.taken_back: list[tuple[str, str]] = []
@@ -47,6 +50,8 @@ class MemoryCopies:
             raise UnavailableError("there is no room")
         name, release = occasion.name, self._case.app(app).release or ""
         copy = KeptCopy(name=name, order=name, time="", release=release, size=1, apps=(app,))
+        copy = replace(copy, gaps=self.gaps, doubtful=app in self._doubted)
+        self._doubted.discard(app)
         self.kept[app].insert(0, copy)
         _ = self.conclude(app, occasion)
         return succeed(copy)
@@ -54,6 +59,9 @@ class MemoryCopies:
     def conclude(self, app: str, occasion: Occasion) -> Deferred[None]:
         self.kept[app][0] = replace(self.kept[app][0], kind=occasion.kind, reason=occasion.reason)
         return succeed(None)
+
+    def doubt_next(self, app: str) -> None:
+        self._doubted.add(app)
 
     def copies(self, app: str) -> list[KeptCopy]:
         return list(self.kept[app])
@@ -192,6 +200,20 @@ class CopiesTests(ControllerCase):
         self.copies.full = self.releases.migrates = True
         self.fail_to_deploy()
         self.assertIn("no copy has the previous data", self.notes[-1])
+        self.copies.full = False
+        self.fail_to_deploy()
+        self.assertIn("as an earlier failed update without a copy has left it", self.notes[-1])
+        self.assertTrue(self.default().doubtful)
+
+    def test_retry_names_the_first_copy_with_a_database_that_was_down(self) -> None:
+        self.releases.migrates, self.copies.gaps = True, (Gap(app=SITE, text="no dump"),)
+        self.fail_to_deploy()
+        self.copies.gaps = ()
+        self.fail_to_deploy()
+        self.fail_to_deploy()
+        whole = self.listed()[1].name
+        self.assertEqual(self.default().fuller, whole)
+        self.assertIn(f"that has more: ood rollback {SITE} --copy {whole}", self.notes[-1])
 
     def test_data_rollback_fails_without_copies(self) -> None:
         """A data rollback fails with NotFoundError if the service keeps no copies."""

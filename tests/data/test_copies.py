@@ -17,7 +17,7 @@ from ood.data.contents.directories import ReplaceableDirectory
 from ood.data.contents.recovery import RETRY_SECONDS
 from ood.data.core.copies import KEPT, before_last_update, retained
 from ood.errors import ConflictError, UnavailableError, UnsafeError
-from ood.model.copies import FAILED, REPLACED, UNSTARTED, UPDATE, KeptCopy
+from ood.model.copies import FAILED, REPLACED, UNSTARTED, UPDATE, Gap, KeptCopy
 from ood.model.logins import Login
 from tests.data.support import NEW, OLD, Machine
 from tests.data.test_sitedata import SiteDataCase
@@ -41,6 +41,14 @@ class RetentionTests(SynchronousTestCase):
         self.assertIn("0", retained(copies))
         self.assertIn("1", retained(copies, disk_is_full=True))
         self.assertLessEqual(len(copies), sum(KEPT.values()))
+
+    def test_retries_never_push_out_the_first_copy_that_has_what_earlier_ones_lack(self) -> None:
+        gap = Gap(app="shop", text="no dump")
+        copies = [
+            KeptCopy(name=str(number), time="", release="", size=1, kind=FAILED, gaps=(gap,) * gaps)
+            for number, gaps in enumerate((2, 2, 1, 0, 0, 0))
+        ]
+        self.assertEqual(retained(copies[::-1], disk_is_full=True), {"0", "2", "3", "5"})
 
     def test_undos_never_push_out_the_data_from_before_the_first_restore(self) -> None:
         names = {copy.name for copy in history(UPDATE, *[REPLACED] * 40)}
@@ -97,6 +105,14 @@ class UndoTests(SiteDataCase):
         self.machine.make()
         self.assertIn("couldn't be dumped: it doesn't run", self.undo(copy.name).gaps[0].text)
         self.assertEqual(self.machine.state(), {**self.new, "database": [OLD]})
+
+    def test_only_the_first_copy_after_an_uncopied_migration_is_doubtful(self) -> None:
+        self.done(self.keep())
+        self.sites.doubt_next("shop")
+        self.done(self.keep())
+        self.done(self.keep())
+        doubts = [copy.doubtful for copy in self.sites.copies("shop")]
+        self.assertEqual(doubts, [False, True, False])
 
     def test_failed_load_neither_pauses_the_site_nor_leaves_a_copy(self) -> None:
         documents = []

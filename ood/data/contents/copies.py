@@ -4,6 +4,7 @@
 ``copies/APP/NAME/``            a saved site, with its label in ``copy.json``
 ``copies/APP/.draft/``          files copied ahead, while the site still runs
 ``copies/APP/.former.json``     the last settings of a deleted or moved site
+``copies/APP/.uncopied``        a migration has failed without a copy
 ==============================  ===============================================
 """
 
@@ -28,7 +29,7 @@ from ood.model.document import App, to_plain
 from ood.model.schema.checks import parse_document
 from ood.text.jsontext import parse_json
 
-LABEL, DRAFT, FORMER = "copy.json", ".draft", ".former.json"
+LABEL, DRAFT, FORMER, UNCOPIED = "copy.json", ".draft", ".former.json", ".uncopied"
 
 
 class _Label(msgspec.Struct, frozen=True):
@@ -79,6 +80,7 @@ class Copies:
             apps=(path.parent.name,),
             partial=site.partial,
             gaps=site.gaps,
+            doubtful=(path / UNCOPIED).exists(),
         )
 
     def find(self, app: str, name: str) -> Path:
@@ -109,9 +111,16 @@ class Copies:
 
     def label(self, path: Path, occasion: Occasion) -> None:
         """Record why a copy was made, or how that command has ended."""
-        order = _label(path).order if (path / LABEL).exists() else self.next_name()
+        is_new = not (path / LABEL).exists()
+        order = self.next_name() if is_new else _label(path).order
         label = _Label(order, occasion.reason, occasion.kind)
         replace_file(path / LABEL, msgspec.json.encode(label))
+        if is_new and (path.parent / UNCOPIED).exists():
+            (path.parent / UNCOPIED).rename(path / UNCOPIED)
+
+    def doubt_next(self, app: str) -> None:
+        """Mark a site's next copy as doubtful, with an empty file, since the disk may be full."""
+        (self._of(app) / UNCOPIED).touch()
 
     def draft(self, app: str) -> SavedDirectory:
         """Return the empty place for files that are copied ahead; blocks on the disk."""

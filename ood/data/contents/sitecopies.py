@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -84,6 +85,10 @@ class SiteCopies(DataService):
         async with self._locks[name]:
             self._copies.label(self._copies.find(name, occasion.name), occasion)
             await self._in_thread(self._copies.prune, name)
+
+    def doubt_next(self, app: str) -> None:
+        with suppress(OSError):
+            self._copies.doubt_next(app)
 
     @operation
     async def keep_database(self, name: str, engine: str) -> Replaced:

@@ -32,6 +32,17 @@ def before_failures(copies: Sequence[KeptCopy], copy: KeptCopy) -> KeptCopy:
     return [other for other in covering if other.kind in {FAILED, copy.kind}][-1]
 
 
+def fuller_retry(copies: Sequence[KeptCopy], copy: KeptCopy) -> KeptCopy | None:
+    """Return the first copy that lacks less than ``copy`` among the failed updates that follow it.
+
+    An attempt that fails because a database is down has no dump of it, and hasn't changed it.
+    """
+    newer = reversed(copies[: copies.index(copy) + 1])
+    series = takewhile(lambda other: other.kind in {FAILED, UNSTARTED}, newer)
+    covering = (other for other in series if set(copy.apps) <= set(other.apps))
+    return next((other for other in covering if len(other.gaps) < len(copy.gaps)), None)
+
+
 def before_last_update(
     copies: Sequence[KeptCopy], is_past: Callable[[KeptCopy], bool] = lambda _: True
 ) -> KeptCopy | None:
@@ -54,6 +65,9 @@ def retained(copies: Sequence[KeptCopy], *, disk_is_full: bool = False) -> set[s
         newest = [copy for copy in copies if copy.kind == kind]
         kept += newest[: 1 if disk_is_full and kind != REPLACED else count]
     kept += [before_failures(copies, copy) for copy in kept]
+    lacking = kept
+    while lacking := [found for copy in lacking if (found := fuller_retry(copies, copy))]:
+        kept += lacking
     first_by_day = {copy.time[:10]: copy for copy in copies if copy.kind == REPLACED}
     kept += list(first_by_day.values())[:DAYS_KEPT]
     return {copy.name for copy in kept}

@@ -53,6 +53,12 @@ const origin = customCell(({ source, commit }) => {
 const REPLACING = "Newer data is replaced, but ood keeps a copy of it. Visitors wait during the restore.";
 const reason = (copy) => `before ${copy.reason || "an update or a restore"}`;
 
+const cautions = (copy) => [
+  ...copy.gaps.map((gap) => `Not in that copy: ${gap.text}.`),
+  copy.fuller && `The copy ${copy.fuller}, from a later attempt, has more.`,
+  copy.doubtful && "An earlier failed update, which had no copy, may have changed that data.",
+].filter(Boolean);
+
 function content(name, copy) {
   const parts = copy.apps.filter((app) => app !== name);
   if (copy.partial) return parts.length ? `the database of ${parts.join(", ")}` : "its database";
@@ -63,7 +69,7 @@ function copyList(name) {
   const confirm = (copy) => dialog({
     title: "Restore this copy?", ok: "Restore", tone: "danger",
     body: h("div", h("p", `${name} goes back to ${dateTime(copy.time)}, ${reason(copy)}. ${REPLACING}`),
-      copy.gaps.map((gap) => h("p", `Not in that copy: ${gap.text}.`))),
+      cautions(copy).map((text) => h("p", text))),
     submit: async () => void actions.restoreCopy(name, copy),
   });
   const rowActions = customCell((copy) => {
@@ -96,7 +102,7 @@ export async function releasesTab(root, name) {
     const fitting = copies.filter((item) => !item.partial && (item.release || "cwd") === release);
     const copy = fitting.find((item) => item.previous) ?? fitting[0];
     const data = copy && field("data", "Also restore its data", h("input", { type: "checkbox" }),
-      `As of ${dateTime(copy.time)}, ${reason(copy)}. ${REPLACING}`);
+      [`As of ${dateTime(copy.time)}, ${reason(copy)}.`, REPLACING, ...cautions(copy)].join(" "));
     dialog({
       title: "Roll back?", ok: "Roll back", fields: data ? [data] : [],
       body: h("p", `${name} switches to ${label} without interruption.`),
