@@ -205,6 +205,10 @@ class TablesTests(SiteCase):
         self.write({"Procfile": ""})
         self.assertIn("created 1 table", self.follow(output, "To try again"))
 
+    def test_site_whose_own_migration_leaves_the_tables_to_it_is_only_warned_of(self) -> None:
+        files = {**plain_site(), "migrate.js": "", "Procfile": "release: node migrate.js\n"}
+        self.assertIn("has created no tables", self.init(files, "--database", "postgres"))
+
     def test_dump_of_a_newer_server_creates_the_tables(self) -> None:
         dump = (
             "SET transaction_timeout = 0;\nCREATE TABLE public.users (name text);\n"

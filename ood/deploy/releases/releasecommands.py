@@ -103,7 +103,7 @@ class ReleaseCommands:
             await self._run(plan, project, {command: command for command in commands}, shared)
             if tables.engine and tables.may_be_empty:
                 if replaced := find_step(project, plan.base, tables.engine)[1]:
-                    await tables.confirm_own(replaced)
+                    await tables.confirm_own(replaced, commands)
                 elif lacks_schema(project):
                     await tables.warn_if_empty()
             if tables.is_new and tables.engine:

@@ -222,9 +222,13 @@ class SiteTables:
             self._fail(f"{step.title or step.command} has created none")
         return bool(created)
 
-    async def confirm_own(self, step: SchemaStep) -> None:
+    async def confirm_own(self, step: SchemaStep, commands: Sequence[str]) -> None:
         """Look at a new database after the project's own commands, which replace ``step``."""
-        if (after := await self._counts()) is not None and all(map(is_journal, after)):
+        if (after := await self._counts()) is None or not all(map(is_journal, after)):
+            return
+        if any(step.command in command for command in commands):  # the site may create them later
+            self.notes.append("warning: its release command has created no tables")
+        else:
             self._fail(
                 "its release command has created none. Make it do so, or remove it from the "
                 f"sources; ood then applies {step.title or step.command}"
