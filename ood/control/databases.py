@@ -26,6 +26,7 @@ from ood.data.unpacking import DumpUnpacker
 from ood.detect.core.databases import SQL, SiteDatabases
 from ood.detect.core.loginadvice import login_warnings
 from ood.detect.core.migrations import Effect, find_step, lacks_schema, release_commands
+from ood.detect.core.passwords import file_variables
 from ood.detect.core.pitfalls import no_schema
 from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.directory import Directory
@@ -176,13 +177,22 @@ class DatabaseAdmin:
             raise InvalidError([Fault("url", str(error), allowed)]) from None
 
     async def _variables(self, name: str, login: Login) -> tuple[Mapping[str, str], list[str]]:
-        """Return the variables for a database, and warnings if the site won't use them."""
+        """Return the variables for a database, and warnings about their effect."""
         placed = self._releases.placed(name, self._store.document.app(name))
         try:
             project = Project(Directory(Path(placed.cwd)))
             site: SiteDatabases = await self._in_thread(SiteDatabases.examined, project)
             warnings = login_warnings(site, name, login.engine, str(login.port))
-            return site.variables(login.engine), warnings
+            variables = site.variables(login.engine)
+            in_files = (key for key, text in file_variables(project).items() if text)
+            hidden = [key for key in in_files if key in variables and key not in placed.env]
+            if hidden and placed.running:
+                warnings.append(
+                    f"warning: ood's variables now take the place of {', '.join(hidden)} in its "
+                    "own file. The database that it has used keeps its data; to bring a dump of "
+                    f"that over: ood database load {quote(name)} FILE"
+                )
+            return variables, warnings
         except BrokenPackageError as error:
             raise ConflictError(str(error)) from None
 

@@ -34,11 +34,11 @@ async def unreadiness(parts: Parts, name: str) -> list[str]:
     records = (record for record in parts.releases.listed(name, app.release) if record.current)
     if (record := next(records, None)) is None:
         return []
-    missing = {*record.missing_databases} - {*databases.engines(name)}
-    if missing:
-        missing &= {*await parts.in_thread(_needed, parts.releases.placed(name, app))}
-    found = [advice(name, engine) for engine in sorted(missing)]
     tables = record.tables or Tables()
+    missing = {*record.missing_databases, *tables.engines} - {*databases.engines(name)}
+    if missing:
+        missing &= {*await parts.in_thread(_needed, parts.releases.placed(name, app), missing)}
+    found = [advice(name, engine) for engine in sorted(missing)]
     if (tables.failure or tables.lacks_schema) and not await _has_tables(databases, name):
         if tables.lacks_schema:
             found.append(no_schema(name).removeprefix("warning: "))
@@ -65,9 +65,13 @@ def _site(placed: App) -> SiteDatabases:
     return SiteDatabases(Project(Directory(Path(placed.cwd), confined=True)))
 
 
-def _needed(placed: App) -> Collection[str]:
+def _needed(placed: App, absent: Collection[str]) -> Collection[str]:
+    """:param absent: engines whose placeholders lead nowhere, as after a database's removal."""
+    known = [
+        key for key, text in placed.env.items() if all(f"{{{one}." not in text for one in absent)
+    ]
     try:
-        return _site(placed).needs(placed.env, has_usual_mongodb=has_usual_mongodb()).engines
+        return _site(placed).needs(known, has_usual_mongodb=has_usual_mongodb()).engines
     except BrokenPackageError:
         return ()
 

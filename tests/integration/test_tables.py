@@ -206,8 +206,21 @@ class TablesTests(SiteCase):
         self.assertIn("created 1 table", self.follow(output, "To try again"))
 
     def test_site_whose_own_migration_leaves_the_tables_to_it_is_only_warned_of(self) -> None:
-        files = {**plain_site(), "migrate.js": "", "Procfile": "release: node migrate.js\n"}
+        files = {**plain_site(), "Procfile": "release: node migrate.js\n"}
+        files["migrate.js"] = "console.log('no new .sql files')"
         self.assertIn("has created no tables", self.init(files, "--database", "postgres"))
+
+    def test_site_whose_database_was_removed_is_not_ready(self) -> None:
+        files = {**plain_site(), "schema.sql": "CREATE TABLE users (name text)"}
+        self.init(files, "--database", "postgres")
+        self.ood("database", "remove", HOST, "--yes")
+        self.assertIn(f"ood database add {HOST} postgres", self.ood("start", HOST, status=3))
+
+    def test_new_database_names_the_variable_of_a_running_site_that_it_replaces(self) -> None:
+        self.init({**plain_site(), ".env": "DATABASE_URL=postgres://me@db.invalid/shop\n"})
+        self.ood("start", HOST)
+        added = self.service.run("database", "add", HOST, "postgres")
+        self.assertIn("place of DATABASE_URL", " ".join((added.stdout + added.stderr).split()))
 
     def test_dump_of_a_newer_server_creates_the_tables(self) -> None:
         dump = (
