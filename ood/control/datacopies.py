@@ -162,6 +162,13 @@ class UpdateCopy:
         self._migrated = True
         self.record(migrated=True)
 
+    def way_back(self, app: str) -> str:
+        """Say how to get back what a migration has removed, even after further updates."""
+        if self._occasion is None or app not in (self._kept or ()):
+            return "no copy has the earlier data; a backup may have it: ood backup list"
+        command = rollback_command(self._apps[0], self._occasion.name)
+        return f"if that wasn't intended, get the earlier data back: {command}"
+
     async def succeeded(self) -> None:
         await self._conclude(UPDATE, "the update")
 

@@ -394,6 +394,8 @@ class Deployments:
             _, overruled = on_release(name, self._app(name), record, order)
             for note in notes(name, record, overruled):
                 progress.note(note)
+            if record.tables is not None and record.tables.has_losses:
+                progress.note(copy.way_back(name))
             async with self._handing_over(name, progress.note):
                 await self._share_data(name, record, order, progress.note)
                 app = self._app(name)

@@ -123,12 +123,14 @@ class Tables(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar step: the kind of step that keeps the tables up to date; empty if there is none.
     :ivar failure: why the project's step hasn't set the tables up; empty if it has.
     :ivar lacks_schema: whether the app needs tables, has none, and has nothing that creates them.
+    :ivar has_losses: whether one of its commands has removed rows, or may have cut values.
     """
 
     engines: tuple[str, ...] = ()
     step: str = ""
     failure: str = ""
     lacks_schema: bool = False
+    has_losses: bool = False
 
 
 class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

@@ -145,7 +145,8 @@ class TablesTests(SiteCase):
         self.users("ada")
         output = self.update()
         self.assertIn("users (from 2 to 1)", output)
-        self.follow(output.replace("--data", "--data --yes"), "earlier data back")
+        self.update()  # its copy lacks the row
+        self.follow(output.replace("--copy", "--yes --copy"), "earlier data back")
         self.assertEqual(self.users(), ["demo", "ada"])
 
     def test_rows_that_the_build_drops_are_named_with_the_way_back(self) -> None:
@@ -154,7 +155,7 @@ class TablesTests(SiteCase):
         self.users("ada")
         output = self.update()
         self.assertIn("users (from 2 to 1)", output)
-        self.follow(output.replace("--data", "--data --yes"), "earlier data back")
+        self.follow(output.replace("--copy", "--yes --copy"), "earlier data back")
         self.assertEqual(self.users(), ["demo", "ada"])
 
     def test_install_script_that_migrates_and_fails_can_be_undone(self) -> None:

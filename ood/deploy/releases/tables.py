@@ -169,10 +169,8 @@ class SiteTables:
     def _warn(self, loss: str, places: Sequence[str]) -> None:
         if places:
             others = " and others" * (len(places) > TABLES_SHOWN)
-            self.notes.append(
-                f"warning: {loss} {', '.join(places[:TABLES_SHOWN])}{others}. If that wasn't "
-                f"intended, get the earlier data back: ood rollback {quote(self._name)} --data"
-            )
+            self.notes.append(f"warning: {loss} {', '.join(places[:TABLES_SHOWN])}{others}")
+            self.record = structs.replace(self.record, has_losses=True)
 
     def give_up(self, step: SchemaStep, output: Sequence[str], *, is_changed: bool) -> None:
         """Deal with a push that has ended well, but hasn't made the tables match the schema.
