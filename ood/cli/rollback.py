@@ -150,6 +150,11 @@ def _confirmed(
             f"The failed update of {_moment(failed)} may have changed that data. For the data "
             f"from before it: {command_for(app, failed['name'])}"
         )
+    if copy["previous"] and (failed := _failed_since(copies, copy)):
+        output.remark(
+            f"A later update, of {_moment(failed)}, has failed; its workers may have changed data. "
+            f"For the data from before it: {command_for(app, failed['name'])}"
+        )
     if copy is not copies[0]:
         output.remark(f"There are newer copies, too: ood copies {quote(app)}")
     if not yes and not is_interactive(output):
@@ -168,6 +173,13 @@ def _failed_before(copies: Sequence[Copy], copy: Copy) -> Copy | None:
     older = copies[copies.index(copy) + 1 :]
     series = takewhile(lambda other: other["kind"] in {FAILED, UNSTARTED}, older)
     return next((other for other in reversed([*series]) if other["kind"] == FAILED), None)
+
+
+def _failed_since(copies: Sequence[Copy], copy: Copy) -> Copy | None:
+    """Return the copy of the first of the latest updates, if they failed without a migration."""
+    newer = copies[: copies.index(copy)]
+    series = [*takewhile(lambda other: other["kind"] == UNSTARTED, newer)]
+    return series[-1] if series else None
 
 
 def _site_and_parts(app: str, copy: Copy) -> tuple[str, str]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from twisted.internet.defer import Deferred, fail
@@ -117,6 +118,16 @@ class DeployTests(CliCase):
         self.assertNotIn(
             "may have changed", self.ood("rollback", "shop.example", "--copy", "3").err
         )
+
+    def test_rollback_names_the_copy_from_before_a_later_release_that_did_not_start(self) -> None:
+        copy = partial(KeptCopy, time="2026-01-02T03:04:05Z", release="R1", size=1)
+        self.controller.kept = [
+            copy(name="retry", kind="unstarted"),
+            copy(name="first", kind="unstarted"),
+            copy(name="old", kind="update", previous=True),
+        ]
+        told = self.ood("rollback", "shop.example", "--data").err
+        self.assertIn("from before it: ood rollback shop.example --copy first", told)
 
     def test_copies_are_listed_with_their_reason(self) -> None:
         self.assertIn("no copies yet", self.ood("copies", "shop.example").out)
