@@ -82,6 +82,7 @@ class ManagedMariadb(ManagedServer):
             program("mariadb-install-db"),
             "--no-defaults",
             f"--datadir={self.data}",
+            "--tmpdir=.",  # the script would split a path with spaces
             *authentication,
             "--skip-test-db",
         )
@@ -91,6 +92,7 @@ class ManagedMariadb(ManagedServer):
             program("mariadbd"),
             "--no-defaults",
             f"--datadir={self.data}",
+            f"--tmpdir={self.data}",  # at its start, it deletes all servers' temporary tables there
             f"--socket={self.socket}",
             f"--port={self.port}",
             f"--bind-address={LOOPBACK}",
