@@ -25,7 +25,13 @@ from ood.data.logins import parse_url
 from ood.data.unpacking import DumpUnpacker
 from ood.detect.core.databases import SQL, SiteDatabases
 from ood.detect.core.loginadvice import login_warnings
-from ood.detect.core.migrations import Effect, find_step, lacks_schema, release_commands
+from ood.detect.core.migrations import (
+    Effect,
+    find_step,
+    lacks_schema,
+    release_commands,
+    start_migrates,
+)
 from ood.detect.core.passwords import file_variables
 from ood.detect.core.pitfalls import no_schema
 from ood.detect.core.project import BrokenPackageError, Project
@@ -152,6 +158,8 @@ class DatabaseAdmin:
         files = Directory(cwd.parents[depth - 1] if depth else cwd)
         project = Project(files, site.directory if depth else "")
         commands, (_, step) = release_commands(project), find_step(project, "", added.engine)
+        if not commands and start_migrates(project, site.interpreter):
+            return added
         if not (commands or step or added.external) and lacks_schema(project):
             return msgspec.structs.replace(added, notes=(*added.notes, no_schema(added.app)))
         if site.release is not None:

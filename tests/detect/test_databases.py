@@ -3,7 +3,7 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.core.databases import Needs, SiteDatabases
-from ood.detect.core.migrations import schema_step
+from ood.detect.core.migrations import schema_step, start_migrates
 from ood.detect.core.project import Project
 from tests.detect.support import Tree, package
 
@@ -132,8 +132,8 @@ class DatabaseDetectionTests(SynchronousTestCase):
 
 
 class MigrationTests(SynchronousTestCase):
-    def test_migration_command_is_chosen_unless_the_site_migrates_itself(self):
-        """The tool's production command or a script migrates, unless the site does itself."""
+    def test_migration_command_is_chosen(self):
+        """The tool's production command or a script migrates."""
         scripts = {"migrate": "prisma migrate dev", "db:migrate": "sequelize-cli db:migrate"}
         prisma = {"prisma/migrations/1/migration.sql": ""}
         knex = {"knexfile.js": ""}
@@ -143,8 +143,14 @@ class MigrationTests(SynchronousTestCase):
             ("knex migrate:latest", ["knex"], knex, {}),
             ("", ["knex"], {}, {}),
             ("prisma db push", ["prisma"], {}, {}),
-            ("", ["knex"], knex, {"prestart": "knex migrate:latest"}),
         ):
             tree = Tree({"package.json": package(*used, scripts=named), **files})
             step = schema_step(Project(tree))
             self.assertEqual(step.command if step else "", expected)
+
+    def test_start_script_migrates_only_if_it_is_run(self):
+        scripts = {"prestart": "knex migrate:latest"}
+        site = Project(Tree({"package.json": package("knex", scripts=scripts), "knexfile.js": ""}))
+        self.assertTrue(start_migrates(site, "npm"))
+        self.assertFalse(start_migrates(site, "node"))
+        self.assertEqual(schema_step(site).command, "knex migrate:latest")

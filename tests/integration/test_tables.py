@@ -132,6 +132,11 @@ class TablesTests(SiteCase):
         self.follow(output, "create the tables")
         self.assertEqual(self.users("ada"), ["ada"])
 
+    def test_migration_of_a_start_script_that_is_not_used_runs_with_the_release(self) -> None:
+        start = "npm run migrate && node server.js"
+        files = plain_site(migrate=CREATE, start=start, dev="nodemon server.js")
+        self.assertIn("created 1 table", self.init(files, "--database", "postgres"))
+
     def test_migration_that_starts_from_scratch_runs_only_once(self) -> None:
         files = plain_site(migrate="psql -Xf tables.sql")
         self.init({**files, "tables.sql": files["tables.txt"]}, "--database", "postgres")

@@ -225,7 +225,9 @@ class ProjectBuild:
     async def _run_release_commands(self, plan: Plan, found: Detected) -> None:
         if self._commands is not None:
             shared = (*self._shared, *found.settings.get("shared", ()))
-            await self._commands.run(self._files, plan, shared, found.settings.get("env", {}))
+            env, detected = found.settings.get("env", {}), found.settings.get("interpreter", "node")
+            interpreter = self._app.interpreter if self._settled else detected
+            await self._commands.run(self._files, plan, shared, env, interpreter)
 
     async def _prune(self, plan: Plan) -> None:
         if self._commands is None or not self._commands.keeps_tools:

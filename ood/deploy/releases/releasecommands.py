@@ -23,6 +23,7 @@ from ood.detect.core.migrations import (
     release_commands,
     seed_command,
     setup_for_file,
+    start_migrates,
 )
 from ood.detect.core.passwords import file_variables
 from ood.detect.core.pitfalls import VARIABLES_SHOWN
@@ -88,10 +89,16 @@ class ReleaseCommands:
             yield
 
     async def run(
-        self, files: Files, plan: Plan, shared: Sequence[str], of_server: Mapping[str, str]
+        self,
+        files: Files,
+        plan: Plan,
+        shared: Sequence[str],
+        of_server: Mapping[str, str],
+        interpreter: str,
     ) -> None:
         """:param shared: the paths that the program is known to write to.
         :param of_server: the variables that were detected for its start.
+        :param interpreter: the program that starts it.
         """
         project, tables = Project(files, plan.directory), self._tables
         known = {*self._steps.context.env, *file_variables(project)}
@@ -99,16 +106,22 @@ class ReleaseCommands:
         lacking = {name: server[name] for name in VALIDATED if name in server and name not in known}
         self._env = {**lacking, **self._env}
         await drizzle.skip_confirmation(self._steps, project)
+        is_left_to_start = start_migrates(project, interpreter)
         if commands := release_commands(project):
             await self._run(plan, project, {command: command for command in commands}, shared)
-            if tables.engine and tables.may_be_empty:
+            if tables.engine and tables.may_be_empty and not is_left_to_start:
                 if replaced := find_step(project, plan.base, tables.engine)[1]:
                     await tables.confirm_own(replaced, commands)
                 elif lacks_schema(project):
                     await tables.warn_if_empty()
             if tables.is_new and tables.engine:
                 self._offer_seed(plan, project, " ".join(commands))
-            return
+        elif not is_left_to_start:
+            await self._run_step(plan, project, shared)
+
+    async def _run_step(self, plan: Plan, project: Project, shared: Sequence[str]) -> None:
+        """Set up the tables of a project that has no release commands of its own."""
+        tables = self._tables
         if not self._databases.migrates:
             self._offer_setup(project)
             return

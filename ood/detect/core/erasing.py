@@ -23,7 +23,7 @@ _WIPING_COMMAND = re.compile(
 )
 _WIPING_CODE = re.compile(
     r"\bDROP\s+(?:SCHEMA|DATABASE)\b|\.sync\(\s*\{[^}]{0,100}\bforce\s*:\s*true"
-    r"|\.synchronize\(\s*true|\.dropDatabase\(",
+    r"|\.synchronize\(\s*true|(?:\.dropDatabase|\.dropAllTables|sequelize\.drop)\(",
     re.IGNORECASE,
 )
 _EMPTYING = re.compile(
@@ -37,6 +37,9 @@ _DROPPED = re.compile(r"\bDROP\s+TABLE\s+(?:IF\s+EXISTS\s+)?([^;]{1,500})", re.I
 _CREATED = re.compile(
     r"\bCREATE\s+TABLE\s+(?:IF\s+NOT\s+EXISTS\s+)?(?:\W?\w+\W?\.)?\W{0,2}(\w+)", re.IGNORECASE
 )
+_BUILT = re.compile(r"""\.(drop|create)Table(?:If\w+)?\(\s*(?:["'`]([\w.]+)["'`])?""")
+"""The same through a query builder, with the table's name unless a variable has it."""
+_BY_VARIABLE = re.compile(r"""["`\\ ]*(?:\$\{|["'`]\s*\+)""")
 _KEEPS_JOURNAL = re.compile(
     r"\bINSERT\s+INTO\s+\S{0,40}(?:migrat|version)|user_version|umzug", re.IGNORECASE
 )
@@ -114,7 +117,11 @@ def has_emptying_seeds(sources: Sources) -> bool:
 
 
 def _recreates(text: str) -> bool:
+    text = _BUILT.sub(lambda call: f" {call[1]} TABLE {call[2] or '${}'};", text)
     last_created = {match[1].lower(): match.start() for match in _CREATED.finditer(text)}
+    before, *created = re.split(r"(?i)\bCREATE\s+TABLE\b", text, maxsplit=1)
+    if created and any(map(_BY_VARIABLE.match, _DROPPED.findall(before))):  # as in a loop
+        return True
     return any(
         last_created.get(name.lower(), 0) > match.start()
         for match in _DROPPED.finditer(text)

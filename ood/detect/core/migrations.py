@@ -127,7 +127,7 @@ def find_step(project: Project, base: str, engine: str) -> tuple[Project, Schema
     :param base: the directory of the workspace.
     """
     step = schema_step(project, engine)
-    if step is None and base != project.directory and not _migrates_at_start(project):
+    if step is None and base != project.directory:
         for directory in built_before(Project(project.files, base), project.directory):
             package = Project(project.files, directory)
             if shared := schema_step(package, engine):
@@ -135,18 +135,21 @@ def find_step(project: Project, base: str, engine: str) -> tuple[Project, Schema
     return project, step
 
 
-def _migrates_at_start(project: Project) -> bool:
-    return any("migrat" in project.scripts.get(name, "") for name in _STARTS)
+def start_migrates(project: Project, interpreter: str) -> bool:
+    """Whether a site's start applies its migrations, so that it needs no step.
+
+    :param interpreter: what starts it. Node runs the server directly, without any script.
+    """
+    scripts = (project.scripts.get(name, "") for name in _STARTS)
+    return interpreter != "node" and any("migrat" in script for script in scripts)
 
 
 def schema_step(project: Project, engine: str = "") -> SchemaStep | None:
     """Return the project's migrations, or else its way to create tables from a schema.
 
     :param engine: that of its database, if ood provides it.
-    :return: None if the site creates its tables itself, or has no known way to.
+    :return: None if the server creates its tables itself, or has no known way to.
     """
-    if _migrates_at_start(project):
-        return None
     sources = Sources(project)
     tools = tools_of(sources)
     step = next(_migrations(project, tools), None) or next(_pushes(sources, tools, engine), None)
@@ -163,7 +166,7 @@ def schema_step(project: Project, engine: str = "") -> SchemaStep | None:
 def lacks_schema(project: Project) -> bool:
     """Whether a site without a step needs tables, and its server shows no way to create them."""
     sources = Sources(project)
-    if _migrates_at_start(project) or not (tools_of(sources) or any(sources.containing(_SAVES))):
+    if not (tools_of(sources) or any(sources.containing(_SAVES))):
         return False
     return all(map(sources.is_script, sources.containing(_HAS_OWN_TABLES)))
 
