@@ -365,6 +365,8 @@ async def _init(session: CommandContext, name: str, values: Mapping[str, Any], f
     for label, text in rows:
         if text:
             session.output.say(f"  {label:<10} {text}")
+    for warning in configuration.get("warnings", ()):
+        session.output.remark(warning)
     if changed and configuration["type"] == NODE:
         from ood.cli.initsource import offer_sleep
 

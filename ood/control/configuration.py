@@ -94,6 +94,12 @@ class Configuration:
         await self._store.update(lambda document: changed(change(document), name, node_choice=node))
         shown, added = self.show(name), self._store.document.app(name)
         warnings = [*site_openings(name, App(), added), *change_warnings(shown, values)]
+        if former is not None and former.is_program and former.release and added.is_program:
+            warnings.append(
+                f"the deleted {name} ran releases, and what it wrote in them is not in "
+                f"{added.cwd}. To go on with that data instead: ood delete {quote(name)}, and "
+                "repeat ood init with its source in place of --cwd"
+            )
         return _with_warnings({**shown, "changed": True}, warnings)
 
     async def change(self, name: str | None, body: Mapping[str, Any]) -> dict[str, Any]:

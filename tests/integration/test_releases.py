@@ -220,6 +220,7 @@ class ReleasesTests(SynchronousTestCase):
         self.run_app()
         self.service.ood("delete", HOST)
         self.assertEqual(len(self.directories()), 2)
-        self.service.ood("init", HOST, "--cwd", str(self.site), "--script", "server.js")
+        added = self.service.run("init", HOST, "--cwd", str(self.site), "--script", "server.js")
+        self.assertIn("ran releases", " ".join((added.stdout + added.stderr).split()))
         self.service.ood("delete", HOST, "--purge")
         self.assertFalse((self.service.home / "apps" / HOST).exists())
