@@ -25,7 +25,7 @@ from ood.data.appdata.release import ASIDE, CACHE_SIGNATURE, SiteFiles
 from ood.data.appdata.store import AppData, rescue
 from ood.data.core.written import SIBLINGS_MAX
 from ood.errors import ReleaseError
-from ood.model.release import Release
+from ood.model.release import Commit, Release
 from ood.model.written import STAGING
 from ood.system.accounts import find
 from tests.data.test_appdata import AppDataCase
@@ -42,6 +42,7 @@ NEXT = (
 )
 """The layout of a standalone build of Next.js."""
 MANY = [f"img/{number}.png" for number in range(SIBLINGS_MAX + 2)]
+COMMIT = Commit(name="1", author="Ann", message="Begin")
 
 Workers = Callable[[Path, Path], object]
 """Called with the old and the new release while workers run in both."""
@@ -679,9 +680,10 @@ class OwnDirectoryTests(HandoverCase):
         self.update("pages/a.md")
         self.assertRegex(self.notes, f"stay in {self.cwd}: pages/a.md, pages/b.md$")
 
-    def deploy_from(self, source: Path, *files: str) -> None:
+    def deploy_from(self, source: Path, *files: str, commit: Commit | None = None) -> None:
         number = self.build(*files)
         record = Release(name=self.path(number).name, time="", source=str(source), digest="0")
+        record = replace(record, commit=commit)
         Path(f"{self.path(number)}.json").write_bytes(msgspec.json.encode(record))
         with SiteFiles.opened(self.apps / "shop", find(None, None)) as site:
             release = site.release(record.name)
@@ -698,6 +700,14 @@ class OwnDirectoryTests(HandoverCase):
         self.deploy_from(self.cwd, "page.json", "app.db", "uploads/a.png")
         self.deploy_from(self.cwd, "page.json", "app.db")
         self.assert_set_aside(dict.fromkeys(("app.db", "uploads/a.png"), "version 1"))
+
+    def test_data_of_an_archive_is_set_aside_when_a_repository_takes_its_place(self) -> None:
+        self.app = replace(self.app, cwd="")
+        self.deploy_from(Path("/v1.tgz"), "server.js", "removed.png", "uploads/a.png")
+        self.deploy_from(Path("/v2.tgz"), "server.js", "logo.png", "app.db", "uploads/a.png")
+        self.assert_set_aside({})
+        self.deploy_from(Path("/git"), "server.js", "logo.png", "app.db", commit=COMMIT)
+        self.assert_set_aside(dict.fromkeys(("app.db", "uploads/a.png"), "version 2"))
 
     def test_files_that_cwd_still_has_are_only_named(self) -> None:
         self.deploy_from(self.cwd, "server.js", "uploads/a.png")

@@ -173,7 +173,7 @@ def _gather_into(current: ReleaseTree, app: App, commanded: Collection[str]) -> 
             source.adopt(current)
             replaced = name == pending.replaced
             carrying.gather(source, current, replaced=replaced, static=static, ended=ended)
-            if replaced and app.cwd and not static:
+            if replaced and not static:
                 owndirectory.keep_lacking(source, current, app.cwd)
         if ended:
             del pending.releases[name]

@@ -34,6 +34,9 @@ from ood.system.sealing import unseal
 
 FROM_CWD = "because the site may have written them in its own directory, which no longer has them"
 
+BEFORE_GIT = (
+    "because they may be data from the site's earlier source, and the repository lacks them"
+)
 COPIED = ".copied"
 """Directory in the data directory with a mark for each shared path that is only a copy from
 ``cwd``. It is there so that every backup, copy and move has the marks that fit its files.
@@ -140,12 +143,17 @@ def keep_lacking(old: ReleaseTree, new: ReleaseTree, cwd: str) -> None:
     """Set aside what may be data among the files that only a release built from ``cwd`` still has.
 
     They count as shipped, although the site may have written them in ``cwd``. That can be gone
-    since, or have other content, as after a restore on another machine.
+    since, or have other content, as after a restore on another machine. The same goes for a
+    directory or archive from an earlier server, once a repository takes its place.
     """
-    if old.record is None or old.record.source != cwd or old.was_a_directory:
+    if old.record is None or old.was_a_directory:
+        return
+    is_from_cwd = bool(cwd) and old.record.source == cwd
+    is_to_git = old.record.commit is None and bool(new.record and new.record.commit)
+    if not (is_from_cwd or is_to_git):
         return
     is_cache = cache_test(old.shipped)
-    is_edited = new.record is not None and new.record.source == cwd
+    is_edited = not is_from_cwd or (new.record is not None and new.record.source == cwd)
     for path, version in old.files.items():
         if is_installed(path) or is_cache(path) or path.endswith("/") or is_link(version):
             continue
@@ -161,10 +169,10 @@ def keep_lacking(old: ReleaseTree, new: ReleaseTree, cwd: str) -> None:
         if exists and tree.has_same(inner, old.tree, path):
             continue
         with acting_as(old.site.account.identity), suppress(OSError):
-            if filecmp.cmp(Path(cwd, path), old.tree.path / path):
+            if is_from_cwd and filecmp.cmp(Path(cwd, path), old.tree.path / path):
                 continue
         unseal(old.tree, path)
-        old.site.set_aside(old.tree, path, FROM_CWD)
+        old.site.set_aside(old.tree, path, FROM_CWD if is_from_cwd else BEFORE_GIT)
 
 
 def _files(cwd: str) -> Iterator[tuple[str, os.stat_result]]:
