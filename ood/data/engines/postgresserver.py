@@ -145,7 +145,7 @@ class ManagedPostgres(ManagedServer):
             pem = self_signed("localhost", wall_time(), CERTIFICATE_LIFETIME)
             replace_file(path, pem, durable=False)
             if (user := self.user) is not None:
-                os.chown(path, user.pw_uid, user.pw_gid)
+                os.chown(path, user.pw_uid, user.pw_gid, follow_symlinks=False)
         except OSError:  # a full disk must not keep the other sites from their data
             return {}
         return {"ssl": "on", "ssl_cert_file": str(path), "ssl_key_file": str(path)}

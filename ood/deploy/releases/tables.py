@@ -145,9 +145,9 @@ class SiteTables:
         filled = {name for name, rows in (before or {}).items() if rows}
         types = await self._types() if filled and is_push else {}
         yield
-        fallen = f"while {actor} ran, the number of {{}} has fallen in"
-        self._warn(fallen.format("rows"), await self._fallen(self.engine, before))
-        self._warn(fallen.format("documents"), await self._fallen(MONGODB, documents))
+        for what, engine, counts in (("rows", "", before), ("documents", MONGODB, documents)):
+            loss = f"while {actor} ran, the number of {what} has fallen in"
+            self._warn(loss, await self._fallen(engine, counts))
         self._warn(
             "the push may have rounded or cut values, because it has converted",
             [
