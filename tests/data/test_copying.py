@@ -67,6 +67,27 @@ class CopyingCase(SynchronousTestCase):
         return EarlierCopy(str(target), work.copied)
 
 
+COPY_PROGRAM = """
+import os, sys
+from ood.data.contents.copying import TreeCopy
+TreeCopy(None).copy(os.open(sys.argv[1], os.O_RDONLY), sys.argv[2], sys.argv[1])
+"""
+
+
+@skipUnless(os.geteuid() == 0 and shutil.which("setpriv"), "needs root and setpriv")
+class CapabilityTests(CopyingCase):
+    def test_directory_keeps_its_setgid_bit_with_the_units_capabilities(self) -> None:
+        (self.site / "team/inner").mkdir(parents=True)
+        self.give()
+        os.chown(self.copies, 0, OTHER)
+        for directory in (self.site / "team", self.copies):
+            directory.chmod(0o2770)
+        command = ["setpriv", "--bounding-set=-fsetid", "--inh-caps=-all", sys.executable]
+        subprocess.run([*command, "-c", COPY_PROGRAM, self.site, self.copies], check=True)
+        copied = (self.copies / "team").stat()
+        self.assertEqual((copied.st_mode & 0o7777, copied.st_gid), (0o2770, SITE))
+
+
 class InterruptedTests(CopyingCase):
     def test_copy_can_be_interrupted_between_empty_files(self) -> None:
         """A copy checks for interruption even between empty files."""

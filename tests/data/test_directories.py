@@ -10,6 +10,7 @@ from pathlib import Path
 from msgspec.structs import replace
 from twisted.trial.unittest import SkipTest
 
+from ood.data.contents.directories import ReplaceableDirectory
 from ood.errors import ConflictError, PartlySavedError, UnavailableError, UnsafeError
 from ood.model.apptypes import STATIC
 from tests.data.support import NEW, Machine
@@ -78,6 +79,17 @@ class DirectoryTests(SiteDataCase):
         self.done(other.sites.load("docs", self.top / "docs"))
         self.assertIsNone(other.store.document.app("docs").release)
         self.assertEqual(self.file.read_text(), "today")
+
+    def test_roots_directory_inside_a_users_is_refused_with_the_remedy(self) -> None:
+        if os.geteuid() != 0:
+            raise SkipTest("needs root")
+        os.chown(self.cwd.parent, 61_001, -1)
+        os.chown(self.cwd, 0, 0)
+        refusal = self.assertRaises(ConflictError, ReplaceableDirectory, str(self.cwd))
+        self.assertIn(f"chown -R 61001 {self.cwd}", refusal.hint)
+        os.chown(self.cwd, 61_001, -1)
+        with ReplaceableDirectory(str(self.cwd)):
+            pass
 
     def test_failed_restore_leaves_no_directory(self) -> None:
         other = self.new_machine()

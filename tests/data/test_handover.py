@@ -21,7 +21,7 @@ from twisted.internet.threads import deferToThread
 from ood.common.clock import MonotonicClock
 from ood.data.appdata.carrying import gather
 from ood.data.appdata.rebuilt import inherit
-from ood.data.appdata.release import ASIDE, CACHE_SIGNATURE, SiteFiles
+from ood.data.appdata.release import ASIDE, CACHE_SIGNATURE, SiteFiles, keep_manifest
 from ood.data.appdata.store import AppData, rescue
 from ood.data.core.written import SIBLINGS_MAX
 from ood.errors import ReleaseError
@@ -701,13 +701,29 @@ class OwnDirectoryTests(HandoverCase):
         self.deploy_from(self.cwd, "page.json", "app.db")
         self.assert_set_aside(dict.fromkeys(("app.db", "uploads/a.png"), "version 1"))
 
-    def test_data_of_an_archive_is_set_aside_when_a_repository_takes_its_place(self) -> None:
+    def test_data_of_an_archive_is_set_aside_when_another_source_takes_its_place(self) -> None:
         self.app = replace(self.app, cwd="")
-        self.deploy_from(Path("/v1.tgz"), "server.js", "removed.png", "uploads/a.png")
-        self.deploy_from(Path("/v2.tgz"), "server.js", "logo.png", "app.db", "uploads/a.png")
+        self.deploy_from(Path("/old.tgz"), "server.js", "removed.js", "db.json", "uploads/a.png")
+        self.deploy_from(Path("/v2.tgz"), "server.js", "db.json")
+        self.assert_set_aside(dict.fromkeys(("db.json", "uploads/a.png"), "version 1"))
+
+    def test_files_that_a_repository_drops_are_not_set_aside(self) -> None:
+        self.deploy_from(Path("/git"), "server.js", "logo.png", "en.json", commit=COMMIT)
+        self.deploy_from(Path("/v2.tgz"), "server.js", "en.json")
         self.assert_set_aside({})
-        self.deploy_from(Path("/git"), "server.js", "logo.png", "app.db", commit=COMMIT)
-        self.assert_set_aside(dict.fromkeys(("app.db", "uploads/a.png"), "version 2"))
+
+    def test_file_added_by_hand_is_still_known_after_a_restore_rewrites_the_record(self) -> None:
+        release = self.path(self.build("index.html"))
+        record, home = Path(f"{release}.json"), self.apps / "shop"
+        made = Release(name=release.name, time="", source="/git", digest="0")
+        record.write_bytes(msgspec.json.encode(made))
+        os.utime(release / "index.html", (1, 1))
+        os.utime(record, (2, 2))
+        put(release, "added.pdf")
+        keep_manifest(home, release.name)
+        os.utime(record, (2**32, 2**32))
+        with SiteFiles.opened(home, find(None, None)) as site:
+            self.assertEqual(set(site.release(release.name).changes.files), {"added.pdf"})
 
     def test_files_that_cwd_still_has_are_only_named(self) -> None:
         self.deploy_from(self.cwd, "server.js", "uploads/a.png")

@@ -33,9 +33,9 @@ from ood.model.written import CODE, DATABASES, MANIFESTS, UNWATCHED
 from ood.system.sealing import unseal
 
 FROM_CWD = "because the site may have written them in its own directory, which no longer has them"
-
-BEFORE_GIT = (
-    "because they may be data from the site's earlier source, and the repository lacks them"
+FROM_SOURCE = (
+    "because they may be data that came with the previous directory or archive, and the new "
+    "source lacks them or has other versions"
 )
 COPIED = ".copied"
 """Directory in the data directory with a mark for each shared path that is only a copy from
@@ -140,20 +140,17 @@ def catch_up(release: ReleaseTree, cwd: str, since_ns: int | None) -> None:
 
 
 def keep_lacking(old: ReleaseTree, new: ReleaseTree, cwd: str) -> None:
-    """Set aside what may be data among the files that only a release built from ``cwd`` still has.
+    """Set aside what may be data among the files that only ``old`` still has.
 
-    They count as shipped, although the site may have written them in ``cwd``. That can be gone
-    since, or have other content, as after a restore on another machine. The same goes for a
-    directory or archive from an earlier server, once a repository takes its place.
+    They count as shipped, although the site may have written them in ``cwd``, or on the server that
+    a directory or archive came from. Only git and npm are known to have none of its data.
     """
-    if old.record is None or old.was_a_directory:
+    record = old.record
+    if record is None or record.commit or record.source.startswith("npm:") or old.was_a_directory:
         return
-    is_from_cwd = bool(cwd) and old.record.source == cwd
-    is_to_git = old.record.commit is None and bool(new.record and new.record.commit)
-    if not (is_from_cwd or is_to_git):
-        return
+    is_from_cwd = bool(cwd) and record.source == cwd
     is_cache = cache_test(old.shipped)
-    is_edited = not is_from_cwd or (new.record is not None and new.record.source == cwd)
+    is_edited = new.record is not None and new.record.source == record.source
     for path, version in old.files.items():
         if is_installed(path) or is_cache(path) or path.endswith("/") or is_link(version):
             continue
@@ -172,7 +169,7 @@ def keep_lacking(old: ReleaseTree, new: ReleaseTree, cwd: str) -> None:
             if is_from_cwd and filecmp.cmp(Path(cwd, path), old.tree.path / path):
                 continue
         unseal(old.tree, path)
-        old.site.set_aside(old.tree, path, FROM_CWD if is_from_cwd else BEFORE_GIT)
+        old.site.set_aside(old.tree, path, FROM_CWD if is_from_cwd else FROM_SOURCE)
 
 
 def _files(cwd: str) -> Iterator[tuple[str, os.stat_result]]:

@@ -30,7 +30,7 @@ from ood.detect.core.running import working_directory
 from ood.model.document import App
 from ood.model.release import Release
 from ood.model.written import CODE, STAGING, Version
-from ood.system.accounts import SystemUser
+from ood.system.accounts import SystemUser, owner_of
 from ood.system.executables import executable
 from ood.system.usertree import DIRECTORY_MODE, Tree, change_owner
 
@@ -385,6 +385,19 @@ def shipped_among(home: Path, account: SystemUser, name: str, paths: Iterable[st
         shipped = release.shipped_given(now)
         return [path for path, version in now.items() if shipped.get(path) == version]
     return []
+
+
+def keep_manifest(home: Path, name: str) -> None:
+    """Write the manifest of a release that has none, such as a static one.
+
+    Until then, its record's modification time tells what it shipped, and a restore changes that.
+    """
+    if not (home / "releases" / name).is_dir():
+        return
+    with SiteFiles.opened(home, owner_of((home / "releases" / name).stat())) as site:
+        release = site.release(name)
+        if release.is_complete and not release.has_manifest and not release.was_a_directory:
+            release.write_manifest(release.shipped)
 
 
 def below(path: str, directory: str) -> str | None:

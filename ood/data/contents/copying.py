@@ -449,11 +449,14 @@ class TreeCopy:
     def _copy_metadata(self, target: str, status: os.stat_result) -> None:
         """Give ``target`` the owner, mode and times of the original."""
         self._record_owner(status)
+        if self._root and status.st_mode & stat.S_ISGID:
+            # Without CAP_FSETID, chmod sets that bit only for root's group; chown then keeps it.
+            os.chown(target, -1, os.getegid(), follow_symlinks=False)
+        if not stat.S_ISLNK(status.st_mode):
+            os.chmod(target, _mode(status.st_mode, root=self._root))
         if self._root:
             uid, gid = self._owner(status.st_uid, status.st_gid)
             os.chown(target, uid, gid, follow_symlinks=False)
-        if not stat.S_ISLNK(status.st_mode):
-            os.chmod(target, _mode(status.st_mode, root=self._root))
         times = (status.st_atime_ns, status.st_mtime_ns)
         os.utime(target, ns=times, follow_symlinks=False)
 

@@ -8,6 +8,7 @@ import stat
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from shlex import quote
 from threading import Event
 
 from ood.common import userfiles
@@ -46,6 +47,17 @@ def has_closed_parent(path: str) -> bool:
     return any(not parent.stat().st_mode & stat.S_IXOTH for parent in parents)
 
 
+def _foreign(path: str) -> ConflictError:
+    """Explain why root doesn't write in a directory that another user could have put there."""
+    if os.path.realpath(path) != os.path.normpath(path):
+        reason = f"{path} leads to another user's directory"
+        return ConflictError(reason, "set the site's cwd to the directory itself")
+    return ConflictError(
+        f"{path} belongs to root, but another user can replace it",
+        f"give it to that user: chown -R {quote(str(userfiles.owner_of(path)))} {quote(path)}",
+    )
+
+
 class ReplaceableDirectory:
     """A directory whose whole content can be replaced; all methods block on the disk.
 
@@ -60,8 +72,7 @@ class ReplaceableDirectory:
         with opened(path) as fd:
             owner = userfiles.keeper_of(os.fstat(fd))
             if os.geteuid() == 0 and owner != userfiles.owner_of(path):
-                reason = f"{path} leads to another user's directory"
-                raise ConflictError(reason, "set the site's cwd to the directory itself")
+                raise _foreign(path)
             self._fd = os.dup(fd)
 
     def __enter__(self) -> ReplaceableDirectory:
@@ -108,11 +119,14 @@ class ReplaceableDirectory:
 
     def _take_over(self, saved: os.stat_result) -> None:
         """Give the directory the owner and mode of the saved one, if its disk has such things."""
+        present = os.fstat(self._fd)
+        is_given = os.geteuid() == 0 and userfiles.keeper_of(saved) != 0
         with suppress(PermissionError):
-            if os.geteuid() == 0 and userfiles.keeper_of(saved) != 0:
-                os.fchown(self._fd, saved.st_uid, saved.st_gid)
-            if os.fstat(self._fd).st_uid == saved.st_uid:
+            # The mode comes first: for another group, chmod drops the setgid bit.
+            if (is_given or present.st_uid == saved.st_uid) and present.st_mode != saved.st_mode:
                 os.fchmod(self._fd, stat.S_IMODE(saved.st_mode))
+            if is_given:
+                os.fchown(self._fd, saved.st_uid, saved.st_gid)
 
     @contextmanager
     def _staging(self) -> Iterator[int]:

@@ -21,6 +21,7 @@ from ood.common.atomic import room_bytes
 from ood.common.background import InThread
 from ood.common.clock import Periodic, stamp, wall_time
 from ood.data import namedfiles
+from ood.data.appdata.release import keep_manifest
 from ood.data.clients import server_of
 from ood.data.contents.copying import EarlierCopy, NoRoomError, Reader, SkippedError, TreeCopy
 from ood.data.contents.directories import has_closed_parent, opened
@@ -195,6 +196,7 @@ class Saver:
     ) -> list[Gap]:
         self.secrets.save(name, app, target.path)
         if app.release is not None:
+            keep_manifest(self.apps / name, app.release)
             (target.path / RECORDS).mkdir()
             for kept, file in records(self.apps, name, app.release).items():
                 with suppress(FileNotFoundError):
