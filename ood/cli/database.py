@@ -36,6 +36,7 @@ from ood.detect.core.project import Project
 from ood.detect.directory import Directory
 from ood.errors import ConflictError, NotFoundError, OodError, OtherSourcesError
 from ood.model.logins import NONE
+from ood.net.listen import port_is_free
 
 SPOOL = "/var/tmp"  # noqa: S108 - for files with random names
 """Directory for a dump that comes through a pipe; /tmp may be in memory."""
@@ -176,8 +177,11 @@ async def provide_databases(
     :param given: the user's decision; None: ask if there is a terminal.
     """
     if given is None:
-        project = Project(Directory(Path(values["cwd"])))
-        missing = SiteDatabases(project).needs(values.get("env", {})).engines
+        site = SiteDatabases(Project(Directory(Path(values["cwd"]))))
+        absent = [
+            login.engine for login in site.local_logins().values() if port_is_free(login.port)
+        ]
+        missing = site.needs(values.get("env", {}), absent).engines
         if missing and is_interactive(session.output):
             asked = question(missing)
             given = choose(asked.text, [vars(one) for one in asked.choices])

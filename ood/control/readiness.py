@@ -8,7 +8,7 @@ from pathlib import Path
 from shlex import quote
 
 from ood.control.parts import Parts
-from ood.deploy.releases.databases import has_usual_mongodb
+from ood.deploy.releases.envfiles import absent_databases
 from ood.detect.core.connections import MONGODB
 from ood.detect.core.databases import SQL, SiteDatabases, advice
 from ood.detect.core.databasetls import required_tls, tls_demands
@@ -37,7 +37,7 @@ async def unreadiness(parts: Parts, name: str) -> list[str]:
     tables = record.tables or Tables()
     missing = {*record.missing_databases, *tables.engines} - {*databases.engines(name)}
     if missing:
-        missing &= {*await parts.in_thread(_needed, parts.releases.placed(name, app), missing)}
+        missing &= {*await _needed(parts, parts.releases.placed(name, app), missing)}
     found = [advice(name, engine) for engine in sorted(missing)]
     if (tables.failure or tables.lacks_schema) and not await _has_tables(databases, name):
         if tables.lacks_schema:
@@ -65,13 +65,16 @@ def _site(placed: App) -> SiteDatabases:
     return SiteDatabases(Project(Directory(Path(placed.cwd), confined=True)))
 
 
-def _needed(placed: App, absent: Collection[str]) -> Collection[str]:
+async def _needed(parts: Parts, placed: App, absent: Collection[str]) -> Collection[str]:
     """:param absent: engines whose placeholders lead nowhere, as after a database's removal."""
+    assert parts.databases is not None, "the caller has checked it"
     known = [
         key for key, text in placed.env.items() if all(f"{{{one}." not in text for one in absent)
     ]
     try:
-        return _site(placed).needs(known, has_usual_mongodb=has_usual_mongodb()).engines
+        site: SiteDatabases = await parts.in_thread(SiteDatabases.examined, _site(placed).project)
+        gone = await absent_databases(site, parts.databases, placed.user, absent)
+        return site.needs(known, gone).engines
     except BrokenPackageError:
         return ()
 

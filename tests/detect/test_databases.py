@@ -78,8 +78,25 @@ class DatabaseDetectionTests(SynchronousTestCase):
             {"app__js": "connect('mongodb://127.0.0.1/a')"},
         ):
             found = site("mongoose", **files)
-            self.assertEqual(found.needs((), has_usual_mongodb=True).engines, ())
-            self.assertEqual(found.needs((), has_usual_mongodb=False), Needs(("mongodb",)))
+            self.assertEqual(found.local_logins()["mongodb"].port, 27017)
+            self.assertEqual(found.needs(()).engines, ())
+            self.assertEqual(found.needs((), ["mongodb"]), Needs(("mongodb",)))
+
+    def test_login_for_localhost_in_the_env_file_is_found(self):
+        code = "const { DB_HOST, DB_PORT, DB_USER, DB_PASS, DB_NAME, DATABASE_URL } = process.env"
+        for lines, wanted in (
+            ("DATABASE_URL=postgres://me:p%40@localhost/a?schema=b", (5432, "me", "p@", "a")),
+            ("DB_HOST=localhost DB_PORT=5 DB_USER=root DB_NAME=a", (5, "root", "", "a")),
+            ("H=127.0.0.1 DATABASE_URL=pg://me:p@${H}:5/a", (5, "me", "p", "a")),
+            ("DB_HOST=localhost DB_USER=--help DB_NAME=a", (5432, "", "", "")),
+            ("DB_HOST=localhost DATABASE_URL=postgres://me@db.example/a", None),
+            ("DATABASE_URL=postgres://me@localhost/a?host=/run/postgresql", None),
+        ):
+            found = site("pg", __env=lines.replace(" ", "\n"), app__js=code)
+            login = found.local_logins().get("postgres")
+            parts = login and (login.port, login.user, login.password, login.database)
+            self.assertEqual(parts, wanted, lines)
+            self.assertEqual(bool(found.needs((), ["postgres"]).engines), bool(wanted), lines)
 
     def test_no_database_is_needed_if_its_variable_is_set(self):
         self.needs(site("pg"), known=("DATABASE_URL",))

@@ -10,10 +10,11 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from shlex import quote
 
+from ood.deploy.releases.envfiles import absent_databases, disable_variables, overrides_variables
 from ood.deploy.releases.steps import Steps
 from ood.detect.core import appjson
 from ood.detect.core.connections import MONGODB, REDIS
-from ood.detect.core.databases import SQL, SiteDatabases, advice, published_logins, question
+from ood.detect.core.databases import SQL, USUAL, SiteDatabases, advice, published_logins, question
 from ood.detect.core.databasetls import required_tls
 from ood.detect.core.loginadvice import fixed_login, login_warnings, usual_mongodb
 from ood.detect.core.passwords import file_variables, is_guessable, prefers_env_file
@@ -37,7 +38,6 @@ from ood.model.document import App
 from ood.model.logins import ASK, DATABASE, NONE
 from ood.model.placeholders import DATA, URL, database_port, with_databases
 from ood.model.release import Order
-from ood.net.listen import port_is_free
 
 USUAL_REDIS = (
     "it expects Redis at 127.0.0.1:6379. To install one there, shared by all programs on this "
@@ -67,7 +67,6 @@ class Provided:
     fixed_login: tuple[str, str] | None = None
 
 
-USUAL_MONGODB_PORT = 27017
 DESCRIPTION_LENGTH_MAX = 120
 """Characters of a developer's description to show."""
 MKDIR_SECONDS_MAX = 60.0
@@ -193,10 +192,6 @@ FILE = f"file:{DATA}/site.db"
 """URL of the database of Prisma or libsql when it is a file."""
 
 
-def has_usual_mongodb() -> bool:
-    return not port_is_free(USUAL_MONGODB_PORT)
-
-
 async def provide(
     name: str,
     app: App,
@@ -206,11 +201,13 @@ async def provide(
     *,
     databases: IDatabases,
     ignored: Collection[str] = (),
+    bypassed: Collection[str] = (),
 ) -> Provided:
     """Create the databases of a release, and pass the logins to its commands.
 
     :param ignored: variables that the site has done without, which a new value could lead away
         from its data.
+    :param bypassed: engines of the databases that the current release doesn't use.
     :raises QuestionError: the user can be asked whether to create one.
     """
     wanted = order.answers.get(DATABASE, "")
@@ -219,7 +216,8 @@ async def provide(
     notes: list[str] = []
     missing: tuple[str, ...] = ()
     if wanted in {"", ASK} and app.release is None:
-        needs = site.needs(app.env, has_usual_mongodb=has_usual_mongodb())
+        absent = await absent_databases(site, databases, app.user, {*USUAL} - {*existing})
+        needs = site.needs(app.env, absent)
         missing = tuple(engine for engine in needs.engines if engine not in existing)
         if missing and wanted == ASK:
             asked = question(missing)
@@ -246,6 +244,11 @@ async def provide(
     logins = databases.placeholders(name)
     steps.context = steps.context.with_variables(with_databases(own, logins))
     ports = {engine: database_port(logins, engine) for engine in (*existing, *new) if engine in SQL}
+    if env and overrides_variables(site):
+        # A login that the site has used may only be down at the moment.
+        engines = {*existing, *new} - {*bypassed}
+        for engine in await absent_databases(site, databases, app.user, engines):
+            await disable_variables(site, site.variables(engine).keys() & env.keys(), steps)
     overridden = file_variables(site.project) if prefers_env_file(site.code.files.values()) else {}
     is_bypassed = not env.keys().isdisjoint(overridden) or any(
         site.code.fixed(engine, port).keys() & {"host", "port", "database"}
@@ -264,6 +267,7 @@ async def provide(
         for engine in (*existing, *new)
         if (engine in SQL and (is_bypassed or fixed[engine]))
         or (engine == MONGODB and login_warnings(site, name, engine))
+        or (overridden and overridden.keys() & site.variables(engine).keys())
     )
     return Provided(
         env,

@@ -404,8 +404,17 @@ class ReleaseStore(TaskService):
             engines = self._databases.engines(name) if current else ()
             running_site = await self._examined(current) if current and engines else site
             ignored = {key for each in engines for key in running_site.traced(each)} - {*variables}
+            records = (record for record in self.listed(name, app.release) if record.current)
+            bypassed = [engine for record in records for engine in record.unused_databases]
             found = await provide(
-                name, app, order, site, steps, databases=self._databases, ignored=ignored
+                name,
+                app,
+                order,
+                site,
+                steps,
+                databases=self._databases,
+                ignored=ignored,
+                bypassed=bypassed,
             )
         migrates = own.migrates or found.migrates
         # A site that has done without it may have been set up by hand.

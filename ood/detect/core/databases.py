@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from shlex import quote
 
+from ood.detect.core.addresses import local_login, usual_login
 from ood.detect.core.connections import (
     LIBSQL,
     MARIADB,
@@ -34,7 +35,7 @@ from ood.detect.core.variables import (
 )
 from ood.errors import Choice
 from ood.model.builtin import is_built_in
-from ood.model.logins import DATABASE, NONE
+from ood.model.logins import DATABASE, NONE, Login
 
 SQL = (POSTGRES, MARIADB)
 """Alternative servers for a site, the best first."""
@@ -74,7 +75,6 @@ _AT_USUAL_ADDRESS = {
     MONGODB: re.compile(r"mongodb://(?:localhost|127\.0\.0\.1|0\.0\.0\.0)"),
 }
 """Code that expects a server at its default address."""
-_AT_USUAL_PORT = re.compile(rf"{_AT_USUAL_ADDRESS[MONGODB].pattern}(?::27017)?(?![\w:.])")
 _NO_VALUE = re.compile(
     r"""\s*#|[^=]*=[\s"']*(?:\Z|[^#]*?(?:<[\w -]{1,40}>|\byour[ _-]))""", re.IGNORECASE
 )
@@ -181,43 +181,57 @@ class SiteDatabases:
         _ = site.secrets(), site.code.secure_cookie
         return site
 
-    def needs(self, known: Container[str], *, has_usual_mongodb: bool = True) -> Needs:
+    def needs(self, known: Container[str], absent: Container[str] = ()) -> Needs:
         """Return the databases that the site needs.
 
         :param known: variables that a user has set; a file ``.env`` may have others.
-        :param has_usual_mongodb: whether a server listens at MongoDB's default address.
+        :param absent: the engines whose :meth:`local_logins` lead nowhere.
         """
         wanted = tuple(self._wanted())
-        fixed = {
-            engine
-            for engine, usual in _AT_USUAL_ADDRESS.items()
-            if engine in wanted and not LOCATING & {*self._parts(engine).values()}
-            if any(map(usual.search, self._code)) and (has_usual_mongodb or engine != MONGODB)
-        }
+        gone = {engine for engine in self.local_logins() if engine in absent}
+        fixed = {engine for engine in wanted if self._is_at_usual_address(engine)} - gone
         lines = self.project.text(".env").splitlines()
-        if not has_usual_mongodb:
-            lines = [line for line in lines if not _AT_USUAL_PORT.search(line)]
         own = {name for line in lines if not _NO_VALUE.match(line) for name in _NAME.findall(line)}
         missing = []
         served = {*USUAL} - fixed
         for engine in (one for one in wanted if one in served):
             parts = self._parts(engine).items()
             locating = {USUAL[engine], *(name for name, part in parts if part in LOCATING)}
-            if not any(name in known or name in own for name in locating):
+            if not any(name in known or (name in own and engine not in gone) for name in locating):
                 missing.append(engine)
         return Needs(tuple(missing), REDIS in fixed, MONGODB in fixed)
 
+    def local_logins(self) -> dict[str, Login]:
+        """Return the logins for this machine in the sources, which are often the developer's."""
+        found, values = {}, file_variables(self.project)
+        for engine in (engine for engine in self._wanted() if engine in USUAL):
+            if self._is_at_usual_address(engine):
+                found |= {engine: usual_login(engine)} if engine == MONGODB else {}
+            elif values and (login := local_login(engine, self._read_parts(engine), values)):
+                found[engine] = login
+        return found
+
+    def _is_at_usual_address(self, engine: str) -> bool:
+        usual = _AT_USUAL_ADDRESS.get(engine)
+        if usual is None or LOCATING & {*self._parts(engine).values()}:
+            return False
+        return any(map(usual.search, self._code))
+
     def variables(self, engine: str) -> dict[str, str]:
         """Return the variables that point the site to a database, with placeholders."""
+        parts = self._read_parts(engine).items()
+        placeholders = {name: _placeholder(engine, part) for name, part in parts}
+        return {**placeholders, **dict(self._dialects(engine))}
+
+    def _read_parts(self, engine: str) -> dict[str, str]:
+        """Like :meth:`_parts`, with the variables that libraries read themselves."""
         parts = self._parts(engine)
         usual = USUAL.get(engine, f"{engine.upper()}_URL")
         if not LOCATING & {*self._named_parts(engine).values()} and usual not in self._of_others(
             engine
         ):
             parts = {usual: "url", **parts}
-        parts = {**ALWAYS.get(engine, {}), **parts}
-        placeholders = {name: _placeholder(engine, part) for name, part in parts.items()}
-        return {**placeholders, **dict(self._dialects(engine))}
+        return {**ALWAYS.get(engine, {}), **parts}
 
     def traced(self, engine: str) -> set[str]:
         """Return the variables that only their use identifies, and not their names."""

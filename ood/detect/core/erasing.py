@@ -71,6 +71,11 @@ def has_own_login(project: Project, command: str) -> bool:
     return bool(_URL.search(line) or (_ENV_FILE.search(line) and file_variables(project)))
 
 
+def loads_env_file(project: Project, command: str) -> bool:
+    """Whether a command replaces its variables by those of a file."""
+    return _ENV_FILE.search(expanded(project, command)) is not None
+
+
 def erases(sources: Sources, command: str) -> bool:
     """Whether a command drops or empties tables each time that it runs."""
     project = sources.project

@@ -1,0 +1,108 @@
+"""The databases and secrets that a release gets, with a server that has one known login."""
+
+from __future__ import annotations
+
+import socket
+from typing import Any
+
+from msgspec import structs
+from twisted.internet import reactor
+
+from ood.common.clock import MonotonicClock
+from ood.data.appdata.store import rescue
+from ood.data.clients import DatabaseError
+from ood.deploy.releases.store import ReleaseStore
+from ood.model.logins import Login
+from ood.model.release import Release
+from tests.deploy.test_releases import ReleasesCase, run
+from tests.support.sources import write_sources
+
+POOL = "new (require('pg').Pool)({ connectionString: process.env.%s })\n"
+PRISMA = {"schema.prisma": 'datasource db {\n provider = "postgresql"\n}'}
+"""Makes a site need PostgreSQL, without a package to install."""
+
+
+class OneServer:
+    """Both the sites' databases and their engine; it accepts only the password ``right``."""
+
+    title = "PostgreSQL"
+
+    def __init__(self) -> None:
+        self.logins: list[Login] = []
+
+    def engines(self, app: str) -> list[str]:
+        return [login.engine for login in self.logins]
+
+    def engine(self, name: str) -> OneServer:
+        return self
+
+    def of(self, app: str) -> list[Login]:
+        return []
+
+    def remarks(self, app: str, login: Login) -> list[str]:
+        return []
+
+    def placeholders(self, app: str) -> dict[str, str]:
+        return {}
+
+    async def provide(self, app: str, engine: str) -> Login:
+        self.logins = [Login(engine=engine, host="", port=1, database=app, user=app, password="")]
+        return self.logins[0]
+
+    async def check(self, login: Login) -> None:
+        if login.password != "right":
+            raise DatabaseError("password authentication failed")
+
+
+class ProvidingTests(ReleasesCase):
+    def setUp(self) -> None:
+        super().setUp()
+        databases: Any = OneServer()
+        self.releases = ReleaseStore(
+            reactor, MonotonicClock(reactor), self.apps, rescue, databases=databases
+        )
+        self.releases.startService()
+        self.addCleanup(self.releases.stopService)
+        self.server = socket.create_server(("127.0.0.1", 0))
+        self.addCleanup(self.server.close)
+        self.port = self.server.getsockname()[1]
+
+    async def release(self, files: dict[str, Any], database: str = "") -> Release:
+        write_sources(self.site, files)
+        name = await self.build(answers={"database": database})
+        return next(record for record in self.releases.listed("app", name) if record.current)
+
+    async def deployed(self, files: dict[str, Any], database: str = "") -> Release:
+        record = await self.release(files, database)
+        self.app = structs.replace(self.app, release=record.name)
+        return record
+
+    def with_login(self, password: str, code: str = "") -> dict[str, str]:
+        url = f"postgres://postgres:{password}@localhost:{self.port}/app"
+        server = code + POOL % "DATABASE_URL"
+        return {**PRISMA, "server.js": server, ".env": f"TITLE=a\nDATABASE_URL={url}\n"}
+
+    @run
+    async def test_login_for_localhost_is_a_database_only_if_it_works(self) -> None:
+        self.assertEqual((await self.release(self.with_login("right"))).missing_databases, ())
+        record = await self.release(self.with_login("pw"))
+        self.assertEqual(record.missing_databases, ("postgres",))
+        self.server.close()
+        record = await self.release(self.with_login("right"))
+        self.assertEqual(record.missing_databases, ("postgres",))
+
+    @run
+    async def test_dead_login_does_not_override_the_new_database(self) -> None:
+        files = self.with_login("pw", "dotenv.config({ override: true })\n")
+        for database in ("postgres", ""):
+            record = await self.deployed(files, database)
+            self.assertEqual(record.unused_databases, ())
+            text = (self.apps / "app/releases" / record.name / ".env").read_text()
+            self.assertRegex(text, "^TITLE=a\n# .*\n$")
+
+    @run
+    async def test_login_that_the_site_has_used_stays_while_its_server_is_down(self) -> None:
+        files = self.with_login("right", "dotenv.config({ override: true })\n")
+        await self.deployed(files, "postgres")
+        self.server.close()
+        self.assertEqual((await self.deployed(files)).unused_databases, ("postgres",))
