@@ -24,7 +24,7 @@ from ood.data.engines.alterations import undisturbed
 from ood.data.logins import parse_url
 from ood.data.unpacking import DumpUnpacker
 from ood.detect.core.databases import SQL, SiteDatabases
-from ood.detect.core.loginadvice import login_warnings
+from ood.detect.core.loginadvice import login_warnings, redirections
 from ood.detect.core.migrations import (
     Effect,
     find_step,
@@ -200,6 +200,8 @@ class DatabaseAdmin:
                     "own file. The database that it has used keeps its data; to bring a dump of "
                     f"that over: ood database load {quote(name)} FILE"
                 )
+            else:
+                warnings += redirections(site, name, login.engine, variables.keys() - placed.env)
             return variables, warnings
         except BrokenPackageError as error:
             raise ConflictError(str(error)) from None

@@ -106,3 +106,18 @@ class ProvidingTests(ReleasesCase):
         await self.deployed(files, "postgres")
         self.server.close()
         self.assertEqual((await self.deployed(files)).unused_databases, ("postgres",))
+
+    @run
+    async def test_variable_that_is_taken_from_another_machine_is_named_once(self) -> None:
+        code = POOL % "DATABASE_URL" + POOL % "STATS" + POOL % "OLD || 'postgres://a@old.invalid/b'"
+        files = {**PRISMA, "server.js": code, ".env": "STATS=postgres://me:pw@stats.invalid/a"}
+        notes = " ".join((await self.deployed(files, "postgres")).notes)
+        self.assertIn("STATS leads to stats.invalid; it now leads to ood's database", notes)
+        self.assertIn("OLD leads to old.invalid", notes)
+        self.assertNotIn("leads to", " ".join((await self.deployed(files)).notes))
+
+    @run
+    async def test_connection_to_a_fixed_other_machine_keeps_its_password(self) -> None:
+        other = "new (require('pg').Pool)({ host: 'a.invalid', password: process.env.A_DB_PASS })"
+        record = await self.release({"server.js": POOL % "DATABASE_URL" + other}, "postgres")
+        self.assertNotIn("A_DB_PASS", record.found["env"])

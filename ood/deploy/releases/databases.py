@@ -16,14 +16,14 @@ from ood.detect.core import appjson
 from ood.detect.core.connections import MONGODB, REDIS
 from ood.detect.core.databases import SQL, USUAL, SiteDatabases, advice, published_logins, question
 from ood.detect.core.databasetls import required_tls
-from ood.detect.core.loginadvice import fixed_login, login_warnings, usual_mongodb
+from ood.detect.core.loginadvice import fixed_login, login_warnings, redirections, usual_mongodb
 from ood.detect.core.passwords import file_variables, is_guessable, prefers_env_file
 from ood.detect.core.pitfalls import (
     development_settings,
     erasing_start,
     unset_settings,
 )
-from ood.detect.core.project import Project
+from ood.detect.core.project import Project, texts
 from ood.detect.core.schematools import Sources
 from ood.detect.core.variables import addresses_in, proxy_variables
 from ood.detect.serveractions import (
@@ -37,7 +37,7 @@ from ood.model.builtin import ACTIONS_KEY
 from ood.model.document import App
 from ood.model.logins import ASK, DATABASE, NONE
 from ood.model.placeholders import DATA, URL, database_port, with_databases
-from ood.model.release import Order
+from ood.model.release import Order, Release
 
 USUAL_REDIS = (
     "it expects Redis at 127.0.0.1:6379. To install one there, shared by all programs on this "
@@ -65,6 +65,18 @@ class Provided:
     is_bypassed: bool = False
     unused: tuple[str, ...] = ()
     fixed_login: tuple[str, str] | None = None
+
+
+@dataclass(frozen=True)
+class Running:
+    """The release that a site has so far."""
+
+    site: SiteDatabases
+    record: Release
+
+    @property
+    def variables(self) -> Mapping[str, str]:
+        return texts(self.record.found.get("env"))
 
 
 DESCRIPTION_LENGTH_MAX = 120
@@ -200,14 +212,12 @@ async def provide(
     steps: Steps,
     *,
     databases: IDatabases,
-    ignored: Collection[str] = (),
-    bypassed: Collection[str] = (),
+    configured: Collection[str],
+    running: Running | None,
 ) -> Provided:
     """Create the databases of a release, and pass the logins to its commands.
 
-    :param ignored: variables that the site has done without, which a new value could lead away
-        from its data.
-    :param bypassed: engines of the databases that the current release doesn't use.
+    :param configured: the variables that the site's own file sets.
     :raises QuestionError: the user can be asked whether to create one.
     """
     wanted = order.answers.get(DATABASE, "")
@@ -239,14 +249,21 @@ async def provide(
             notes += login_warnings(site, name, engine, str(login.port))
             notes += required_tls(sources, name, engine, site.code.parts(engine))
     env = site.variables_of((*existing, *new), app.env)
-    env = {key: value for key, value in env.items() if new or key not in ignored}
+    before = running.variables if running else {}
+    if (
+        running and not new
+    ):  # a value for one that it has done without could lead away from its data
+        ignored = {key for engine in existing for key in running.site.traced(engine)} - {*before}
+        env = {key: value for key, value in env.items() if key not in ignored}
+    for engine in (*existing, *new):
+        notes += redirections(site, name, engine, env.keys() - {*before, *app.env, *configured})
     own = {key: value for key, value in env.items() if key not in app.env}
     logins = databases.placeholders(name)
     steps.context = steps.context.with_variables(with_databases(own, logins))
     ports = {engine: database_port(logins, engine) for engine in (*existing, *new) if engine in SQL}
     if env and overrides_variables(site):
         # A login that the site has used may only be down at the moment.
-        engines = {*existing, *new} - {*bypassed}
+        engines = {*existing, *new} - {*(running.record.unused_databases if running else ())}
         for engine in await absent_databases(site, databases, app.user, engines):
             await disable_variables(site, site.variables(engine).keys() & env.keys(), steps)
     overridden = file_variables(site.project) if prefers_env_file(site.code.files.values()) else {}

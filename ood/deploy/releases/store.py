@@ -27,7 +27,7 @@ from ood.deploy.core import releases
 from ood.deploy.nodes.versions import NodeVersions
 from ood.deploy.releases.archive import digest_of
 from ood.deploy.releases.build import SourceFetch
-from ood.deploy.releases.databases import Provided, provide, provide_variables
+from ood.deploy.releases.databases import Provided, Running, provide, provide_variables
 from ood.deploy.releases.files import ReleaseFiles, Rescue, make_owned_directory, remove_tree
 from ood.deploy.releases.fixes import Fixing
 from ood.deploy.releases.npm import LOCK, add_packages, is_open, lock, unpack_project
@@ -316,10 +316,12 @@ class ReleaseStore(TaskService):
         files = Directory(target, confined=True, hidden=hidden)
         steps.reuse.sources = f"{digest} {app.release}"
         copied = copy_example_modules(Project(files, directory), steps)
-        provided = await self._provide(name, app, order, Project(files, directory), steps)
         own = {
             key: text for key, text in texts(site.config.get("env")).items() if key not in app.env
         }
+        provided = await self._provide(
+            name, app, order, Project(files, directory), steps, configured=own
+        )
         located = {key: value for key, value in own.items() if DATA in value}
         steps.context = steps.context.with_variables(self._filled(name, app, located))
         paths = self._detected(name, app).get("shared", ())
@@ -385,27 +387,32 @@ class ReleaseStore(TaskService):
         )
 
     async def _provide(
-        self, name: str, app: App, order: Order, project: Project, steps: Steps
+        self,
+        name: str,
+        app: App,
+        order: Order,
+        project: Project,
+        steps: Steps,
+        *,
+        configured: Collection[str],
     ) -> Provided:
         if not app.is_program:
             return Provided()
 
         filled = partial(self._filled, name, app)
-        before = self._detected(name, app)
+        record = next((record for record in self.listed(name, app.release) if record.current), None)
+        before = record.found if record else {}
         last = (record.found for record in self.listed(name, None) if "env" in record.found)
         earlier = next(last, {}) if app.release is None else before
-        running = self._current_files(name, app)
-        current = None if running is None else Project(running, project.directory)
+        files, running = self._current_files(name, app), None
+        if files is not None and record is not None:
+            running = Running(await self._examined(Project(files, project.directory)), record)
         site = await self._examined(project)
         variables = earlier.get("env", {})
+        current = running.site.project if running else None
         own = await provide_variables(app, variables, site, steps, filled, current=current)
         found = Provided()
         if self._databases is not None:
-            engines = self._databases.engines(name) if current else ()
-            running_site = await self._examined(current) if current and engines else site
-            ignored = {key for each in engines for key in running_site.traced(each)} - {*variables}
-            records = (record for record in self.listed(name, app.release) if record.current)
-            bypassed = [engine for record in records for engine in record.unused_databases]
             found = await provide(
                 name,
                 app,
@@ -413,8 +420,8 @@ class ReleaseStore(TaskService):
                 site,
                 steps,
                 databases=self._databases,
-                ignored=ignored,
-                bypassed=bypassed,
+                configured=configured,
+                running=running,
             )
         migrates = own.migrates or found.migrates
         # A site that has done without it may have been set up by hand.

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from shlex import quote
 
-from ood.detect.core.addresses import local_login, usual_login
+from ood.detect.core.addresses import local_login, remote_host, usual_login
 from ood.detect.core.connections import (
     LIBSQL,
     MARIADB,
@@ -20,6 +20,7 @@ from ood.detect.core.connections import (
     TOKEN,
 )
 from ood.detect.core.examples import missing_settings
+from ood.detect.core.flow import Text
 from ood.detect.core.passwords import file_variables, guessable_passwords, is_guessable
 from ood.detect.core.plan import Question
 from ood.detect.core.project import PACKAGE, Project, texts
@@ -211,6 +212,17 @@ class SiteDatabases:
                 found[engine] = login
         return found
 
+    def remote_hosts(self, engine: str) -> dict[str, str]:
+        """Return the other machines that variables lead to, by an env file or a default."""
+        own, found = file_variables(self.project), {}
+        for name, part in self._read_parts(engine).items():
+            uses = (each for each in self.code.connections(engine) if name in each.variables(part))
+            values = (value for each in uses for value in each.parts[part])
+            defaults = (value.text for value in values if isinstance(value, Text))
+            if host := remote_host(part, own.get(name) or next(defaults, "")):
+                found[name] = host
+        return found
+
     def _is_at_usual_address(self, engine: str) -> bool:
         usual = _AT_USUAL_ADDRESS.get(engine)
         if usual is None or LOCATING & {*self._parts(engine).values()}:
@@ -372,9 +384,11 @@ class SiteDatabases:
         return named | {name: part for name, part in used if part in {*PARTS, SERVER}}
 
     def _of_others(self, engine: str) -> set[str]:
-        """Return the variables that go into the drivers of other kinds of database only."""
+        """Return the variables that go into the drivers of other databases only."""
         kinds = (kind for kind in USUAL if not {kind, engine} <= {*SQL})
         used = {name for kind in kinds for name in self.code.parts(kind)}
+        remote = (each for each in self.code.connections(engine) if each.is_elsewhere)
+        used |= {name for each in remote for part in each.parts for name in each.variables(part)}
         return used - self.code.parts(engine).keys()
 
     def _named_parts(self, engine: str) -> dict[str, str]:

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping
 from shlex import quote
 
 from ood.detect.core.connections import MONGODB
 from ood.detect.core.databases import SERVER_DIRECTORIES, TITLES, USUAL, SiteDatabases
 from ood.detect.core.flow import Text
+from ood.detect.core.passwords import file_variables, prefers_env_file
 from ood.detect.core.project import PACKAGE, Project, texts
 from ood.detect.core.sitecode import USUAL_PORTS
 
@@ -158,3 +159,15 @@ def login_warnings(site: SiteDatabases, app: str, engine: str, port: str = "") -
         f"ood config -a {quote(app)} -s env.NAME {quote(f'{{{engine}.url}}')} (for separate "
         f"variables: {parts} and {{{engine}.password}}){otherwise}"
     ]
+
+
+def redirections(site: SiteDatabases, app: str, engine: str, new: Container[str]) -> Iterator[str]:
+    """Yield a warning for each of the ``new`` variables that has led to another machine so far."""
+    own = file_variables(site.project) if prefers_env_file(site.code.files.values()) else {}
+    for name, host in site.remote_hosts(engine).items():
+        if name in new and name not in own:
+            yield (
+                f"warning: in its sources, {name} leads to {host}; it now leads to ood's database "
+                "instead. To keep the other one, set each variable of that login to the value in "
+                f"its sources: ood config -a {quote(app)} -s {quote(f'env.{name}')} VALUE"
+            )
