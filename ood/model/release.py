@@ -151,7 +151,7 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar build: whether it was ordered with ``build``.
     :ivar fixes: security fixes that its sources lack, and that the next release inherits.
     :ivar tables: absent in releases of older versions.
-    :ivar missing_databases: engines that a new app needed, and didn't have.
+    :ivar missing_databases: engines that it was the first to need, and the app didn't have.
     :ivar unused_databases: engines of the app's databases that its sources don't lead to.
     """
 

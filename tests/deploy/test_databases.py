@@ -18,6 +18,7 @@ from tests.deploy.test_releases import ReleasesCase, run
 from tests.support.sources import write_sources
 
 POOL = "new (require('pg').Pool)({ connectionString: process.env.%s })\n"
+SIGN = "require('jsonwebtoken').sign({}, %s)"
 PRISMA = {"schema.prisma": 'datasource db {\n provider = "postgresql"\n}'}
 """Makes a site need PostgreSQL, without a package to install."""
 
@@ -121,3 +122,31 @@ class ProvidingTests(ReleasesCase):
         other = "new (require('pg').Pool)({ host: 'a.invalid', password: process.env.A_DB_PASS })"
         record = await self.release({"server.js": POOL % "DATABASE_URL" + other}, "postgres")
         self.assertNotIn("A_DB_PASS", record.found["env"])
+
+    @run
+    async def test_update_that_is_the_first_to_need_a_database_says_so(self) -> None:
+        await self.deployed({})
+        record = await self.deployed(PRISMA)
+        self.assertEqual(record.missing_databases, ("postgres",))
+        self.assertIn("ood database add app postgres", " ".join(record.notes))
+        self.assertEqual((await self.deployed({})).missing_databases, ())
+
+    @run
+    async def test_update_that_is_the_first_to_need_a_secret_gets_one_that_lasts(self) -> None:
+        first = await self.deployed({})
+        secret = (await self.deployed({"server.js": SIGN % "process.env.CLAVE"})).found["env"]
+        self.assertRegex(secret["CLAVE"], "^[0-9a-f]{64}$")
+        self.assertEqual((await self.deployed({})).found["env"], secret)
+        self.app = structs.replace(self.app, release=first.name)
+        self.assertEqual((await self.deployed({})).found["env"], secret)
+
+    @run
+    async def test_update_does_not_replace_a_secret_that_was_in_the_sources(self) -> None:
+        for before, after in (
+            ({"server.js": SIGN % "'k7'"}, {"server.js": SIGN % "process.env.A || 'k7'"}),
+            ({"server.js": SIGN % "process.env.B", ".env": "B=k7"}, {".env": ""}),
+        ):
+            await self.deployed(before)
+            record = await self.deployed(after)
+            self.assertNotIn("env", record.found)
+            self.assertIn("it reads the secret", " ".join(record.notes))

@@ -17,7 +17,7 @@ from ood.detect.core.connections import MONGODB, REDIS
 from ood.detect.core.databases import SQL, USUAL, SiteDatabases, advice, published_logins, question
 from ood.detect.core.databasetls import required_tls
 from ood.detect.core.loginadvice import fixed_login, login_warnings, redirections, usual_mongodb
-from ood.detect.core.passwords import file_variables, is_guessable, prefers_env_file
+from ood.detect.core.passwords import default_values, file_variables, is_guessable, prefers_env_file
 from ood.detect.core.pitfalls import (
     development_settings,
     erasing_start,
@@ -95,16 +95,18 @@ async def provide_variables(
     steps: Steps,
     filled: Callable[[Mapping[str, str]], Mapping[str, str]],
     *,
-    current: Project | None,
+    running: Running | None,
+    recorded: Mapping[str, str],
 ) -> Provided:
     """Give a new site its secrets, default values, address and data directories.
 
-    A site that already has a release keeps its values. One that inherits a deleted site's data
-    keeps that site's secrets, with which the data may be encrypted.
+    A site that already has a release keeps its values, and gets only those that its code is the
+    first to need. One that inherits a deleted site's data keeps that site's secrets, with which the
+    data may be encrypted.
 
     :param before: variables of the current release, or else of the last one that had this name.
     :param filled: replaces the placeholders in variables.
-    :param current: the project of the current release, if there is one.
+    :param recorded: variables of all its releases, including those that were rolled back.
     """
     project, is_new = site.project, app.release is None
     passwords = site.guessable_passwords()
@@ -124,7 +126,10 @@ async def provide_variables(
         wanted |= dict.fromkeys(site.unused_tokens(), "unused")
     wanted |= {file: FILE} if file else {}
     wanted |= {name: secrets.token_hex(SECRET_BYTES) for name in sorted(random)}
-    env = {name: kept.get(name, text) for name, text in wanted.items() if is_new or name in kept}
+    needed, doubtful = _first_needs(site, running.site) if running else (set(), set())
+    kept = {name: recorded[name] for name in needed & random & recorded.keys()} | kept
+    given = (name for name in wanted if is_new or name in kept or name in needed)
+    env = {name: kept.get(name, wanted[name]) for name in given}
     new = [name for name in env if name not in kept and name != file and name not in data_paths]
     moved = {name: env[name] for name in data_paths if name in env and name not in kept}
     taken = [f"{name}={env[name]}" for name in new if env[name] == usual.get(name)]
@@ -143,6 +148,7 @@ async def provide_variables(
         for name in weak
         if name in overridden or name not in {*env, *app.env}
     ]
+    notes += [_lost_secret(own_name, name) for name in sorted(doubtful - kept.keys())]
     if file in env and file not in kept:
         notes.append(f"keeps its database in its data directory: {file}={FILE}")
     if moved:
@@ -157,9 +163,45 @@ async def provide_variables(
             "logged in only at its https:// address; see: ood help https"
         )
     if needs_actions_key(project):
-        env[ACTIONS_KEY] = kept.get(ACTIONS_KEY) or _first_actions_key(current)
+        env[ACTIONS_KEY] = kept.get(ACTIONS_KEY) or _first_actions_key(running)
     steps.context = steps.context.with_variables(filled(env))
     return Provided(env, tuple(notes), migrates=env.get(file) == FILE)
+
+
+def _essentials(site: SiteDatabases) -> set[str]:
+    """Return the variables without which a site can't sign its visitors in."""
+    project = site.project
+    secret = (*site.secrets(), *appjson.generated_secrets(project))
+    return {*secret, *site.lifetimes(), *proxy_variables(project), *addresses_in(project)}
+
+
+def _first_needs(site: SiteDatabases, running: SiteDatabases) -> tuple[set[str], set[str]]:
+    """Return the variables that an update is the first to need.
+
+    :return: those that can get any value, and the secrets that may have had one in the sources.
+    """
+    first = _essentials(site) - _essentials(running)
+    code = running.code.files.values()
+    defaults = default_values(site.code.files.values())
+    moved = {
+        name
+        for name in first & defaults.keys() & {*site.secrets()}
+        if any(f"{mark}{defaults[name]}{mark}" in text for text in code for mark in "'\"`")
+    }
+    known = {name for name in first if any(name in text for text in code)}
+    known |= file_variables(running.project).keys()
+    has_file = running.is_in_files() or running.project.uses("prisma", "@prisma/client")
+    if not has_file and (file := site.variable_of_file()):
+        first |= {file, *site.unused_tokens()}
+    return first - known - moved, moved | (first & known & {*site.secrets()})
+
+
+def _lost_secret(app: str, name: str) -> str:
+    return (
+        f"warning: it reads the secret {name}, which is not set. Its data may depend on the value "
+        f"that it has used so far; to set one: ood config -a {quote(app)} -s "
+        f"{quote(f'env.{name}')} VALUE"
+    )
 
 
 def _generated(before: Mapping[str, str], project: Project) -> Iterator[str]:
@@ -180,9 +222,9 @@ def _guessable(app: str, name: str, *, in_file: bool) -> str:
     return f"warning: anybody could guess the value of {name} in its sources; {remedy}"
 
 
-def _first_actions_key(current: Project | None) -> str:
+def _first_actions_key(running: Running | None) -> str:
     """Return the key that Next.js chose for the current release, so that its tabs work on."""
-    built = "" if current is None else built_actions_key(current)
+    built = "" if running is None else built_actions_key(running.site.project)
     return built or b64encode(secrets.token_bytes(ACTIONS_KEY_BYTES)).decode()
 
 
@@ -225,29 +267,21 @@ async def provide(
     new = [engine for engine in wanted.split(",") if engine not in {"", ASK, NONE, *existing}]
     notes: list[str] = []
     missing: tuple[str, ...] = ()
-    if wanted in {"", ASK} and app.release is None:
+    if wanted in {"", ASK} and (app.release is None or running):
         absent = await absent_databases(site, databases, app.user, {*USUAL} - {*existing})
-        needs = site.needs(app.env, absent)
+        known = {*app.env, *configured}
+        needs = site.needs(known, absent)
+        if running:  # what it has done without is no news
+            needs = needs.beyond(running.site.needs(known, absent))
         missing = tuple(engine for engine in needs.engines if engine not in existing)
-        if missing and wanted == ASK:
+        if missing and wanted == ASK and app.release is None:
             asked = question(missing)
             raise QuestionError(asked.text, asked.option, asked.choices)
         notes += [advice(name, engine) for engine in missing]
         notes += [USUAL_REDIS] if needs.usual_redis else []
         notes += [usual_mongodb(site, name)] if needs.usual_mongodb else []
     for engine in new:
-        title = databases.engine(engine).title
-        steps.begin(f"creating its database in {title}")
-        login = await databases.provide(name, engine)
-        numbered = login.database.isdecimal()  # a server of its own, with numbered databases
-        named = title if numbered else f"the database {login.database} in {title}"
-        notes.append(f"has {named}, which no other site can use")
-        notes += databases.remarks(name, login)
-        if engine == REDIS and site.needs(()).usual_redis:
-            notes.append(USUAL_REDIS)
-        else:
-            notes += login_warnings(site, name, engine, str(login.port))
-            notes += required_tls(sources, name, engine, site.code.parts(engine))
+        notes += await _create(name, engine, site, steps, databases)
     env = site.variables_of((*existing, *new), app.env)
     before = running.variables if running else {}
     if (
@@ -295,3 +329,22 @@ async def provide(
         is_bypassed=is_bypassed,
         fixed_login=next(filter(None, map(fixed.get, new)), None),
     )
+
+
+async def _create(
+    name: str, engine: str, site: SiteDatabases, steps: Steps, databases: IDatabases
+) -> list[str]:
+    """Create a site's database; return notes about it."""
+    title = databases.engine(engine).title
+    steps.begin(f"creating its database in {title}")
+    login = await databases.provide(name, engine)
+    numbered = login.database.isdecimal()  # a server of its own, with numbered databases
+    named = title if numbered else f"the database {login.database} in {title}"
+    notes = [f"has {named}, which no other site can use"]
+    notes += databases.remarks(name, login)
+    if engine == REDIS and site.needs(()).usual_redis:
+        notes.append(USUAL_REDIS)
+    else:
+        notes += login_warnings(site, name, engine, str(login.port))
+        notes += required_tls(Sources(site.project), name, engine, site.code.parts(engine))
+    return notes

@@ -13,7 +13,7 @@ from ood.deploy.releases import drizzle
 from ood.deploy.releases.databases import Provided
 from ood.deploy.releases.steps import Steps
 from ood.deploy.releases.tables import SiteTables
-from ood.detect.core.databases import SiteDatabases
+from ood.detect.core.databases import SiteDatabases, advice
 from ood.detect.core.databasetls import refused_tls
 from ood.detect.core.erasing import has_own_login
 from ood.detect.core.migrations import (
@@ -205,6 +205,8 @@ class ReleaseCommands:
         """Add the cause of a command's failure, if the site's databases or variables show it."""
         if needed := ",".join(self._databases.missing):
             hint = f"create its database, too: --database {quote(needed)}"
+            if not self._steps.context.is_first:
+                hint = advice(self._steps.context.env["OOD_APP"], self._databases.missing[0])
             return ReleaseError(error.message, hint, error.log)
         sources, output = Sources(project), "\n".join(error.log)
         found = (

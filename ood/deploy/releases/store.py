@@ -405,12 +405,15 @@ class ReleaseStore(TaskService):
         last = (record.found for record in self.listed(name, None) if "env" in record.found)
         earlier = next(last, {}) if app.release is None else before
         files, running = self._current_files(name, app), None
-        if files is not None and record is not None:
+        if record is not None and files is not None and files.names(""):
             running = Running(await self._examined(Project(files, project.directory)), record)
         site = await self._examined(project)
         variables = earlier.get("env", {})
-        current = running.site.project if running else None
-        own = await provide_variables(app, variables, site, steps, filled, current=current)
+        oldest_first = (texts(each.found.get("env")) for each in self.listed(name, None)[::-1])
+        recorded = {key: value for env in oldest_first for key, value in env.items()}
+        own = await provide_variables(
+            app, variables, site, steps, filled, running=running, recorded=recorded
+        )
         found = Provided()
         if self._databases is not None:
             found = await provide(

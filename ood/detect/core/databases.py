@@ -167,6 +167,13 @@ class Needs:
     usual_redis: bool = False
     usual_mongodb: bool = False
 
+    def beyond(self, earlier: Needs) -> Needs:
+        return Needs(
+            tuple(engine for engine in self.engines if engine not in earlier.engines),
+            self.usual_redis and not earlier.usual_redis,
+            self.usual_mongodb and not earlier.usual_mongodb,
+        )
+
 
 class SiteDatabases:
     """Infers a site's databases from its sources."""

@@ -48,6 +48,11 @@ def file_variables(project: Project) -> dict[str, str]:
     return {name: unquoted(value) for file in files for name, value in file.items()}
 
 
+def default_values(code: Iterable[str]) -> dict[str, str]:
+    """Return the texts that code uses in place of unset variables."""
+    return {name: value for text in code for name, value in _DEFAULT.findall(text)}
+
+
 def guessable_passwords(
     project: Project, code: Sequence[str], databases: Collection[str]
 ) -> Iterator[str]:
@@ -55,8 +60,7 @@ def guessable_passwords(
 
     :param databases: the site's database variables.
     """
-    values = {name: value for text in code for name, value in _DEFAULT.findall(text)}
-    values |= file_variables(project)
+    values = default_values(code) | file_variables(project)
     weak = [name for name, value in values.items() if is_guessable(value)]
     weak = [name for name in weak if _is_credential(name, values[name])]
     if not weak:
