@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Mapping
 from typing import Any
 
@@ -111,6 +112,25 @@ class ChoiceTests(SynchronousTestCase):
             self.assertIs(step_of(files, migrate="node up.js && node seed.js").effect, effect, seed)
         scripts = {"migrate": "npm run clean && node up.js", "clean": "knex migrate:rollback --all"}
         self.assertIs(step_of(files, **scripts).effect, Effect.UNKNOWN)
+
+    def test_seed_of_a_migration_script_is_not_repeated(self) -> None:
+        files = {"package.json": package("pg"), "up.js": "", "seed.js": "q('INSERT INTO users')"}
+        parts = {"up": "node up.js 'a;b'", "fill": "node seed.js"}
+        for scripts in (
+            {"migrate": "npm run up && npm run fill"},
+            {"migrate": "run-s up fill"},
+            {"migrate": "npm run up", "postmigrate": "knex seed:run"},
+        ):
+            step = step_of(files, **parts, **scripts)
+            self.assertEqual(
+                shlex.split(step.unseeded), ["sh", "-c", "node up.js 'a;b' && true"], scripts
+            )
+            self.assertIs(step.effect, Effect.MIGRATES)
+        self.assertEqual(step_of(files, migrate="node up.js").unseeded, "")
+        files["up.js"] = "require('./seed')"
+        self.assertIs(step_of(files, migrate="node up.js").effect, Effect.UNKNOWN)
+        files["seed.js"] = "q('INSERT INTO users ON CONFLICT DO NOTHING')"
+        self.assertIs(step_of(files, migrate="node up.js").effect, Effect.MIGRATES)
 
     def test_migration_is_followed_into_modules_and_directories(self) -> None:
         anew = "DROP TABLE IF EXISTS users; CREATE TABLE users (id int);"

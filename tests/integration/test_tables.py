@@ -241,6 +241,13 @@ class TablesTests(SiteCase):
         files = plain_site(migrate=f"test $PORT -gt 0 && {CREATE}")
         self.assertIn("created 1 table", self.init(files, "--database", "postgres"))
 
+    def test_seed_that_a_migration_calls_runs_once(self) -> None:
+        files = plain_site(migrate=f"{CREATE} && npm run seed", seed=SEED)
+        files["tables.txt"] = "CREATE TABLE IF NOT EXISTS users (name text)"
+        self.init(files, "--database", "postgres")
+        self.assertIn("without its seed", self.update())
+        self.assertEqual(self.ood("run", HOST, "--", "psql", "-XAtc", "TABLE users"), "demo\n")
+
     def test_schema_waits_for_code_that_uses_the_database(self) -> None:
         files = {**plain_site(), "schema.sql": "CREATE TABLE users (name text)"}
         self.write({**files, "db.js": "new (require('pg').Pool)({ host: 'db.invalid' })"})

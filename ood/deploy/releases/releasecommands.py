@@ -13,6 +13,7 @@ from ood.deploy.releases import drizzle
 from ood.deploy.releases.databases import Provided
 from ood.deploy.releases.steps import Steps
 from ood.deploy.releases.tables import SiteTables
+from ood.detect.core.commands import COMMAND_FILE
 from ood.detect.core.databases import SiteDatabases, advice
 from ood.detect.core.databasetls import refused_tls
 from ood.detect.core.erasing import has_own_login
@@ -21,6 +22,7 @@ from ood.detect.core.migrations import (
     find_step,
     lacks_schema,
     release_commands,
+    schema_step,
     seed_command,
     setup_for_file,
     start_migrates,
@@ -118,6 +120,10 @@ class ReleaseCommands:
                 self._offer_seed(plan, project, " ".join(commands))
         elif not is_left_to_start:
             await self._run_step(plan, project, shared)
+        elif self.migrates_at_start and self._steps.context.is_first:
+            step = schema_step(project)
+            if step and step.unseeded and step.unseeded in project.text(COMMAND_FILE):
+                tables.offer_seed(step.command)
 
     async def _run_step(self, plan: Plan, project: Project, shared: Sequence[str]) -> None:
         """Set up the tables of a project that has no release commands of its own."""
@@ -135,6 +141,7 @@ class ReleaseCommands:
         if not await tables.admit(step):
             self.keeps_tools = tables.decline(step, _for_user(plan, owner, step.command))
             return
+        step = tables.without_seeds(step)
         await drizzle.skip_confirmation(self._steps, owner)
         try:
             titled = {step.title or step.command: step.command}

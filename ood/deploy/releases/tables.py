@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
 from shlex import quote
 
 from msgspec import structs
@@ -93,6 +94,14 @@ class SiteTables:
         if self._before is None or (step.effect is Effect.UNKNOWN and not self.is_new):
             return False
         return step.suits(self._before)
+
+    def without_seeds(self, step: SchemaStep) -> SchemaStep:
+        """Leave the seeds out of an admitted step, unless the database is new and has no rows."""
+        has_rows = any(rows for name, rows in (self._before or {}).items() if not is_journal(name))
+        if not step.unseeded or (self.is_new and not has_rows):
+            return step
+        self.notes.append(f"ood runs {step.command} without its seed, which could add rows again")
+        return replace(step, command=step.unseeded)
 
     def _is_routine(self, step: SchemaStep) -> bool:
         """Whether a step may run whatever the database contains."""

@@ -16,6 +16,7 @@ from ood.detect.core.managers import LIFECYCLE
 from ood.detect.core.project import Project
 from ood.detect.core.schematools import Sources, Tool, is_for_development, running, tools_of
 from ood.detect.core.scripts import expanded, own_files
+from ood.detect.core.seeds import repeats_rows, without_seeds
 from ood.detect.core.serving import RELEASE, processes
 from ood.detect.core.sqlschema import CREATES_TABLE, Schema, sql_schema
 from ood.detect.core.workspaces import built_before
@@ -86,6 +87,7 @@ class SchemaStep:
     :ivar schema: the command's input.
     :ivar is_conventional: whether it is the documented way to deploy with its tool. Other steps are
         inferred, and the site may do without them.
+    :ivar unseeded: the command without the seeds that it calls; empty if it calls none.
     """
 
     command: str
@@ -94,6 +96,7 @@ class SchemaStep:
     files: tuple[str, ...] = ()
     schema: Schema | None = None
     is_conventional: bool = False
+    unseeded: str = ""
 
     @property
     def kind(self) -> str:
@@ -153,13 +156,18 @@ def schema_step(project: Project, engine: str = "") -> SchemaStep | None:
     sources = Sources(project)
     tools = tools_of(sources)
     step = next(_migrations(project, tools), None) or next(_pushes(sources, tools, engine), None)
-    if step and step.effect is Effect.MIGRATES and erases(sources, step.command):
-        step = replace(step, effect=Effect.UNKNOWN)
+    if step and step.effect is Effect.MIGRATES:
+        unseeded = without_seeds(project, step.command) if step.command.startswith("npm ") else ""
+        is_once = erases(sources, step.command) or repeats_rows(project, unseeded or step.command)
+        step = replace(step, effect=Effect.UNKNOWN) if is_once else replace(step, unseeded=unseeded)
     is_needless = step and not step.is_conventional and any(tool.is_automatic for tool in tools)
     if step is None or is_needless:
         return None
     if not step.title and any(is_for_development(project, tool.settings) for tool in tools):
-        return replace(step, command=f"env NODE_ENV=development {step.command}")
+        env = "env NODE_ENV=development "
+        return replace(
+            step, command=env + step.command, unseeded=step.unseeded and env + step.unseeded
+        )
     return step
 
 
@@ -302,7 +310,7 @@ def migration_at_start(project: Project, script: str) -> str:
         return ""
     if any(_MIGRATES.search(module.text) for module in loaded_files(project, [script])):
         return ""
-    return step.command
+    return step.unseeded or step.command
 
 
 def needs_prisma_client(project: Project, builds: Iterable[str]) -> bool:

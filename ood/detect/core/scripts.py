@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 
 from ood.detect.core.imports import needs_development
 from ood.detect.core.project import Project
@@ -14,24 +14,46 @@ CHARACTERS_MAX = 20_000
 """Length at which a command isn't expanded any further; real ones have a few hundred."""
 
 _CALL = re.compile(r"\b(?:npm|pnpm|yarn|bun)(?: run(?:-script)?)?(?: -s| --silent)? ([\w:.-]+)")
+_ARGUMENT = re.compile(r"[ \t]+[^\s&;|]")
+COMMAND = re.compile(r"""(?![\s&])(?:"[^"]*"|'[^']*'|\([^()]*\)|\\\n|(?! *&&)[^;\n])+""")
+"""One of the commands that a shell runs in turn."""
+_COMPOUND = re.compile(r"(?:^|[;&\n])[ \t]*(?:if|for|while|until|case|\{)\s")
+_RUNS_SCRIPT = re.compile(
+    r"\b(?:run-s|npm-run-all(?: -s| --serial)?)((?: [\w:.][\w:.-]*)+)(?= *(?:[;&]|$))"
+)
 _WORD = re.compile(r"[\w@./-]+")
 _CODE = re.compile(r"\.[cm]?[jt]s\Z")
 _TYPESCRIPT_RUNNERS = frozenset({"ts-node", "tsx", "typescript"})
 
 
-def expanded(project: Project, command: str) -> str:
-    """Return a command with the scripts that it calls, and their hooks, in place of the calls."""
+def expanded(project: Project, command: str, kept: Container[str] = ()) -> str:
+    """Return a command with the scripts that it calls, and their hooks, in place of the calls.
+
+    :param kept: scripts whose calls stay.
+    """
 
     def body(call: re.Match[str]) -> str:
         name, scripts = call[1], project.scripts
-        if name not in scripts:
+        if name not in scripts or name in kept:
             return call[0]
-        hooks = (scripts.get(f"pre{name}"), scripts.get(f"post{name}"))
-        return " && ".join(filter(None, (*hooks, scripts[name])))  # arguments follow the script
+        before, after = scripts.get(f"pre{name}"), scripts.get(f"post{name}")
+        has_arguments = _ARGUMENT.match(call.string, call.end())  # they must follow the script
+        last = (after, scripts[name]) if has_arguments else (scripts[name], after)
+        return " && ".join(filter(None, (before, *last)))
 
     for _ in range(DEPTH_MAX):
         command = _CALL.sub(body, command[:CHARACTERS_MAX])
     return command
+
+
+def sequence(project: Project, command: str, kept: Container[str] = ()) -> str:
+    """Like :func:`expanded`, for a line of :data:`COMMAND`; empty if it has conditions or loops."""
+
+    def calls(series: re.Match[str]) -> str:
+        return " && ".join(f"npm run {name}" for name in series[1].split())
+
+    line = expanded(project, _RUNS_SCRIPT.sub(calls, expanded(project, command, kept)), kept)
+    return "" if _COMPOUND.search(line) else line
 
 
 def own_files(project: Project, command: str) -> Iterator[str]:

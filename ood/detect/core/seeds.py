@@ -1,0 +1,44 @@
+"""Separates the seeds from a script that also migrates, because only migrations have a journal."""
+
+from __future__ import annotations
+
+import re
+from shlex import join
+
+from ood.detect.core.imports import loaded_files
+from ood.detect.core.project import Project
+from ood.detect.core.scripts import COMMAND, expanded, own_files, sequence
+
+_OPTION = re.compile(r" --seed(?!\S)")
+_SQL = re.compile(r"[\w./-]{1,200}\.sql\b")
+_ADDS_ROWS = re.compile(r"(?i)\bINSERT\s+INTO\b|\.(?:insert\w*|create|createMany|bulk\w+|save)\(")
+_LOOKS_FIRST = re.compile(
+    r"(?i)ON\s*CONFLICT|ON\s+DUPLICATE|INSERT\s+(?:OR\s+)?IGNORE|upsert|OrCreate|Duplicates"
+    r"|\bSELECT\b|\.(?:count|find)\w*\("
+)
+"""Code that may add only the rows that are missing."""
+
+
+def _only_seeds(text: str) -> bool:
+    return "seed" in _OPTION.sub("", text).lower() and "migrat" not in text.lower()
+
+
+def without_seeds(project: Project, command: str) -> str:
+    """Return a command without its steps that only seed; empty if it has none, or no others."""
+    seeds = [name for name in project.scripts if _only_seeds(name)]
+    seeds = [name for name in seeds if "migrat" not in expanded(project, f"npm run {name}").lower()]
+    line = sequence(project, command, seeds)
+    rest = COMMAND.sub(lambda step: "true" if _only_seeds(step[0]) else step[0], line)
+    rest = _OPTION.sub("", rest)
+    is_divided = rest != line and {*COMMAND.findall(rest)} != {"true"}
+    return join(("sh", "-c", rest)) if is_divided else ""
+
+
+def repeats_rows(project: Project, command: str) -> bool:
+    """Whether a command loads a seed that adds its rows each time."""
+    line = expanded(project, command)
+    modules = (module.path for module in loaded_files(project, own_files(project, line)))
+    seeds = (
+        project.text(path) for path in (*modules, *_SQL.findall(line)) if "seed" in path.lower()
+    )
+    return any(_ADDS_ROWS.search(text) and not _LOOKS_FIRST.search(text) for text in seeds)
