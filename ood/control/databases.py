@@ -158,7 +158,7 @@ class DatabaseAdmin:
         files = Directory(cwd.parents[depth - 1] if depth else cwd)
         project = Project(files, site.directory if depth else "")
         commands, (_, step) = release_commands(project), find_step(project, "", added.engine)
-        if not commands and start_migrates(project, site.interpreter):
+        if not commands and start_migrates(project, site.interpreter, site.script or ""):
             return added
         if not (commands or step or added.external) and lacks_schema(project):
             return msgspec.structs.replace(added, notes=(*added.notes, no_schema(added.app)))

@@ -150,3 +150,9 @@ class ProvidingTests(ReleasesCase):
             record = await self.deployed(after)
             self.assertNotIn("env", record.found)
             self.assertIn("it reads the secret", " ".join(record.notes))
+
+    @run
+    async def test_start_command_that_drops_the_tables_is_warned_of(self) -> None:
+        files = {"run.sh": "dropdb shop && node server.js"}
+        self.app = structs.replace(self.app, script="run.sh", interpreter="sh")
+        self.assertIn("(dropdb shop)", " ".join((await self.release(files)).notes))

@@ -166,8 +166,11 @@ class MigrationTests(SynchronousTestCase):
             self.assertEqual(step.command if step else "", expected)
 
     def test_start_script_migrates_only_if_it_is_run(self):
-        scripts = {"prestart": "knex migrate:latest"}
-        site = Project(Tree({"package.json": package("knex", scripts=scripts), "knexfile.js": ""}))
-        self.assertTrue(start_migrates(site, "npm"))
-        self.assertFalse(start_migrates(site, "node"))
+        scripts = {"prestart": "knex migrate:latest", "start": "node .", "prod": "cd a; node ."}
+        files = {"knexfile.js": "", "a.sh": "# migrate first\nnode .", "b.sh": "exec npm start"}
+        site = Project(Tree({"package.json": package("knex", scripts=scripts), **files}))
+        for start in (("npm", "start"), ("sh", "b.sh")):
+            self.assertTrue(start_migrates(site, *start), start)
+        for start in (("node", "index.js"), ("npm", "prod"), ("sh", "a.sh")):
+            self.assertFalse(start_migrates(site, *start), start)
         self.assertEqual(schema_step(site).command, "knex migrate:latest")

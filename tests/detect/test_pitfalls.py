@@ -22,6 +22,7 @@ from ood.detect.core.migrations import (
 from ood.detect.core.plan import Build
 from ood.detect.core.project import Project
 from ood.detect.core.schematools import Sources
+from ood.detect.core.scripts import start_command
 from ood.detect.core.variables import usual_values
 from tests.detect.support import Tree, package
 
@@ -46,6 +47,25 @@ class WarningTests(SynchronousTestCase):
         ):
             warnings = "".join(pitfalls.erasing_start(Sources(project({path: code})), "shop"))
             self.assertEqual(f"({path}, line 2)" in warnings, is_erasing, code)
+
+    def test_start_command_that_drops_the_tables_is_named(self) -> None:
+        files = {
+            "reset.js": "db.sync({ force: true })",
+            "app.js": "app.delete('/all', () => db.query('DELETE FROM users'))",
+            "tables.sql": "DROP TABLE users; CREATE TABLE users (id int);",
+            "run.sh": "#!/bin/sh\npsql -f tables.sql\nexec node app.js\n",
+        }
+        for scripts, step in (
+            ({"prestart": "node reset.js", "start": "node app.js"}, "node reset.js"),
+            ({"start": "./run.sh"}, "psql -f tables.sql"),
+            ({"start": "prisma db push --force-reset; node ."}, "prisma db push --force-reset"),
+            ({"start": "knex migrate:latest && node app.js"}, ""),
+            ({"start": "if [ $RESET ]; then node reset.js; fi; node app.js"}, ""),
+        ):
+            site = project({**files, "package.json": {"scripts": scripts}})
+            start = start_command(site, "npm", "start")
+            warning = "".join(pitfalls.erasing_command(Sources(site), "shop", start))
+            self.assertEqual(warning.partition("(")[2].partition(")")[0], step, scripts)
 
     def test_database_in_memory_is_named_unless_production_has_another(self) -> None:
         memory = "{ filename:\n':memory:' }"

@@ -227,7 +227,9 @@ class ProjectBuild:
             shared = (*self._shared, *found.settings.get("shared", ()))
             env, detected = found.settings.get("env", {}), found.settings.get("interpreter", "node")
             interpreter = self._app.interpreter if self._settled else detected
-            await self._commands.run(self._files, plan, shared, env, interpreter)
+            script = self._script if self._settled else found.settings.get("script")
+            start = Server(script or "", interpreter)
+            await self._commands.run(self._files, plan, shared, env, start)
 
     async def _prune(self, plan: Plan) -> None:
         if self._commands is None or not self._commands.keeps_tools:

@@ -13,7 +13,6 @@ from ood.deploy.releases import drizzle
 from ood.deploy.releases.databases import Provided
 from ood.deploy.releases.steps import Steps
 from ood.deploy.releases.tables import SiteTables
-from ood.detect.core.commands import COMMAND_FILE
 from ood.detect.core.databases import SiteDatabases, advice
 from ood.detect.core.databasetls import refused_tls
 from ood.detect.core.erasing import has_own_login
@@ -28,11 +27,11 @@ from ood.detect.core.migrations import (
     start_migrates,
 )
 from ood.detect.core.passwords import file_variables
-from ood.detect.core.pitfalls import VARIABLES_SHOWN
-from ood.detect.core.plan import Plan
+from ood.detect.core.pitfalls import VARIABLES_SHOWN, erasing_command
+from ood.detect.core.plan import Plan, Server
 from ood.detect.core.project import Files, Project
 from ood.detect.core.schematools import Sources
-from ood.detect.core.scripts import expanded, needs_tools
+from ood.detect.core.scripts import expanded, needs_tools, start_command
 from ood.detect.core.sqlschema import Schema
 from ood.detect.core.variables import unset_variables
 from ood.errors import ReleaseError
@@ -96,11 +95,11 @@ class ReleaseCommands:
         plan: Plan,
         shared: Sequence[str],
         of_server: Mapping[str, str],
-        interpreter: str,
+        start: Server,
     ) -> None:
         """:param shared: the paths that the program is known to write to.
         :param of_server: the variables that were detected for its start.
-        :param interpreter: the program that starts it.
+        :param start: its script and interpreter.
         """
         project, tables = Project(files, plan.directory), self._tables
         known = {*self._steps.context.env, *file_variables(project)}
@@ -108,7 +107,11 @@ class ReleaseCommands:
         lacking = {name: server[name] for name in VALIDATED if name in server and name not in known}
         self._env = {**lacking, **self._env}
         await drizzle.skip_confirmation(self._steps, project)
-        is_left_to_start = start_migrates(project, interpreter)
+        is_left_to_start = start_migrates(project, start.interpreter, start.script)
+        if line := start_command(project, start.interpreter, start.script):
+            tables.notes += erasing_command(
+                Sources(project), self._steps.context.env["OOD_APP"], line
+            )
         if commands := release_commands(project):
             await self._run(plan, project, {command: command for command in commands}, shared)
             if tables.engine and tables.may_be_empty and not is_left_to_start:
@@ -122,7 +125,7 @@ class ReleaseCommands:
             await self._run_step(plan, project, shared)
         elif self.migrates_at_start and self._steps.context.is_first:
             step = schema_step(project)
-            if step and step.unseeded and step.unseeded in project.text(COMMAND_FILE):
+            if step and step.unseeded and step.unseeded in project.text(start.script):
                 tables.offer_seed(step.command)
 
     async def _run_step(self, plan: Plan, project: Project, shared: Sequence[str]) -> None:

@@ -18,7 +18,7 @@ FILES_MAX = 50
 
 _FORCED = re.compile(r"\bpush\b[^&;]*--(?:force|accept-data-loss)")
 _WIPING_COMMAND = re.compile(
-    r"\b(?:(?:schema|db):drop|dropdb|db:wipe|:(?:fresh|refresh)"
+    r"\b(?:(?:schema|db):drop|dropdb|db:wipe|:(?:fresh|refresh)|push\b[^&;]*--force-reset"
     r"|migrat\w+[: ](?:rollback|reset|undo|revert|down))\b"
 )
 _WIPING_CODE = re.compile(

@@ -15,7 +15,7 @@ from ood.detect.core.imports import loaded_files
 from ood.detect.core.managers import LIFECYCLE
 from ood.detect.core.project import Project
 from ood.detect.core.schematools import Sources, Tool, is_for_development, running, tools_of
-from ood.detect.core.scripts import expanded, own_files
+from ood.detect.core.scripts import expanded, own_files, start_command
 from ood.detect.core.seeds import repeats_rows, without_seeds
 from ood.detect.core.serving import RELEASE, processes
 from ood.detect.core.sqlschema import CREATES_TABLE, Schema, sql_schema
@@ -49,8 +49,6 @@ _UNSUITABLE = re.compile(
     re.IGNORECASE,
 )
 """Marks a command that does more than create tables, or does so elsewhere."""
-_STARTS = ("prestart", "start", "prestart:prod", "start:prod", "production")
-"""Scripts that may apply migrations on every start."""
 _MIGRATES = re.compile(r"migrat|\.sync\(", re.IGNORECASE)
 """Code of a server that creates its tables itself."""
 _JOURNAL = re.compile(r"migrat|SequelizeMeta|typeorm_metadata", re.IGNORECASE)
@@ -138,13 +136,11 @@ def find_step(project: Project, base: str, engine: str) -> tuple[Project, Schema
     return project, step
 
 
-def start_migrates(project: Project, interpreter: str) -> bool:
-    """Whether a site's start applies its migrations, so that it needs no step.
-
-    :param interpreter: what starts it. Node runs the server directly, without any script.
-    """
-    scripts = (project.scripts.get(name, "") for name in _STARTS)
-    return interpreter != "node" and any("migrat" in script for script in scripts)
+def start_migrates(project: Project, interpreter: str, script: str) -> bool:
+    """Whether the command that starts a site applies its migrations, so that it needs no step."""
+    line = start_command(project, interpreter, script)
+    step = schema_step(project) if line else None
+    return "migrat" in line or (step is not None and expanded(project, step.command) in line)
 
 
 def schema_step(project: Project, engine: str = "") -> SchemaStep | None:

@@ -10,7 +10,7 @@ from shlex import quote
 from typing import NamedTuple
 
 from ood.detect.core.databases import SiteDatabases
-from ood.detect.core.erasing import has_emptying_seeds
+from ood.detect.core.erasing import erases, has_emptying_seeds
 from ood.detect.core.schematools import (
     Sources,
     is_for_development,
@@ -18,11 +18,17 @@ from ood.detect.core.schematools import (
     tools_of,
     unconditional,
 )
+from ood.detect.core.scripts import COMMAND, own_files, sequence
 from ood.detect.core.variables import unset_variables
 
 VARIABLES_SHOWN = 40
 """Names that fit into a note; no other command lists the rest."""
+STEPS_MAX = 20
+"""Commands to examine before the one that starts the server; real ones have a few."""
+COMMAND_LENGTH_MAX = 120
+"""Characters of a command to show."""
 
+_RUNS_SEEDS = re.compile(r"\bseed:run\b|\bdb[: ]seed\b")
 _ERASES = re.compile(r"(?:\.sync\(\s*\{[^{}]{0,100}\b(force)|\b(dropSchema))\s*:\s*true\b")
 _SEEDS = re.compile(r"\.seed\s*\.run\(")
 _IN_MEMORY = re.compile(
@@ -54,6 +60,24 @@ def erasing_start(sources: Sources, app: str) -> Iterator[str]:
                 f"warning: it {loss} each time it starts ({path}, line {line}); in its sources, "
                 f"{remedy} there, then: ood update {quote(app)}"
             )
+
+
+def erasing_command(sources: Sources, app: str, start: str) -> Iterator[str]:
+    """Yield a warning if the shell command that starts a site drops or empties its tables."""
+    project = sources.project
+    steps = [
+        step
+        for step in COMMAND.findall(sequence(project, start))[:-1][:STEPS_MAX]
+        if not any(".listen(" in project.text(path) for path in own_files(project, step))
+    ]
+    for step in dict.fromkeys((*steps, " && ".join(steps))):
+        if erases(sources, step) or (_RUNS_SEEDS.search(step) and has_emptying_seeds(sources)):
+            yield (
+                f"warning: its start command drops or empties tables each time it runs "
+                f"({step[:COMMAND_LENGTH_MAX]}); in its sources, remove that from the command, "
+                f"then: ood update {quote(app)}"
+            )
+            return
 
 
 def _in_server(sources: Sources, pattern: re.Pattern[str]) -> Iterator[tuple[str, re.Match[str]]]:

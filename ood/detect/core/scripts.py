@@ -21,6 +21,8 @@ _COMPOUND = re.compile(r"(?:^|[;&\n])[ \t]*(?:if|for|while|until|case|\{)\s")
 _RUNS_SCRIPT = re.compile(
     r"\b(?:run-s|npm-run-all(?: -s| --serial)?)((?: [\w:.][\w:.-]*)+)(?= *(?:[;&]|$))"
 )
+_SHELL_COMMENT = re.compile(r"^[ \t]*#.*", re.MULTILINE)
+_SHELL_FILE = re.compile(r"(?:\b(?:ba)?sh +|(?<!\S)\./)([\w./-]{1,200}\.sh)\b")
 _WORD = re.compile(r"[\w@./-]+")
 _CODE = re.compile(r"\.[cm]?[jt]s\Z")
 _TYPESCRIPT_RUNNERS = frozenset({"ts-node", "tsx", "typescript"})
@@ -54,6 +56,22 @@ def sequence(project: Project, command: str, kept: Container[str] = ()) -> str:
 
     line = expanded(project, _RUNS_SCRIPT.sub(calls, expanded(project, command, kept)), kept)
     return "" if _COMPOUND.search(line) else line
+
+
+def start_command(project: Project, interpreter: str, script: str) -> str:
+    """Return the expanded shell command that starts a site; empty if Node runs it directly."""
+
+    def text(path: str) -> str:
+        return _SHELL_COMMENT.sub("", project.text(path)[:CHARACTERS_MAX]).strip()
+
+    if interpreter == "node":
+        return ""
+    line = expanded(
+        project, f"npm run {script or 'start'}" if interpreter == "npm" else text(script)
+    )
+    return expanded(
+        project, _SHELL_FILE.sub(lambda call: text(call[1]) or call[0], line, DEPTH_MAX)
+    )
 
 
 def own_files(project: Project, command: str) -> Iterator[str]:
