@@ -183,6 +183,23 @@ class ChoiceTests(SynchronousTestCase):
         owner, step = find_step(Project(tree, "apps/web"), "", "postgres")
         self.assertEqual((owner.directory, step.command), ("packages/db", "prisma migrate deploy"))
 
+    def test_server_in_a_subdirectory_gets_the_schema_beside_it(self) -> None:
+        table = "CREATE TABLE users (id int);"
+        files = {"server/package.json": package("pg"), "server/app.js": "q('INSERT INTO users')"}
+        files |= {"other/package.json": {}, "other/schema.sql": table}
+        self.assertIsNone(find_step(Project(Tree(files), "server"), "server", "postgres")[1])
+        server = Project(Tree({**files, "db/schema.sql": table}), "server")
+        self.assertEqual(find_step(server, "server", "postgres")[1].title, "db/schema.sql")
+
+    def test_setup_with_the_developers_user_gives_way_to_its_sql(self) -> None:
+        files = {"package.json": package("pg"), "db/schema.sql": "CREATE TABLE users (id int);"}
+        for script, wanted in (
+            ("psql -U postgres -d shop -f db/schema.sql", "db/schema.sql"),
+            ("mysql -uroot -p < db/schema.sql", "db/schema.sql"),
+            ("psql -U $DB_USER -f db/schema.sql", "npm run db:setup"),
+        ):
+            self.assertEqual(chosen(files, **{"db:setup": script}), wanted)
+
     def test_migrations_begin_only_without_tables_or_with_their_journal(self) -> None:
         step = step_of(orms.ORMS["sequelize-mariadb"])
         databases = ({}, {"users": 3, "SequelizeMeta": 1}, {"users": 0})

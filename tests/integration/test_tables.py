@@ -192,6 +192,11 @@ class TablesTests(SiteCase):
         output = self.update().replace(" && ", " --yes && ")
         self.assertIn("created 1 table", self.follow(output, "with an empty one"))
 
+    def test_setup_that_logs_in_as_the_developer_is_explained(self) -> None:
+        files = plain_site(**{"db:setup": f"{CREATE} -U postgres"})
+        output = " ".join(self.init(files, "--database", "postgres", status=3).split())
+        self.assertIn("it logs in as postgres, not as the site's user", output)
+
     def test_failed_schema_file_is_named_and_tried_again(self) -> None:
         own = "CREATE DATABASE shop\n  WITH OWNER = me;\n\\c shop\nCREATE TABLE users (name {});\n"
         files = {**plain_site(), "db/schema.sql": own.format("txet")}

@@ -19,6 +19,7 @@ from ood.detect.core.erasing import has_own_login
 from ood.detect.core.migrations import (
     SchemaStep,
     find_step,
+    fixed_client_user,
     lacks_schema,
     release_commands,
     schema_step,
@@ -208,16 +209,24 @@ class ReleaseCommands:
                             ("sh", "-c", command), directory=project.directory, env=env, stdin=stdin
                         )
         except ReleaseError as error:
-            raise self._explained(error, project) from None
+            raise self._explained(error, project, " && ".join(commands.values())) from None
         return output
 
-    def _explained(self, error: ReleaseError, project: Project) -> ReleaseError:
+    def _explained(self, error: ReleaseError, project: Project, command: str) -> ReleaseError:
         """Add the cause of a command's failure, if the site's databases or variables show it."""
         if needed := ",".join(self._databases.missing):
             hint = f"create its database, too: --database {quote(needed)}"
             if not self._steps.context.is_first:
                 hint = advice(self._steps.context.env["OOD_APP"], self._databases.missing[0])
             return ReleaseError(error.message, hint, error.log)
+        if self._tables.engine and (user := fixed_client_user(project, command)):
+            app = self._steps.context.env["OOD_APP"]
+            message = (
+                f"{error.message.rstrip('.')}; it logs in as {user}, not as the site's user. "
+                f"Apply its SQL yourself (ood database shell {quote(app)} < FILE), or make the "
+                "script take its login from the site's variables"
+            )
+            return ReleaseError(message, error.hint, error.log)
         sources, output = Sources(project), "\n".join(error.log)
         found = (
             self._databases.fixed_login

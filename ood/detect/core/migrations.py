@@ -58,6 +58,10 @@ _NEEDS_DIRECTION = re.compile(
     r"(?:node-pg-migrate|db-migrate|dbmate)(?: +--?\S+(?: +(?!up\b)\S+)?)*"
 )
 """Tools that are documented with a script to which ``up`` or ``down`` is appended."""
+_CLIENT_USER = re.compile(
+    r"\b(?:(?:psql|createdb)\b[^&;|]{0,200}? (?:-U *|--username[= ])"
+    r"|(?:mysql|mariadb)\b[^&;|]{0,200}? (?:-u *|--user[= ])|sudo -u +)(\w{1,63})"
+)
 _CLIENTS = {
     "postgres": "psql --no-psqlrc --quiet --single-transaction --set ON_ERROR_STOP=1 --file -",
     "mariadb": 'MYSQL_PWD="$OOD_DATABASE_PASSWORD" mariadb --no-defaults -h "$OOD_DATABASE_HOST" '
@@ -125,6 +129,8 @@ def release_commands(project: Project) -> tuple[str, ...]:
 def find_step(project: Project, base: str, engine: str) -> tuple[Project, SchemaStep | None]:
     """Return a site's step with the package that has it, which may be another of its workspace.
 
+    A site in a subdirectory may have its SQL beside it.
+
     :param base: the directory of the workspace.
     """
     step = schema_step(project, engine)
@@ -133,6 +139,8 @@ def find_step(project: Project, base: str, engine: str) -> tuple[Project, Schema
             package = Project(project.files, directory)
             if shared := schema_step(package, engine):
                 return package, replace(shared, is_conventional=False)
+    if step is None and project.directory and lacks_schema(project):
+        step = next(_plain_sql(Sources(Project(project.files), with_nested=False), engine), None)
     return project, step
 
 
@@ -227,11 +235,24 @@ def _pushes(sources: Sources, tools: Sequence[Tool], engine: str) -> Iterator[Sc
             is_conventional=tool.is_conventional and not any(_usual_scripts(project)),
         )
     for name in filter(_SETUP_SCRIPTS.fullmatch, _plain_scripts(project)):
+        if fixed_client_user(project, _call(name)):
+            yield from _plain_sql(sources, engine)
         yield SchemaStep(_call(name), Effect.UNKNOWN)
-    if not any(tool.has_migrations for tool in tools) and (schema := sql_schema(sources, engine)):
-        yield SchemaStep(_CLIENTS[engine], Effect.UNKNOWN, title=schema.title, schema=schema)
+    if not any(tool.has_migrations for tool in tools):
+        yield from _plain_sql(sources, engine)
     for path in () if tools or not engine else _runners(sources):
         yield SchemaStep(running(project, path), Effect.UNKNOWN)
+
+
+def _plain_sql(sources: Sources, engine: str) -> Iterator[SchemaStep]:
+    if schema := sql_schema(sources, engine):
+        yield SchemaStep(_CLIENTS[engine], Effect.UNKNOWN, title=schema.title, schema=schema)
+
+
+def fixed_client_user(project: Project, command: str) -> str:
+    """Return the user that a command names for a database's client, as on a developer's machine."""
+    found = _CLIENT_USER.search(expanded(project, command))
+    return found[1] if found else ""
 
 
 def _runners(sources: Sources) -> Iterator[str]:

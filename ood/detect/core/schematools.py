@@ -10,7 +10,7 @@ from functools import cached_property
 from shlex import join, quote
 
 from ood.detect.core.javascript import Script, entries
-from ood.detect.core.project import CONFIGURATION_ENDINGS, Project
+from ood.detect.core.project import CONFIGURATION_ENDINGS, PACKAGE, Project
 
 DEPTH_MAX = 6
 """How deep in the sources to look."""
@@ -53,9 +53,13 @@ SEQUELIZE_MODELS = (
 
 
 class Sources:
-    """A project's own files, without packages, build output and tests."""
+    """A project's own files, without packages, build output and tests.
 
-    def __init__(self, project: Project) -> None:
+    :param with_nested: whether to include the directories that have their own package.json.
+    """
+
+    def __init__(self, project: Project, *, with_nested: bool = True) -> None:
+        self._with_nested = with_nested
         self.project = project
 
     @cached_property
@@ -70,7 +74,9 @@ class Sources:
                 path = posixpath.join(directory, name)
                 if not self.project.has_directory(path):
                     found.append(path)
-                elif path.count("/") < DEPTH_MAX:
+                elif path.count("/") < DEPTH_MAX and (
+                    self._with_nested or not self.project.has(f"{path}/{PACKAGE}")
+                ):
                     directories.append(path)
         return tuple(found)
 
