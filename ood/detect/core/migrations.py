@@ -148,7 +148,9 @@ def start_migrates(project: Project, interpreter: str, script: str) -> bool:
     """Whether the command that starts a site applies its migrations, so that it needs no step."""
     line = start_command(project, interpreter, script)
     step = schema_step(project) if line else None
-    return "migrat" in line or (step is not None and expanded(project, step.command) in line)
+    if step is not None and step.effect is Effect.MIGRATES:
+        return "migrat" in line or expanded(project, step.command) in line
+    return "migrat" in line
 
 
 def schema_step(project: Project, engine: str = "") -> SchemaStep | None:
