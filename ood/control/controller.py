@@ -40,7 +40,7 @@ from ood.control.notifications import add_target, remove_target
 from ood.control.parts import Parts, changed
 from ood.control.progress import DeploymentProgress
 from ood.control.pushes import push_hook
-from ood.control.readiness import unreadiness, unusable_databases
+from ood.control.readiness import missing_databases, unreadiness, unusable_databases
 from ood.control.securityupdates import SecurityUpdates
 from ood.control.statuses import AppStatuses
 from ood.errors import ConflictError, OodError
@@ -509,6 +509,10 @@ class Controller:
     def deaths(self, name: str) -> DeathList:
         self._app(name)
         return self._apps.find(name).deaths()
+
+    @deferred
+    async def missing_databases(self, name: str) -> list[str]:
+        return await missing_databases(self._parts, name)
 
     def tail(self, name: str, lines: int, stream: str | None) -> Deferred[list[LogLine]]:
         return self._log_of(name, stream).tail(name, lines, stream)

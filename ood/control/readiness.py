@@ -26,19 +26,32 @@ from ood.model.release import Release, Tables
 from ood.model.remarks import NOT_READY
 
 
+def _current(parts: Parts, name: str) -> Release | None:
+    app = parts.store.document.apps.get(name)
+    if app is None or app.release is None or not app.is_program:
+        return None
+    records = parts.releases.listed(name, app.release)
+    return next((record for record in records if record.current), None)
+
+
+async def missing_databases(parts: Parts, name: str) -> list[str]:
+    """Return advice for each database that an app's release needs, and still doesn't have."""
+    record = _current(parts, name)
+    if record is None or parts.databases is None:
+        return []
+    engines = {*record.missing_databases, *(record.tables or Tables()).engines}
+    if missing := engines - {*parts.databases.engines(name)}:
+        placed = parts.releases.placed(name, parts.store.document.app(name))
+        missing &= {*await _needed(parts, placed, missing)}
+    return [advice(name, engine) for engine in sorted(missing)]
+
+
 async def unreadiness(parts: Parts, name: str) -> list[str]:
     """Return what the build of an app's release has found missing, as far as it still is."""
-    app, databases = parts.store.document.apps.get(name), parts.databases
-    if app is None or app.release is None or not app.is_program or databases is None:
+    record, databases = _current(parts, name), parts.databases
+    if record is None or databases is None:
         return []
-    records = (record for record in parts.releases.listed(name, app.release) if record.current)
-    if (record := next(records, None)) is None:
-        return []
-    tables = record.tables or Tables()
-    missing = {*record.missing_databases, *tables.engines} - {*databases.engines(name)}
-    if missing:
-        missing &= {*await _needed(parts, parts.releases.placed(name, app), missing)}
-    found = [advice(name, engine) for engine in sorted(missing)]
+    tables, found = record.tables or Tables(), await missing_databases(parts, name)
     if (tables.failure or tables.lacks_schema) and not await _has_tables(databases, name):
         if tables.lacks_schema:
             found.append(no_schema(name).removeprefix("warning: "))

@@ -102,9 +102,11 @@ class DeathList(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar pattern: what they have in common, for people; may be empty.
     :ivar resizings: newest first.
     :ivar refusals: what confinement has refused, newest first.
+    :ivar needs: the databases that the app lacks, each with the command that adds it.
     """
 
     deaths: tuple[DeathReport, ...] = ()
     pattern: str = ""
     resizings: tuple[Resizing, ...] = ()
     refusals: tuple[Refusal, ...] = ()
+    needs: tuple[str, ...] = ()

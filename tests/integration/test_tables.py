@@ -113,6 +113,7 @@ class TablesTests(SiteCase):
     def test_start_says_what_is_missing_and_changed_sources_are_no_obstacle(self) -> None:
         self.init(plain_site(**{"db:setup": CREATE}))
         output = self.ood("start", HOST, status=3)
+        self.assertIn("it needs PostgreSQL", self.ood("why", HOST))
         self.write({"version": "2"})
         self.assertIn("has its present files", self.follow(output, "to create a database"))
         self.ood("start", HOST)

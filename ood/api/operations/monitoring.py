@@ -9,6 +9,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 
+from msgspec import structs
 from twisted.internet.interfaces import IReactorTime
 
 from ood.actionlog import ActionLog
@@ -35,6 +36,7 @@ from ood.errors import UnavailableError
 from ood.events import KINDS
 from ood.interfaces import IController, IHistory
 from ood.model.actions import Action
+from ood.model.death import DeathList
 from ood.model.status import HOURS_MAX, LogLine
 from ood.model.traffic import SiteTraffic
 from ood.model.valuetypes import ValueType
@@ -183,7 +185,11 @@ class MonitoringHandlers(Handlers):
     @operation("GET /apps/{app}/deaths", "DeathList", role=Role.VIEWER, place=Place.ALL)
     async def list_deaths(self, _request: WebRequest, app: str) -> object:
         """The last deaths of an app's workers, newest first, with their causes."""
-        return self._controller.deaths(app)
+        return await self._deaths(app)
+
+    async def _deaths(self, app: str) -> DeathList:
+        deaths = self._controller.deaths(app)
+        return structs.replace(deaths, needs=tuple(await self._controller.missing_databases(app)))
 
     @operation(
         "GET /apps/{app}/history",

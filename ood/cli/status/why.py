@@ -17,6 +17,7 @@ from ood.cli.status.problems import Problem, ask_problems, concerning, show_prob
 from ood.cli.status.tables import warn_of_unreachable
 from ood.cli.text import count, duration, one_line, size
 from ood.model.findings import INTRUSION
+from ood.model.remarks import NOT_READY
 
 Death: TypeAlias = Mapping[str, Any]
 """A death, from the API."""
@@ -65,6 +66,8 @@ async def _of_one(session: CommandContext, app: str, number: int) -> None:
     _show_signs(output, app, signs)
     _show_resizings(output, app, found.get("resizings", ())[:number])
     _show_refusals(output, app, found.get("refusals", ()))
+    for text in found.get("needs", ()):
+        output.sentence(f"{app}: {NOT_READY}: {text}")
     if not deaths:
         output.say(f"No worker of {app} has died.")
         return

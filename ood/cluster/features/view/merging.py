@@ -145,6 +145,7 @@ def merged_deaths(reports: Mapping[str, Plain]) -> Plain:
         "pattern": "; ".join(texts),
         "resizings": _newest(reports, "resizings"),
         "refusals": _newest(reports, "refusals"),
+        "needs": sorted({text for part in reports.values() for text in part.get("needs", ())}),
     }
 
 
