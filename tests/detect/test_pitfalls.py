@@ -10,7 +10,7 @@ from ood.detect import detection
 from ood.detect.core import pitfalls
 from ood.detect.core.databases import SiteDatabases
 from ood.detect.core.databasetls import refused_tls, required_tls, tls_demands
-from ood.detect.core.examples import uncopied_modules
+from ood.detect.core.examples import other_programs, uncopied_modules
 from ood.detect.core.migrations import (
     Effect,
     SchemaStep,
@@ -66,6 +66,13 @@ class WarningTests(SynchronousTestCase):
             start = start_command(site, "npm", "start")
             warning = "".join(pitfalls.erasing_command(Sources(site), "shop", start))
             self.assertEqual(warning.partition("(")[2].partition(")")[0], step, scripts)
+
+    def test_worker_of_a_procfile_is_to_share_the_database(self) -> None:
+        site = project({"Procfile": "web: node app.js\nmail: node mail.js"})
+        (advice,) = other_programs(site, "shop", "/src", {"postgres": "DB"}, None)
+        sharing = "ood run shop -- printenv DB | ood database add shop-mail --url -"
+        self.assertIn(f"--script mail.js --database none && {sharing}", advice)
+        self.assertEqual([*other_programs(site, "shop-mail", "/src", {}, "mail.js")], [])
 
     def test_database_in_memory_is_named_unless_production_has_another(self) -> None:
         memory = "{ filename:\n':memory:' }"

@@ -6,7 +6,7 @@ import posixpath
 import re
 import secrets
 from base64 import b64encode
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from shlex import quote
 
@@ -55,6 +55,7 @@ class Provided:
     :ivar is_bypassed: whether the site's code or its ``.env`` leads to another database.
     :ivar unused: engines of the site's databases that its sources don't lead to.
     :ivar fixed_login: what its code fixes of the login for a new database, and the remedy.
+    :ivar urls: for each database that it has or lacks, its variable with the URL, if any.
     """
 
     env: Mapping[str, str] = field(default_factory=dict)
@@ -65,6 +66,7 @@ class Provided:
     is_bypassed: bool = False
     unused: tuple[str, ...] = ()
     fixed_login: tuple[str, str] | None = None
+    urls: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -328,7 +330,16 @@ async def provide(
         migrates=bool(env),
         is_bypassed=is_bypassed,
         fixed_login=next(filter(None, map(fixed.get, new)), None),
+        urls=_url_variables(site, (*existing, *new, *missing), app.env),
     )
+
+
+def _url_variables(
+    site: SiteDatabases, engines: Sequence[str], own: Mapping[str, str]
+) -> dict[str, str]:
+    env = site.variables_of(engines, own) | dict(own)
+    names = {value: name for name, value in env.items()}
+    return {engine: names.get(f"{{{engine}.url}}", "") for engine in engines}
 
 
 async def _create(

@@ -129,7 +129,11 @@ class ProjectBuild:
             return found
         project = Project(self._files, plan.directory)
         name, source = self._steps.context.env["OOD_APP"], self._order.source or self._app.cwd
-        hints = [*other_programs(project, name, source), *appjson.left_out(project, name, source)]
+        urls = self._commands.urls if self._commands else {}
+        hints = [
+            *other_programs(project, name, source, urls, self._answers.get(SCRIPT)),
+            *appjson.left_out(project, name, source),
+        ]
         hints += settings_to_copy(project, name) if self._app.release is None else ()
         found = Detected(found.settings, (*found.notes, *hints))
         path = appjson.health_path(project)

@@ -65,6 +65,7 @@ class ReleaseCommands:
         self._databases = databases
         self._tables = tables
         self.migrates_at_start = databases.migrates_at_start
+        self.urls = databases.urls
         self.keeps_tools = False
 
     def need_tools(self, files: Files, plan: Plan) -> bool:

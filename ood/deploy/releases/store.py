@@ -438,6 +438,7 @@ class ReleaseStore(TaskService):
             is_bypassed=found.is_bypassed,
             unused=found.unused,
             fixed_login=found.fixed_login,
+            urls=found.urls,
         )
 
     async def _examined(self, project: Project) -> SiteDatabases:

@@ -211,7 +211,8 @@ class SiteDatabases:
 
     def local_logins(self) -> dict[str, Login]:
         """Return the logins for this machine in the sources, which are often the developer's."""
-        found, values = {}, file_variables(self.project)
+        found: dict[str, Login] = {}
+        values = file_variables(self.project)
         for engine in (engine for engine in self._wanted() if engine in USUAL):
             if self._is_at_usual_address(engine):
                 found |= {engine: usual_login(engine)} if engine == MONGODB else {}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 import re
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from ood.detect.core.commands import start_of_command
 from ood.detect.core.imports import loaded_files
@@ -77,18 +77,44 @@ def package_elsewhere(files: Files) -> str:
     return ""
 
 
-def other_programs(project: Project, app: str, source: str) -> Iterator[str]:
-    """Yield the commands that add a Procfile's other programs as apps."""
-    for name, command in processes(project).items():
-        if name in {RELEASE, main_process(project)}:
-            continue
-        start = start_of_command(project, command)
-        server = start.serving if start is not None else None
-        script = server.script if isinstance(server, Server) else "FILE"
-        command_line = shlex.join(
-            ("ood", "init", f"{app}-{name}", source, "--worker", "--script", script)
-        )
-        yield f"the Procfile's {name} ({command}) is a separate app; to add it: {command_line}"
+def other_programs(
+    project: Project, app: str, source: str, urls: Mapping[str, str], own: str | None
+) -> Iterator[str]:
+    """Yield the commands that add a Procfile's other programs as apps, with the site's databases.
+
+    :param urls: by engine, the site's variable with its database's URL; empty if it has none.
+    :param own: the app's script; an app that is one of those programs gets no advice.
+    """
+    others = {
+        name: command
+        for name, command in processes(project).items()
+        if name not in {RELEASE, main_process(project)}
+    }
+    scripts = {name: _script_of(project, command) for name, command in others.items()}
+    for name, command in () if own in scripts.values() else others.items():
+        other = f"{app}-{name}"
+        init = shlex.join(("ood", "init", other, source, "--worker", "--script", scripts[name]))
+        commands = (f"{init} --database none", *_sharing(app, other, urls)) if urls else (init,)
+        how = "to add it once the site has its database, which it shares" if urls else "to add it"
+        yield f"the Procfile's {name} ({command}) is a separate app; {how}: {' && '.join(commands)}"
+
+
+def _script_of(project: Project, command: str) -> str:
+    start = start_of_command(project, command)
+    server = start.serving if start is not None else None
+    return server.script if isinstance(server, Server) else "FILE"
+
+
+def _sharing(app: str, other: str, urls: Mapping[str, str]) -> Iterator[str]:
+    """Yield the commands that give ``other`` the databases of ``app``, and show no password."""
+    for engine, known in urls.items():
+        variable = known or f"SHARED_{engine.upper()}_URL"
+        if not known:
+            yield shlex.join(
+                ("ood", "config", "-a", app, "-s", f"env.{variable}", f"{{{engine}.url}}")
+            )
+        url = shlex.join(("ood", "run", app, "--", "printenv", variable))
+        yield f"{url} | {shlex.join(('ood', 'database', 'add', other, '--url', '-'))}"
 
 
 def settings_to_copy(project: Project, app: str) -> Iterator[str]:
