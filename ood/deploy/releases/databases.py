@@ -23,7 +23,7 @@ from ood.detect.core.pitfalls import (
     erasing_start,
     unset_settings,
 )
-from ood.detect.core.project import Project, texts
+from ood.detect.core.project import Project
 from ood.detect.core.schematools import Sources
 from ood.detect.core.variables import addresses_in, proxy_variables
 from ood.detect.serveractions import (
@@ -37,7 +37,7 @@ from ood.model.builtin import ACTIONS_KEY
 from ood.model.document import App
 from ood.model.logins import ASK, DATABASE, NONE
 from ood.model.placeholders import DATA, URL, database_port, with_databases
-from ood.model.release import Order, Release
+from ood.model.release import Order
 
 USUAL_REDIS = (
     "it expects Redis at 127.0.0.1:6379. To install one there, shared by all programs on this "
@@ -71,14 +71,14 @@ class Provided:
 
 @dataclass(frozen=True)
 class Running:
-    """The release that a site has so far."""
+    """The release that a site has so far.
+
+    :ivar unused: see :class:`Provided`.
+    """
 
     site: SiteDatabases
-    record: Release
-
-    @property
-    def variables(self) -> Mapping[str, str]:
-        return texts(self.record.found.get("env"))
+    variables: Mapping[str, str]
+    unused: Sequence[str]
 
 
 DESCRIPTION_LENGTH_MAX = 120
@@ -299,7 +299,7 @@ async def provide(
     ports = {engine: database_port(logins, engine) for engine in (*existing, *new) if engine in SQL}
     if env and overrides_variables(site):
         # A login that the site has used may only be down at the moment.
-        engines = {*existing, *new} - {*(running.record.unused_databases if running else ())}
+        engines = {*existing, *new} - {*(running.unused if running else ())}
         for engine in await absent_databases(site, databases, app.user, engines):
             await disable_variables(site, site.variables(engine).keys() & env.keys(), steps)
     overridden = file_variables(site.project) if prefers_env_file(site.code.files.values()) else {}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection
+from shlex import quote
 
 from msgspec import UNSET, structs
 
@@ -48,7 +49,7 @@ async def _is_there(login: Login, databases: IDatabases) -> bool:
 
 def overrides_variables(site: SiteDatabases) -> bool:
     """Whether the site's env files replace the variables that it is started with."""
-    starts = (f"npm run {name}" for name in STARTS)
+    starts = (f"npm run {quote(name)}" for name in STARTS)
     return prefers_env_file(site.code.files.values()) or any(
         loads_env_file(site.project, command) for command in starts
     )

@@ -405,8 +405,10 @@ class ReleaseStore(TaskService):
         last = (record.found for record in self.listed(name, None) if "env" in record.found)
         earlier = next(last, {}) if app.release is None else before
         files, running = self._current_files(name, app), None
-        if record is not None and files is not None and files.names(""):
-            running = Running(await self._examined(Project(files, project.directory)), record)
+        if files is not None and files.names(""):
+            current = await self._examined(Project(files, project.directory))
+            unused = record.unused_databases if record else ()
+            running = Running(current, texts(before.get("env")), unused)
         site = await self._examined(project)
         variables = earlier.get("env", {})
         oldest_first = (texts(each.found.get("env")) for each in self.listed(name, None)[::-1])

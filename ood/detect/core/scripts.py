@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Container, Iterator
+from shlex import quote
 
 from ood.detect.core.imports import needs_development
 from ood.detect.core.project import Project
@@ -52,7 +53,7 @@ def sequence(project: Project, command: str, kept: Container[str] = ()) -> str:
     """Like :func:`expanded`, for a line of :data:`COMMAND`; empty if it has conditions or loops."""
 
     def calls(series: re.Match[str]) -> str:
-        return " && ".join(f"npm run {name}" for name in series[1].split())
+        return " && ".join(f"npm run {quote(name)}" for name in series[1].split())
 
     line = expanded(project, _RUNS_SCRIPT.sub(calls, expanded(project, command, kept)), kept)
     return "" if _COMPOUND.search(line) else line
@@ -67,7 +68,7 @@ def start_command(project: Project, interpreter: str, script: str) -> str:
     if interpreter == "node":
         return ""
     line = expanded(
-        project, f"npm run {script or 'start'}" if interpreter == "npm" else text(script)
+        project, f"npm run {quote(script or 'start')}" if interpreter == "npm" else text(script)
     )
     return expanded(
         project, _SHELL_FILE.sub(lambda call: text(call[1]) or call[0], line, DEPTH_MAX)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from shlex import join
+from shlex import join, quote
 
 from ood.detect.core.imports import loaded_files
 from ood.detect.core.project import Project
@@ -26,7 +26,11 @@ def _only_seeds(text: str) -> bool:
 def without_seeds(project: Project, command: str) -> str:
     """Return a command without its steps that only seed; empty if it has none, or no others."""
     seeds = [name for name in project.scripts if _only_seeds(name)]
-    seeds = [name for name in seeds if "migrat" not in expanded(project, f"npm run {name}").lower()]
+    seeds = [
+        name
+        for name in seeds
+        if "migrat" not in expanded(project, f"npm run {quote(name)}").lower()
+    ]
     line = sequence(project, command, seeds)
     rest = COMMAND.sub(lambda step: "true" if _only_seeds(step[0]) else step[0], line)
     rest = _OPTION.sub("", rest)
