@@ -223,7 +223,7 @@ class Audits(TaskService):
     def _next_due(self) -> str | None:
         now, regular = wall_time(), None
         for name, app in self._document.apps.items():
-            if not self._covers(app):
+            if not self._covers(app) or self._is_arriving(name, app):
                 continue
             record = self._file(name).record
             if record.subject != _subject(app):
@@ -235,6 +235,12 @@ class Audits(TaskService):
             if app.running and not timedelta() <= age < interval:  # the clock may be set back
                 regular = regular or name
         return regular
+
+    def _is_arriving(self, name: str, app: App) -> bool:
+        """Whether this machine of a cluster is yet to get an app's user and release."""
+        return bool(
+            app.release and not Path(release_directory(self._apps, name, app.release)).is_dir()
+        )
 
     def check(self, name: str) -> Deferred[AuditReport]:
         """Check an app now; fire with the result, which says if the check has failed."""

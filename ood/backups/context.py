@@ -91,6 +91,7 @@ class BackupContext:
     """:ivar runs_here: returns whether an app runs on this machine of a cluster.
     :ivar check_here: raises an error if a site has to be restored on another machine.
     :ivar elsewhere: returns the other machines that have a site's databases, by engine.
+    :ivar files_elsewhere: returns a site's files on other machines.
     :ivar member: this machine's name in its cluster; empty if it is standalone.
     :ivar stopping: set when ood stops.
     :ivar users_changed: called after the web page's users were restored.
@@ -109,6 +110,7 @@ class BackupContext:
     runs_here: Callable[[App], bool]
     check_here: Callable[[str], None]
     elsewhere: Callable[[str], Mapping[str, str]]
+    files_elsewhere: Callable[[str], Awaitable[Sequence[Gap]]]
     wall: Callable[[], datetime]
     locked: SiteLock
     unanswering: Callable[[Sequence[str]], Awaitable[Mapping[str, str]]]

@@ -226,6 +226,7 @@ class _Restore:
                 error = UnsafeError(f"this backup of {name} lacks {missing[0].text}")
                 error.hint = f"{missing[0].hint}; for its files alone, add --overwrite"
                 raise error
+            missing += tuple(await context.files_elsewhere(name))
             self._results[name] = await context.data.load(
                 name, directory, spent=True, occasion=occasion, overwrite=overwrite
             )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from datetime import datetime
 from functools import partial
@@ -60,6 +60,7 @@ class Backups(TaskService):
     :param ready: waits until this machine's data is known to be current, for the nightly work.
     :param check_here: raises an error if a site has to be restored on another machine.
     :param elsewhere: returns the other machines that have a site's databases, by engine.
+    :param files_elsewhere: returns a site's files on other machines.
     :param member: this machine's name in its cluster; empty if it is standalone.
     :param actions: the history, for the nightly work; the API records the rest.
     :param users_changed: called after the web page's users were restored.
@@ -83,6 +84,7 @@ class Backups(TaskService):
         ready: Callable[[], Awaitable[None]] = lambda: succeed(None),
         check_here: Callable[[str], None] = lambda _: None,
         elsewhere: Callable[[str], Mapping[str, str]] = lambda _: {},
+        files_elsewhere: Callable[[str], Awaitable[Sequence[Gap]]] = lambda _: succeed(()),
         member: str = "",
         wall: Callable[[], datetime] = wall_time,
         locked: SiteLock = nullcontext,
@@ -105,6 +107,7 @@ class Backups(TaskService):
             runs_here=runs_here,
             check_here=check_here,
             elsewhere=elsewhere,
+            files_elsewhere=files_elsewhere,
             member=member,
             wall=wall,
             locked=locked,

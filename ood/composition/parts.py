@@ -464,6 +464,7 @@ class Parts:
             elsewhere=lambda name: {
                 remote.login.engine: remote.machine for remote in self.databases.remote(name)
             },
+            files_elsewhere=self.controller.machines.files_elsewhere,
             member=self.cluster.machine_name if self.cluster else "",
             locked=self.controller.restoring,
             users_changed=lambda: self.api.users.read(),  # noqa: PLW0108 - made later

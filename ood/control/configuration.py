@@ -198,6 +198,7 @@ class Configuration:
         """Return ``document`` after checking it for conflicts, with and without the options."""
         if self._machines.cluster is not None:
             for name in document.apps.keys() - self._store.document.apps.keys():
+                self._machines.cluster.check_purged(name)
                 self._machines.cluster.relocation.check_names((), document.apps[name].machines)
         for overrides in (self._overrides, {}):
             before, after = (

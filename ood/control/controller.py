@@ -393,6 +393,7 @@ class Controller:
             else:
                 await self._apps.find(name).settled()  # an earlier stop may still be under way
             user = self._app(name).user
+            await self.machines.record_deletion(name, self._app(name), purge=purge)
             await self._store.update(lambda document: document.without_app(name))
             if self._parts.commands is not None:
                 await self._parts.commands.end(name, f"{name} was deleted")

@@ -37,12 +37,13 @@ from ood.errors import (
     InvalidError,
     NotFoundError,
     OodError,
+    UnsafeError,
     WorkerError,
 )
 from ood.events import Event
 from ood.model.actions import DATA_REPLACED
 from ood.model.conflicts import check_change
-from ood.model.copies import Replaced
+from ood.model.copies import Gap, Replaced
 from ood.model.document import App, Document
 from ood.model.openings import openings
 from ood.model.release import (
@@ -182,8 +183,12 @@ class Deployments:
                 return await to_the_end(self._take_back(name, apps, copy, overwrite), final=True)
 
     async def _take_back(self, name: str, apps: list[str], copy: str, overwrite: bool) -> Replaced:
+        gaps: list[Gap] = []
         for app in apps:
-            self._machines.check_alone(app)
+            self._machines.check_here(app)
+            gaps += await self._machines.files_elsewhere(app)
+        if gaps and not overwrite:
+            raise UnsafeError(f"this copy of {gaps[0].app} lacks {gaps[0].text}")
         whole = {kept.name for kept in self._copies.listed(name) if not kept.partial}
         replaced = await self._copies.take_back(name, copy, overwrite=overwrite)
         if self._interruptions is not None and name in apps and copy in whole:
@@ -194,7 +199,7 @@ class Deployments:
         except OodError as error:
             reason = DATA_REPLACED.format(name) + error.message
             raise WorkerError(reason, f"to undo that: {replaced.undo}") from None
-        return replaced
+        return msgspec.structs.replace(replaced, gaps=(*replaced.gaps, *gaps))
 
     # -- one app
 

@@ -244,11 +244,16 @@ class InitialDeployments:
         placed = self._releases.placed(name, final)
         check_files(placed)
         why = "its database is here" if self._engines(name) else single_machine_reason(placed)
+        earlier = self._machines.of_deleted(name)
+        if earlier and not why:
+            why = f"the deleted {name} ran here"
         pinned = self._machines.pinned(final) if why else final
         if pinned != final:
             hint = f"to run it on all: ood config -a {shlex.quote(name)} --unset machines"
             progress.note(f"runs on this machine only: {why} ({hint})")
             final = pinned
+        if left := [machine for machine in earlier if machine not in final.machines]:
+            progress.note(f"what the deleted {name} wrote on {', '.join(left)} stays there")
         final = await self._with_data(name, final, progress, moved)
 
         def add(now: Document) -> Document:
@@ -277,6 +282,8 @@ class InitialDeployments:
         """
         former = await self._inherited(name, app)
         deleted = former or (self._sites.former(name) if self._sites else None)
+        if deleted is not None and not self._machines.has_files(name, deleted):
+            deleted = None
         if deleted is not None and self._sites is not None and not kept:
             # Like an update, it counts as failed until it ends; a retry copies the damage.
             kept.append(self._sites.occasion("the unfinished update", kind=FAILED))
@@ -330,13 +337,18 @@ class InitialDeployments:
         one may have left some.
         """
         former = None if self._sites is None else self._sites.former(name)
-        if former is not None and former.release is not None and former.is_program:
+        is_program = former is not None and former.release is not None and former.is_program
+        if former is not None and is_program and self._machines.has_files(name, former):
             return former
         releases = self._releases.listed(name, None)
         names = (release.name for release in releases if release.found.get("type") != STATIC)
-        last = next((release for release in names if release != app.release), None)
         shared = app.shared if former is None else former.shared
-        return None if last is None else msgspec.structs.replace(app, release=last, shared=shared)
+        earlier = (
+            msgspec.structs.replace(app, release=release, shared=shared)
+            for release in names
+            if release != app.release
+        )
+        return next((one for one in earlier if self._machines.has_files(name, one)), None)
 
     def _remains(self, name: str) -> _Remains:
         has_traces = self._sites is not None and self._sites.has_traces(name)

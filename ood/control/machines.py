@@ -14,8 +14,9 @@ from zope.interface import implementer
 
 from ood.common.rights import Right, check_rights, holding
 from ood.control.parts import Parts, changed
-from ood.errors import ConflictError, NotFoundError, OodError
+from ood.errors import NotFoundError, OodError
 from ood.interfaces import IApp, IApps
+from ood.model.copies import Gap
 from ood.model.document import App, Document
 from ood.model.names import unknown_app
 from ood.model.nodeversions import SYSTEM, NodeChoice
@@ -66,11 +67,21 @@ class Relocation(Protocol):
         :raises UnsafeError: the app would start on a machine without its data.
         """
 
+    async def files_elsewhere(self, name: str, app: App) -> Mapping[str, Sequence[str]]:
+        """Return some of the files that an app has of its own on other machines, by machine."""
+
     def is_orphan(self, app: App) -> bool:
         """Whether all machines of an app have left the cluster."""
 
     def adopted(self, app: App, *, is_new: bool) -> App:
         """Return an app whose data is being restored on this machine, so that it runs here."""
+
+
+class DeletedApps(Protocol):
+    """Knows where deleted apps have left their data."""
+
+    async def record(self, name: str, machines: Sequence[str]) -> None: ...
+    def machines(self, name: str) -> Sequence[str]: ...
 
 
 class Cluster(Protocol):
@@ -80,6 +91,8 @@ class Cluster(Protocol):
     def placement(self) -> Placement: ...
     @property
     def relocation(self) -> Relocation: ...
+    @property
+    def deleted(self) -> DeletedApps: ...
 
     async def lock(self, name: str) -> Right:
         """Acquire the right to change an app's releases and data."""
@@ -90,7 +103,11 @@ class Cluster(Protocol):
     async def restart(self, name: str, candidate: App | None) -> None:
         """Restart one machine at a time, so that either all or none are restarted."""
 
+    def check_purged(self, name: str) -> None:
+        """:raises ConflictError: a machine still has the data of a purged app with this name."""
+
     def pinned(self, app: App) -> App: ...
+    def has_release(self, name: str, release: str) -> bool: ...
     def runs_here(self, app: App) -> bool: ...
     def others(self) -> Sequence[str]: ...
     def outdated(self) -> Sequence[str]: ...
@@ -298,6 +315,21 @@ class Machines:
     def runs_here(self, app: App) -> bool:
         return self.cluster is None or self.cluster.runs_here(app)
 
+    def has_files(self, name: str, app: App) -> bool:
+        """Whether an app's release is unpacked here; other machines keep only its archive."""
+        if self.cluster is None or app.release is None:
+            return True
+        return self.cluster.has_release(name, app.release)
+
+    async def record_deletion(self, name: str, app: App, *, purge: bool) -> None:
+        if self.cluster is not None:
+            keeps_data = app.is_program and not purge
+            await self.cluster.deleted.record(name, app.machines if keeps_data else ())
+
+    def of_deleted(self, name: str) -> Sequence[str]:
+        """Return the machines to which a deleted app was pinned, and which may have its data."""
+        return () if self.cluster is None else self.cluster.deleted.machines(name)
+
     def spreads(self, app: App) -> bool:
         """Whether an app may run on several machines."""
         return self.cluster is not None and len(app.machines) != 1
@@ -357,6 +389,8 @@ class Machines:
     async def prepare_restore(self, name: str) -> None:
         """Check that a site is restored here; provide its user if this machine takes it over."""
         self.check_restorable(name)
+        if self.cluster is not None and name not in self._store.document.apps:
+            self.cluster.check_purged(name)
         if self.cluster is not None and self._is_orphan(name):
             await self.cluster.take_over(name, self._store.document.app(name))
 
@@ -372,16 +406,20 @@ class Machines:
         """Whether this is the one machine that updates an app automatically."""
         return self.cluster is None or self.cluster.placement.updates_here(name)
 
-    def check_alone(self, name: str) -> None:
-        """Check that no other machine has data of an app.
-
-        :raises OodError: it runs on several, or on another one.
-        """
-        self.check_here(name)
-        if self.spreads(self._store.document.app(name)):
-            reason = f"{name} runs on several machines, each with data of its own"
-            hint = f"to run it on one: ood config -a {quote(name)} -s machines NAME"
-            raise ConflictError(reason, hint)
+    async def files_elsewhere(self, name: str) -> list[Gap]:
+        """Return an app's files on other machines, which replacing its data here doesn't reach."""
+        app = self._store.document.apps.get(name)
+        if self.cluster is None or app is None:
+            return []
+        found = await self.cluster.relocation.files_elsewhere(name, app)
+        return [
+            Gap(
+                app=name,
+                text=f"its files on {machine} ({', '.join(paths)}), which stay as they are",
+                hint=f"to run it on one machine: ood config -a {quote(name)} -s machines NAME",
+            )
+            for machine, paths in found.items()
+        ]
 
 
 class AppSource(Protocol):

@@ -195,13 +195,13 @@ class NodeApp(BaseApp):
         self.changed()
 
     def _replace_candidates(self) -> None:
-        """Replace workers left running a candidate because ood was killed during its trial."""
+        """Replace workers that an interrupted deployment has left with another release."""
         wanted = self.settings
         for slot in self.slots.values():
             worker = slot.worker
             if worker is not None and _release(worker.settings) != _release(wanted):
                 slot.proven = wanted
-                why = f"replacing worker {slot.instance}: ood was killed during its deployment"
+                why = f"replacing worker {slot.instance}: its deployment was interrupted"
                 self.replace(worker, why)
 
     # -- commands
@@ -307,11 +307,16 @@ class NodeApp(BaseApp):
         self.restarting = True
         try:
             while self._requests or self._replacements:
-                if self._requests:
-                    await self._restart(next(iter(self._requests.values())))
+                began_with = _release(self.settings)
+                request = next(iter(self._requests.values()), None)
+                if request is not None:
+                    await self._restart(request)
                 else:
                     worker = next(iter(self._replacements))
                     await self._replace(worker, self._replacements.pop(worker))
+                is_trial = request is not None and request.candidate is not None
+                if not is_trial and _release(self.settings) != began_with:
+                    self._replace_candidates()  # a late commit has overtaken its own undoing
         finally:
             self.restarting = False
 

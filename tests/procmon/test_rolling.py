@@ -47,6 +47,18 @@ class RollTests(RollTestCase):
         self.successResultOf(done)
         self.assertEqual([slot.restarts for slot in self.container.slots.values()], [0, 0])
 
+    def test_release_that_is_committed_during_a_restart_is_the_one_that_runs(self) -> None:
+        [old] = self.start()
+        self.node_app.roll()
+        self.converge(release="20260102-030405-1a2b")
+        for _ in range(2):
+            new = self.machine.nodes[-1]
+            self.listen()
+            old.exit()
+            self.clock.pump([1, 1])
+            old = new
+        self.assertEqual(self.container.slots[0].worker.settings.release, "20260102-030405-1a2b")
+
     def test_old_workers_are_untouched_if_the_new_one_dies(self) -> None:
         """If the new worker dies, the restart fails and the old workers are untouched."""
         self.start(2)

@@ -41,7 +41,7 @@ def is_listed(text: str, problems: Iterable[Problem]) -> bool:
 
 def cause_of(problem: Problem) -> str:
     where = f"On {problem['machine']}: " if problem["machine"] else ""
-    return f"{where}{problem['cause']}"
+    return where + str(problem["cause"]).removeprefix(f"{problem['machine']}: ")
 
 
 def show_problems(output: Output, problems: Sequence[Problem]) -> None:

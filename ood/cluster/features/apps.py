@@ -23,6 +23,7 @@ from ood.api.problems import WebRequest, answer
 from ood.api.requests import json_body
 from ood.api.router import Route, Router
 from ood.api.types import PREFIX
+from ood.cluster.features.deleted import DeletedApps
 from ood.cluster.features.dispatcher import ClusterDispatcher
 from ood.cluster.features.local import LocalApps
 from ood.cluster.features.parts import Cluster, Parts
@@ -82,7 +83,8 @@ class ClusterApps(BackgroundService):
         self._store = parts.store
         self._data = parts.data
         self._local = local
-        self.placement = Placement(cluster, parts, local)
+        self.deleted = DeletedApps(cluster)
+        self.placement = Placement(cluster, parts, local, self.deleted)
         self.relocation = Relocation(cluster, parts)
         self._remarks: dict[str, str] = {}
         self.postponed = Postponed(cluster, parts.clock, self._run_postponed)
@@ -94,6 +96,9 @@ class ClusterApps(BackgroundService):
 
     async def take_over(self, name: str, app: App) -> None:
         await self._local.take_over(name, app)
+
+    def has_release(self, name: str, release: str) -> bool:
+        return self._local.releases.has(name, release)
 
     def runs_here(self, app: App) -> bool:
         return self._local.runs_here(app)
@@ -342,6 +347,15 @@ class ClusterApps(BackgroundService):
     async def purge(self, name: str) -> None:
         await self._now_or_later(PURGE, name, self._members.machines)
 
+    def check_purged(self, name: str) -> None:
+        for machine in self.postponed.owing(PURGE, name):
+            raise ConflictError(
+                f"{machine} has yet to remove the data of the deleted {name}, which a new one "
+                "would get there",
+                f"wait until {machine} is back, choose another name, or if it is gone for good: "
+                f"ood cluster remove {quote(machine)}",
+            )
+
     # -- commands for machines that are away
 
     async def _now_or_later(
@@ -407,7 +421,7 @@ def connect(cluster: Cluster, parts: Parts) -> None:
     machines = parts.controller.machines
     local = LocalApps(cluster, parts, machines)
     apps = ClusterApps(cluster, parts, local)
-    for service in (local.releases, local, apps, apps.postponed, apps.relocation):
+    for service in (local.releases, local, apps, apps.deleted, apps.postponed, apps.relocation):
         service.setServiceParent(parts.service)  # type: ignore[no-untyped-call]
 
     async def handle(verb: str, request: WebRequest, app: str) -> bytes:

@@ -407,6 +407,10 @@ class SharedDatabases(BackgroundService):
                 if not here:
                     yield f"backups lack the {title} database of {key[0]}, which doesn't run here"
             elif here and (why := self._error(key, machine)):
+                if machine not in self._members.machines:
+                    why += (
+                        f"; to restore it: ood restore {quote(key[0])} --machine {quote(machine)}"
+                    )
                 yield f"{key[0]} can't reach its {title} database on {machine}: {why}"
 
     def _runs_on(self, site: Any, machine: str) -> bool:

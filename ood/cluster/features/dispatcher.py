@@ -88,6 +88,8 @@ class ClusterDispatcher(TaskService):
         body = peek_body(request)
         if place is Place.NEW_SITE:
             name, settings = (app, body.get("config")) if app else (body.get("name"), body)
+            if app and not _machines_in(settings):  # only a site with a source inherits data
+                return placement.of_heir(app)
             return placement.of_new_site(str(name), _machines_in(settings))
         named = [app] if operation.sites is None else operation.sites(app, body)
         sites = [site for site in named if isinstance(site, str)]

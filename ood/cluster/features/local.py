@@ -356,7 +356,7 @@ class LocalApps(BackgroundService):
         """Remove all data of a deleted app from this machine."""
         await self._wait_for_document(name, None)
         if name in self._store.document.apps:
-            return  # a new app has the same name
+            return  # ood 0.1 has let a new app take the name
         await self._purge_here(name, self.releases.owner(name) or None)
 
     # -- trials

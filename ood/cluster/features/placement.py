@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from shlex import quote
 
+from ood.cluster.features.deleted import DeletedApps
 from ood.cluster.features.local import LocalApps
 from ood.cluster.features.parts import Cluster, Parts
 from ood.errors import ConflictError, OodError, UnavailableError
@@ -18,11 +19,14 @@ from ood.model.document import App
 
 
 class Placement:
-    def __init__(self, cluster: Cluster, parts: Parts, local: LocalApps) -> None:
+    def __init__(
+        self, cluster: Cluster, parts: Parts, local: LocalApps, deleted: DeletedApps
+    ) -> None:
         self._members = cluster.members
         self._store = parts.store
         self._databases = parts.databases
         self._local = local
+        self._deleted = deleted
 
     def of_site(self, name: str) -> str | None:
         """Choose a machine that runs an app."""
@@ -44,6 +48,15 @@ class Placement:
         if name in self._store.document.apps or not known or self._members.me in known:
             return None
         return self._first(f"{name} is to run on", name, known)
+
+    def of_heir(self, name: str) -> str | None:
+        """Choose the machine where a new site gets the data of a deleted one with its name."""
+        if name in self._store.document.apps:
+            return None
+        machines = self._deleted.machines(name) or self._database_machines(name)
+        if not machines or self._members.me in machines:
+            return None
+        return self._first(f"the data of the deleted {name} is on", name, machines)
 
     def check_here(self, name: str) -> None:
         """:raises OodError: an app doesn't run on this machine."""

@@ -76,6 +76,11 @@ class Postponed(BackgroundService):
         self._unstored.update(Command(machine, verb, app) for machine in machines)
         await self._store()
 
+    def owing(self, verb: str, app: str) -> list[str]:
+        """Return the machines that have yet to execute a command."""
+        waiting = {*self._unstored, *self._due, *self._busy}
+        return sorted(one for one in self._members.machines if Command(one, verb, app) in waiting)
+
     async def _store(self) -> None:
         with suppress(UnavailableError, StoreError):
             while self._unstored and self._shared.majority:

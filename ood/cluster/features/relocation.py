@@ -181,6 +181,14 @@ class Relocation(BackgroundService):
         report = (await self._shared.read(key)).get(key)
         return [*app.shared[:PATHS_MAX]] or (None if report is None else _decoded(report)), False
 
+    async def files_elsewhere(self, name: str, app: App) -> dict[str, list[str]]:
+        found = {}
+        for machine in self._machines(app) if app.type != PROXY else ():
+            if machine != self._members.me and machine in self._members.machines:
+                paths, _ = await self._written_on(machine, name, app)
+                found[machine] = [app.cwd] if app.release is None else paths or []
+        return {machine: paths for machine, paths in found.items() if paths}
+
     def adopted(self, app: App, *, is_new: bool) -> App:
         has_own_files = app.type != PROXY and (app.is_program or app.release is None)
         if (is_new and has_own_files and not app.machines) or self.is_orphan(app):

@@ -176,6 +176,16 @@ class AwayTests(AppsCase):
         self.restarted(two)
         await until(lambda: not files.exists())
 
+    async def test_name_is_not_free_until_every_machine_has_purged_its_data(self) -> None:
+        one, two = await self.begin_two()
+        await one.controller.delete("shop", purge=True)
+        for attempt in (self.shop(one), one.controller.machines.prepare_restore("shop")):
+            error = await self.fails(ConflictError, attempt)
+            self.assertIn("b has yet to remove the data of the deleted shop", error.message)
+        self.restarted(two)
+        await until(lambda: not [key for key in self.shared.values if key.startswith("later/")])
+        await self.shop(one)
+
     async def test_missed_cache_clear_and_signal_are_carried_out(self) -> None:
         one, two = await self.begin_two()
         await one.controller.configure("shop", {"cache": True})

@@ -75,6 +75,14 @@ class PlacementTests(AppsCase):
         (warning,) = (await self.move(two, overwrite=True))["warnings"]
         self.assertIn("ood config -a shop -s machines a --overwrite", warning)
 
+    async def test_files_that_a_restore_would_not_reach_are_named(self) -> None:
+        one, two = await self.begin("a", "b")
+        await self.shop(one)
+        self.assertEqual(await one.controller.machines.files_elsewhere("shop"), [])
+        two.data.wrote = Written(shared=("notes.db",))
+        (gap,) = await one.controller.machines.files_elsewhere("shop")
+        self.assertIn("its files on b (notes.db)", gap.text)
+
     async def test_failed_machine_without_a_report_may_have_data(self) -> None:
         one, two = await self.pinned()
         await self.lose(one, two)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 from functools import partial
+from pathlib import Path
 
 from tests.integration.cluster.case import ClusterCase
 from tests.support.databases import NO_POSTGRES
@@ -39,6 +40,14 @@ class DatabaseTests(ClusterCase):
             answer = client.ask("/" + text.replace(" ", "%20"))
             return answer.status, json.loads(answer.body)
 
+    def data_is_rolled_back_for_all_machines(self, one: Machine, two: Machine, dump: Path) -> None:
+        self.sql(one, "UPDATE notes SET n = 8")
+        two.ood("database", "load", "wiki", str(dump), "--yes")
+        for expected in ("8", "7"):
+            newest = two.json("copies", "wiki")["copies"][0]["name"]
+            two.ood("rollback", "wiki", "--copy", newest, "--yes")
+            self.assertEqual(self.sql(two, "SELECT n FROM notes"), (200, ["server2", expected]))
+
     def test_workers_on_any_machine_use_the_database(self) -> None:
         """Workers on any machine use the database, and report it while its machine is down."""
         one, two, _ = self.machines.values()
@@ -56,6 +65,8 @@ class DatabaseTests(ClusterCase):
         dump = two.directory / "wiki.dump"
         two.ood("database", "dump", "wiki", str(dump))
         self.assertTrue(dump.read_bytes().startswith(b"PGDMP"))
+
+        self.data_is_rolled_back_for_all_machines(one, two, dump)
 
         one.kill()
         missed = "wiki can't reach its PostgreSQL database on server1"

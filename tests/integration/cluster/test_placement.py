@@ -68,6 +68,7 @@ class PinnedSiteTests(PlacementCase):
         self.site_is_created_on_its_machine()
         self.migration_and_copy_are_made_where_the_data_is()
         self.source_that_differs_between_machines_is_refused()
+        self.site_that_is_added_again_returns_to_its_data()
         self.machines_cannot_leave_the_data_behind()
         self.purge_leaves_nothing_on_any_machine()
         self.push_to_any_machine_deploys()
@@ -108,6 +109,15 @@ class PinnedSiteTests(PlacementCase):
         self.one.ood("config", "-a", "notes", "-s", "source", str(source))
         error = self.refused(self.two, "deploy", "notes")
         self.assertIn(f"on server1, where {source} differs from that on server2", error)
+
+    def site_that_is_added_again_returns_to_its_data(self) -> None:
+        self.two.ood("delete", "notes", "--yes")
+        source = self.three.directory / "again"
+        self.write(source, "v1", migrates=True)
+        self.three.ood("init", "notes", str(source), "--domain", "notes.example")
+        self.three.ood("start", "notes")
+        for machine in self.machines.values():
+            self.assertEqual(self.visit_once(machine, "notes.example"), "v1 server1 /a/v1")
 
     def machines_cannot_leave_the_data_behind(self) -> None:
         change = ("config", "-a", "notes", "-s", "machines")
