@@ -20,7 +20,7 @@ from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation, LocalOnlyError
 from ood.cli.status.describe import one_line_status
 from ood.errors import UnavailableError
-from ood.model.release import UNCANCELLABLE_STEPS
+from ood.model.release import MIGRATING, UNCANCELLABLE_STEPS
 
 
 class DeployProgress(Steps):
@@ -28,11 +28,12 @@ class DeployProgress(Steps):
 
     :ivar changed: whether anything has changed.
     :ivar notes: what was detected and done.
+    :ivar migrated: whether a release command has begun.
     """
 
     def __init__(self, session: CommandContext) -> None:
         super().__init__(session.output, session.client.clock, "deploying")
-        self.changed = True
+        self.changed, self.migrated = True, False
         self.notes: list[str] = []
 
     def take(self, event: dict[str, Any]) -> None:
@@ -47,6 +48,7 @@ class DeployProgress(Steps):
                 self._output.flush()
         else:
             super().take(event)
+            self.migrated |= self.step.startswith(MIGRATING)
 
 
 async def deploy(session: CommandContext, app: str, order: Mapping[str, Any]) -> None:
@@ -92,11 +94,16 @@ async def _attempt(session: CommandContext, path: str, body: dict[str, Any]) -> 
         with steps.progress:
             await session.client.stream("POST", path, body, steps.take)
     except CancelledError:
+        app = path.split("/")[2]
         if steps.step in UNCANCELLABLE_STEPS:
-            app = path.split("/")[2]
             session.output.remark(f"It will be completed anyway; see: ood releases {quote(app)}")
         elif path.endswith("/deploy"):
             session.output.remark("Cancelled; the current release stays in use")
+            if steps.migrated:
+                session.output.remark(
+                    "The release command may have changed its data. For the copy from before: "
+                    f"ood copies {quote(app)}"
+                )
         raise
     if steps.error is None and steps.result is None:
         raise UnavailableError(

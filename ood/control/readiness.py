@@ -75,7 +75,7 @@ async def unusable_databases(parts: Parts, name: str) -> list[str]:
 
 
 def _site(placed: App) -> SiteDatabases:
-    return SiteDatabases(Project(Directory(Path(placed.cwd), confined=True)))
+    return SiteDatabases(Project(Directory(Path(placed.cwd))))  # its .env may be a link
 
 
 async def _needed(parts: Parts, placed: App, absent: Collection[str]) -> Collection[str]:

@@ -34,7 +34,7 @@ RELEASE, CWD, DATA = "release", "cwd", "data"
 """Names of a site's directory trees. A deployment moves files from the first to the last, so they
 are copied in this order.
 """
-TOP_DIRECTORIES = ("/boot", "/etc", "/home", "/media", "/mnt", "/opt", "/root", "/usr", "/var")
+TOP_DIRECTORIES = ("/boot", "/etc", "/home", "/media", "/opt", "/root", "/usr", "/var")
 """Directories that every system has. A variable that names one holds the path of a URL."""
 LINK_SEARCH_ENTRIES_MAX = 500
 """Entries of a tree to search for links to other apps: a restore searches those of all apps."""
@@ -105,7 +105,7 @@ def take_inventory(
         for point in unmounted_in(tree)
     ]
     if app.is_program:
-        project = Project(Directory(Path(running.cwd), confined=True))
+        project = Project(Directory(Path(running.cwd)))
         env = variables(apps, name, app)
         gaps += _database_gaps(name, project, env, known, [login for _, login in others])
         for other, login in others:
@@ -173,7 +173,7 @@ def has_login(env: Mapping[str, str], login: Login) -> bool:
 def variables(apps: Path, name: str, app: App) -> dict[str, str]:
     """Return the variables in a program's settings and ``.env`` files; blocks on the disk."""
     running = placed(str(apps), name, app)
-    project = Project(Directory(Path(running.cwd), confined=True))
+    project = Project(Directory(Path(running.cwd)))  # a shared file is a link out of it
     in_files = {
         variable: value.partition(" #")[0].strip().strip("\"'")
         for file in ENV_FILES
@@ -253,13 +253,14 @@ def _database_gaps(
     unknown = {
         reference[1:]: reference
         for reference in reversed(found)
-        if not any(map(reference.may_be, (*logins, *others)))
+        if not any(map(reference.may_be, logins)) and not any(map(reference.identifies, others))
     }
+    taken = {login.engine for login in logins}
     gaps = [
-        _database_gap(name, reference.engine, f"the variable {reference.variable} leads to")
+        _database_gap(name, reference.engine, f"the variable {reference.variable} leads to", taken)
         for reference in reversed(unknown.values())
     ]
-    engines = {*(login.engine for login in logins), *(reference.engine for reference in found)}
+    engines = {*taken, *(reference.engine for reference in found)}
     if engines.isdisjoint({*SQL, MONGODB, ""}):
         with suppress(BrokenPackageError):
             needs = SiteDatabases(project).needs(())
@@ -272,10 +273,11 @@ def _database_gaps(
     return gaps
 
 
-def _database_gap(name: str, engine: str, source: str) -> Gap:
+def _database_gap(name: str, engine: str, source: str, taken: Collection[str] = ()) -> Gap:
+    """:param taken: the engines in which the site has a database; it can have one in each."""
     title = TITLES.get(engine, engine)
     text = f"{source} a database{f' in {title}' if title else ''} that ood doesn't save"
     hint = f"put its URL into a file, and run: ood database add {quote(name)} --url-file FILE"
-    if engine and engine not in TITLES:
+    if engine in taken or (engine and engine not in TITLES):
         hint = "back it up with its own tools"
     return Gap(app=name, text=text, hint=hint)

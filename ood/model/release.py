@@ -18,6 +18,7 @@ if TYPE_CHECKING:  # commands that only show releases start faster without the s
 OWN_DIRECTORY = "cwd"
 """Stands for the app's own directory where a release is expected; never a release's name."""
 
+MIGRATING = "running the release command"
 KEEPING = "keeping a copy of its data"
 STARTING = "starting it beside the old one"
 REPLACING = "stopping the old one, then starting it"

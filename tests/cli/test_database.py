@@ -18,6 +18,7 @@ from ood.errors import MissingPackagesError, OodError, UnsafeError
 from ood.interfaces.data import IDatabaseAdmin
 from ood.model.copies import Replaced
 from ood.model.logins import ClientProgram, Database, DumpFile
+from ood.testing.cluster import HERE, OTHER
 from tests.cli.support import TOKEN, PackageCase, piped
 
 
@@ -77,6 +78,29 @@ class AdminCase(PackageCase):
         super().setUp()
         self.admin = MemoryDatabaseAdmin()
         self.stub = StubTreq(Api(self.controller, TOKEN, databases=self.admin).root)
+
+
+class ClusterTests(AdminCase):
+    def test_sites_whose_database_goes_with_a_machine_are_named(self) -> None:
+        api = Api(self.controller, TOKEN, databases=self.admin, cluster=self.cluster)
+        self.stub = StubTreq(api.root)
+        self.cluster.machines = (HERE, OTHER, type(OTHER)(name="server3", address="10.0.0.3"))
+        place = {
+            "engine": "postgres",
+            "title": "",
+            "database": "",
+            "host": "",
+            "port": 1,
+            "user": "",
+        }
+        self.admin.kept = [
+            Database(app="a", **place),
+            Database(app="b", machine="server3", **place),
+        ]
+        removed = " ".join(self.ood("cluster", "remove", "server3").out.split())
+        self.assertIn("ood restore b --machine server3", removed)
+        self.assertNotIn("restore a", removed)
+        self.assertIn("\na: the database is here", self.ood("cluster", "leave").out)
 
 
 class DatabaseTests(AdminCase):

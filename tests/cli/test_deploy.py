@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred, fail
 
 from ood.errors import MissingProgramError, ReleaseError
 from ood.model.copies import KeptCopy
-from ood.model.release import Order, Step
+from ood.model.release import MIGRATING, Order, Step
 from ood.model.status import AppStatus
 from tests.cli.support import CliCase, PackageCase, WaitingCase
 
@@ -169,6 +169,23 @@ class TerminalTests(WaitingCase):
         self.assertIn("installing: added 3 packages … 1 s", result.err)
         self.assertTrue(result.err.endswith("\r\x1b[K"))
         self.assertEqual(self.clock.getDelayedCalls(), [])
+
+
+class CancelTests(CliCase):
+    def meanwhile(self, done: Deferred[None]) -> None:
+        done.cancel()
+
+    def test_only_a_cancelled_migration_warns_of_changed_data(self) -> None:
+        for step, warns in (("installing", False), (f"{MIGRATING} (knex)", True)):
+
+            def deploy(name, order, told, step=step):
+                told(Step(step=step, elapsed_ms=0))
+                return Deferred()
+
+            self.controller.deploy = deploy
+            said = self.ood("deploy", "shop.example").err
+            self.assertIn("Cancelled", said)
+            self.assertEqual("ood copies shop.example" in said, warns)
 
 
 class PackageTests(PackageCase):

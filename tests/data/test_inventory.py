@@ -64,7 +64,7 @@ class GapTests(SiteDataCase):
 
     def test_another_database_beside_oods_own_is_named(self) -> None:
         (gap,) = self.gaps(replace(LOGIN, database="shop"), env={"OLD": URL})
-        self.assertIn("OLD", gap)
+        self.assertRegex(gap, "OLD .* its own tools")
 
     def test_database_that_only_resembles_a_saved_one_is_named(self) -> None:
         redis = replace(LOGIN, engine="redis", port=6380, database="0")
@@ -80,6 +80,24 @@ class GapTests(SiteDataCase):
             {"DB_HOST": "localhost", "DB_NAME": "legacy", "DB_PORT": "{postgres.port}"},
         ):
             self.assertEqual(self.gaps(LOGIN, redis, env=env), [], env)
+
+    def test_database_without_a_name_is_not_taken_for_another_sites_or_for_redis(self) -> None:
+        app, redis = self.machine.store.document.app("shop"), replace(LOGIN, engine="redis")
+        for env, count in (
+            ({"DB_HOST": "localhost", "DATABASE": "shop"}, 1),
+            ({"DATABASE_URL": "postgres://blog:secret@localhost:5432"}, 1),
+            ({"DB_HOST": "localhost", "DB_NAME": "legacy"}, 0),
+        ):
+            found = take_inventory(
+                self.machine.apps, "shop", replace(app, env=env), (), [redis], others=[("a", LOGIN)]
+            )
+            self.assertEqual(len(found.gaps), count, env)
+
+    def test_env_file_in_the_data_directory_is_read(self) -> None:
+        self.machine.write(self.machine.apps / "shop/data/.env", f"DATABASE_URL={URL}\n")
+        (self.machine.apps / "shop/releases" / OLD / ".env").symlink_to("../../data/.env")
+        (gap,) = self.gaps()
+        self.assertIn("DATABASE_URL", gap)
 
     def test_databases_in_env_files_and_host_variables_are_named(self) -> None:
         self.write(".env.production", 'export STORE="mongodb+srv://a:b@db.example/x" # main\r\n')

@@ -72,6 +72,9 @@ class DatabaseDetectionTests(SynchronousTestCase):
         for line in ("DATABASE_URL=", "# DATABASE_URL=a", "DATABASE_URL='pg://<user>@b/your_db'"):
             self.needs(site("pg", __env=f"{line}\nTITLE=a"), "postgres")
 
+    def test_address_in_any_env_file_is_a_database(self):
+        self.needs(site("pg", __env__local="DATABASE_URL=postgres://me@db.example/a"))
+
     def test_mongodb_of_the_developers_machine_counts_only_if_it_runs_here(self):
         for files in (
             {"__env": "MONGO_URI=mongodb://localhost:27017/a", "app__js": "env.MONGO_URI"},

@@ -241,8 +241,11 @@ async def leave_command(session: CommandContext, force: bool) -> None:
 @click.argument("machine")
 async def remove(session: CommandContext, machine: str) -> None:
     """Remove a machine that won't return."""
+    from ood.cli.cluster.forming import sites_with_database
+
     with session.waiting(f"removing {machine}"):
         apps = (await session.client.ask("GET", "/apps"))["apps"]
+        hosted = await sites_with_database(session, machine)
         await session.client.ask("DELETE", f"/cluster/machines/{url_quote(machine, safe='')}")
     stranded = [
         app["name"] for app in apps if [on["name"] for on in app.get("machines", ())] == [machine]
@@ -257,6 +260,9 @@ async def remove(session: CommandContext, machine: str) -> None:
             session.output.sentence(
                 f"No machine runs {', '.join(stranded)} now. To continue here: {restore}"
             )
+        for app in (app for app in hosted if app not in stranded):
+            restore = shlex.join(("ood", "restore", app, "--machine", machine))
+            session.output.sentence(f"The database of {app} was there. To restore it: {restore}")
         session.output.sentence(
             "It still holds shared secrets, such as certificate keys. If others "
             "could read its disk, replace them: ood help cluster.md"

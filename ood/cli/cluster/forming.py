@@ -89,6 +89,7 @@ async def leave(session: CommandContext, *, force: bool) -> None:
     with session.waiting("leaving the cluster"):
         floating = await _floating(session) if force else []
         elsewhere = await _apps_elsewhere(session) if force else set()
+        hosted = await sites_with_database(session, "")
         path = f"/cluster/leave?force={str(force).lower()}"
         answer = await session.client.ask("POST", path)
         await _wait_for_restart(session, answer, lambda status: status is None)
@@ -99,11 +100,24 @@ async def leave(session: CommandContext, *, force: bool) -> None:
     else:
         session.output.say("This machine has left the cluster; its sites keep running.")
         _show_floating(session, floating, "machines of the old cluster may still have it")
+        if hosted:
+            session.output.sentence(
+                f"{', '.join(hosted)}: the database is here, and other machines no longer reach it."
+            )
         if stopped:
             session.output.sentence(
                 f"{', '.join(stopped)}: stopped here, because the data is on other machines. They "
                 "continue there when those join a new cluster with --apps keep."
             )
+
+
+async def sites_with_database(session: CommandContext, machine: str) -> list[str]:
+    """Return the sites with a database of ood's on a machine; an empty name means this one."""
+    with suppress(ApiError):
+        found = (await session.client.ask("GET", "/databases"))["databases"]
+        own = (one for one in found if not one["external"] and one["machine"] == machine)
+        return sorted({one["app"] for one in own})
+    return []
 
 
 async def _apps_elsewhere(session: CommandContext) -> set[str]:

@@ -71,7 +71,8 @@ class Reference(NamedTuple):
         if "," in host:  # of a list of servers, a reference has all up to the first port
             host = host.partition(":")[0]
         same_host = self.host == host or {self.host, host} <= LOCAL_HOSTS
-        return same_host and self.engine in {"", engine} and self.database in {"", database}
+        same_engine = self.engine == engine or (not self.engine and engine != "redis")
+        return same_host and same_engine and self.database in {"", database}
 
     def may_be(self, login: Login) -> bool:
         """Whether nothing that is known, including port and name, tells it apart from a login's."""
@@ -83,6 +84,11 @@ class Reference(NamedTuple):
             and (is_whole or self.name in {"", database})
         )
 
+    def identifies(self, login: Login) -> bool:
+        """Whether it leads to a login's database, and not just to its host."""
+        is_whole = login.engine == "redis" or self.is_server_of(login)
+        return self.may_be(login) and bool(self.port if is_whole else self.database or self.name)
+
     def is_server_of(self, login: Login) -> bool:
         """Whether only the server counts, because a dump has all of its databases."""
         is_own = login.engine == "mongodb" and not login.external and self.port == login.port
@@ -91,13 +97,7 @@ class Reference(NamedTuple):
 
 def uses(env: Mapping[str, str], login: Login) -> bool:
     """Whether variables lead to a database, and not just to its host."""
-    return any(
-        found.port
-        if login.engine == "redis" or found.is_server_of(login)
-        else found.database or found.name
-        for found in references(env)
-        if found.may_be(login)
-    )
+    return any(found.identifies(login) for found in references(env))
 
 
 def urls_of(env: Mapping[str, str], login: Login) -> list[str]:

@@ -36,6 +36,7 @@ from ood.detect.core.scripts import expanded, needs_tools, start_command
 from ood.detect.core.sqlschema import Schema
 from ood.detect.core.variables import unset_variables
 from ood.errors import ReleaseError
+from ood.model.release import MIGRATING
 from ood.system.command import OWN_PROGRAMS
 
 VALIDATED = ("PORT", "HOST", "LOG_LEVEL")
@@ -204,7 +205,7 @@ class ReleaseCommands:
             async with data, self._tables.watched("the release command", is_push=is_push):
                 for title, command in commands.items():
                     check_rights()
-                    steps.begin(f"running the release command ({title})")
+                    steps.begin(f"{MIGRATING} ({title})")
                     with _input(step.schema if step else None) as stdin:
                         output = await steps.run(
                             ("sh", "-c", command), directory=project.directory, env=env, stdin=stdin

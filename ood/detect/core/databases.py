@@ -26,6 +26,7 @@ from ood.detect.core.plan import Question
 from ood.detect.core.project import PACKAGE, Project, texts
 from ood.detect.core.sitecode import SiteCode, is_settable
 from ood.detect.core.variables import (
+    ENV_FILES,
     data_paths,
     examples_in,
     implied_secrets,
@@ -198,7 +199,7 @@ class SiteDatabases:
         wanted = tuple(self._wanted())
         gone = {engine for engine in self.local_logins() if engine in absent}
         fixed = {engine for engine in wanted if self._is_at_usual_address(engine)} - gone
-        lines = self.project.text(".env").splitlines()
+        lines = [line for file in ENV_FILES for line in self.project.text(file).splitlines()]
         own = {name for line in lines if not _NO_VALUE.match(line) for name in _NAME.findall(line)}
         missing = []
         served = {*USUAL} - fixed

@@ -129,7 +129,7 @@ def _login_in_code(
     elsewhere = {*_REFUSED_PORT.findall(text)} - {*ports.values()}  # else the server is down
     if not elsewhere and not _REFUSED_LOGIN.search(text):
         return None
-    site = SiteDatabases(Project(Directory(Path(app.cwd), confined=True)))
+    site = SiteDatabases(Project(Directory(Path(app.cwd))))
     found = (fixed_login(site, engine, port) for engine, port in ports.items())
     return next(filter(None, found), None)
 
