@@ -6,6 +6,7 @@ Copies, backups, moves and ``ood doctor`` all go by it.
 from __future__ import annotations
 
 import os
+import re
 import stat
 from collections import deque
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -27,7 +28,7 @@ from ood.model.copies import Gap
 from ood.model.document import App, Settings
 from ood.model.logins import Login
 from ood.model.release import data_directory, placed, release_directory
-from ood.model.written import UNWATCHED
+from ood.model.written import PACKAGES, UNWATCHED
 from ood.system.mounts import unmounted_in
 
 RELEASE, CWD, DATA = "release", "cwd", "data"
@@ -38,6 +39,11 @@ TOP_DIRECTORIES = ("/boot", "/etc", "/home", "/media", "/opt", "/root", "/usr", 
 """Directories that every system has. A variable that names one holds the path of a URL."""
 LINK_SEARCH_ENTRIES_MAX = 500
 """Entries of a tree to search for links to other apps: a restore searches those of all apps."""
+WORKSPACE_PACKAGES_MAX = 50
+"""Packages of a workspace to search for drivers; an app rarely depends on more than ten."""
+
+_ENV_FILE = re.compile(r"""(?:^|[\s="'])((?:[\w./-]*[/\w])?\.env(?:\.[\w.-]+)?)(?=$|[\s"'])""")
+"""A file of variables in a command, as after ``--env-file`` or ``dotenv -e``."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -105,9 +111,8 @@ def take_inventory(
         for point in unmounted_in(tree)
     ]
     if app.is_program:
-        project = Project(Directory(Path(running.cwd)))
         env = variables(apps, name, app)
-        gaps += _database_gaps(name, project, env, known, [login for _, login in others])
+        gaps += _database_gaps(name, running.cwd, env, known, [login for _, login in others])
         for other, login in others:
             if uses(env, login) and not any(includes(login, own) for own in databases):
                 title = f"{login.database} in {TITLES.get(login.engine, login.engine)}"
@@ -174,9 +179,12 @@ def variables(apps: Path, name: str, app: App) -> dict[str, str]:
     """Return the variables in a program's settings and ``.env`` files; blocks on the disk."""
     running = placed(str(apps), name, app)
     project = Project(Directory(Path(running.cwd)))  # a shared file is a link out of it
+    commands = [*running.node_args, *running.args]
+    with suppress(BrokenPackageError):
+        commands += (project.scripts.get(key, "") for key in ("start", *running.args))
     in_files = {
         variable: value.partition(" #")[0].strip().strip("\"'")
-        for file in ENV_FILES
+        for file in (*ENV_FILES, *_ENV_FILE.findall(" ".join(commands)))
         for variable, value in own_variables(project, file).items()
     }
     return {**in_files, **running.env}
@@ -240,7 +248,7 @@ def _may_be_data(path: str) -> bool:
 
 def _database_gaps(
     name: str,
-    project: Project,
+    cwd: str,
     env: Mapping[str, str],
     known: Iterable[Login],
     others: Sequence[Login],
@@ -262,15 +270,26 @@ def _database_gaps(
     ]
     engines = {*taken, *(reference.engine for reference in found)}
     if engines.isdisjoint({*SQL, MONGODB, ""}):
-        with suppress(BrokenPackageError):
-            needs = SiteDatabases(project).needs(())
-            needed = (*needs.engines, *([MONGODB] if needs.usual_mongodb else ()))
-            gaps += [
-                _database_gap(name, engine, "its packages show that it uses")
-                for engine in needed
-                if engine in {*SQL, MONGODB}
-            ]
+        gaps += [
+            _database_gap(name, engine, "its packages show that it uses")
+            for engine in dict.fromkeys(_engines_of_packages(cwd))
+            if engine in {*SQL, MONGODB}
+        ]
     return gaps
+
+
+def _engines_of_packages(cwd: str) -> Iterator[str]:
+    """Yield the databases of a project, and of the packages of its workspace that it depends on."""
+    directories = [Path(os.path.realpath(cwd))]
+    for directory in islice(directories, WORKSPACE_PACKAGES_MAX):  # it grows meanwhile
+        project = Project(Directory(directory))
+        with suppress(BrokenPackageError):
+            yield from SiteDatabases(project).wanted()
+            for package in (*project.dependencies, *project.development):
+                links = (top / PACKAGES / package for top in (directory, *directory.parents))
+                real = next((os.path.realpath(link) for link in links if os.path.islink(link)), "")
+                if real and PACKAGES not in Path(real).parts and Path(real) not in directories:
+                    directories.append(Path(real))
 
 
 def _database_gap(name: str, engine: str, source: str, taken: Collection[str] = ()) -> Gap:

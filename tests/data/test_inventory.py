@@ -110,6 +110,26 @@ class GapTests(SiteDataCase):
         (gap,) = self.gaps()
         self.assertIn("its packages", gap)
 
+    def test_database_of_a_workspace_is_named(self) -> None:
+        self.write("apps/web/package.json", '{"dependencies": {"@shop/db": "*"}}')
+        self.write("packages/db/package.json", '{"dependencies": {"pg": "8"}}')
+        self.write("node_modules/@shop/other", "")
+        self.write(".env", f"MAIN={URL}")
+        self.assertEqual(self.gaps(directory="apps/web"), [])
+        (gap,) = self.gaps(directory="apps/web", node_args=("--env-file=../../.env",))
+        self.assertIn("MAIN", gap)
+        link = self.machine.apps / "shop/releases" / OLD / "node_modules/@shop/db"
+        link.symlink_to("../../packages/db")
+        (gap,) = self.gaps(directory="apps/web")
+        self.assertRegex(gap, "its packages .* PostgreSQL")
+
+    def test_database_is_named_whatever_its_variables_are_called(self) -> None:
+        self.write("package.json", '{"dependencies": {"pg": "8"}}')
+        self.write("server.js", "new (require('pg').Pool)({ host: process.env.ADRESSE })")
+        self.write(".env", "ADRESSE=db.example")
+        (gap,) = self.gaps()
+        self.assertIn("its packages", gap)
+
     def test_directory_that_a_variable_or_a_permission_names_is_named(self) -> None:
         uploads = Path(tempfile.mkdtemp(dir=self.top))
         self.patch(gaps_module, "SYSTEM_DIRECTORIES", ("/usr/bin",))

@@ -196,7 +196,7 @@ class SiteDatabases:
         :param known: variables that a user has set; a file ``.env`` may have others.
         :param absent: the engines whose :meth:`local_logins` lead nowhere.
         """
-        wanted = tuple(self._wanted())
+        wanted = tuple(self.wanted())
         gone = {engine for engine in self.local_logins() if engine in absent}
         fixed = {engine for engine in wanted if self._is_at_usual_address(engine)} - gone
         lines = [line for file in ENV_FILES for line in self.project.text(file).splitlines()]
@@ -214,7 +214,7 @@ class SiteDatabases:
         """Return the logins for this machine in the sources, which are often the developer's."""
         found: dict[str, Login] = {}
         values = file_variables(self.project)
-        for engine in (engine for engine in self._wanted() if engine in USUAL):
+        for engine in (engine for engine in self.wanted() if engine in USUAL):
             if self._is_at_usual_address(engine):
                 found |= {engine: usual_login(engine)} if engine == MONGODB else {}
             elif values and (login := local_login(engine, self._read_parts(engine), values)):
@@ -291,7 +291,7 @@ class SiteDatabases:
     def is_in_files(self) -> bool:
         """Whether the site uses SQLite."""
         has_driver = any(map(_SQLITE.search, self.project.dependencies))
-        return has_driver and {*self._wanted()} <= {SQLITE, REDIS}
+        return has_driver and {*self.wanted()} <= {SQLITE, REDIS}
 
     def usual_values(self) -> dict[str, str]:
         """Return the example variables that the site needs, except database variables."""
@@ -331,7 +331,7 @@ class SiteDatabases:
         """All of the site's database variables."""
         return frozenset(name for engine in USUAL for name in self.variables(engine))
 
-    def _wanted(self) -> Iterator[str]:
+    def wanted(self) -> Iterator[str]:
         """Yield the databases that the site requires."""
         project = self.project
         beside = {_kind(one) for name in COMPOSE for one in _IMAGE.findall(project.text(name))}
@@ -403,7 +403,7 @@ class SiteDatabases:
     def _named_parts(self, engine: str) -> dict[str, str]:
         """Like :meth:`_parts`, judging by names, for code that can't be traced."""
         own = WORDS.get(engine, engine.upper())
-        is_main = engine in SQL or (engine == MONGODB and MONGODB in self._wanted())
+        is_main = engine in SQL or (engine == MONGODB and MONGODB in self.wanted())
         words = f"{own}|{ANY_SQL}" if is_main else own
         ends = "|".join(f"(?P<{part}>{names})" for part, names in PARTS.items())
         pattern = re.compile(rf"(?:[A-Z0-9]+_)*?(?:{words})_?(?:{ends})")
