@@ -258,6 +258,14 @@ class ContentTests(PostgresCase):
         (remark,) = await self.restore(self.directory(foreign))
         self.assertIn("lacks the locale xx_XX.utf8", remark)
 
+    async def test_schema_of_the_dumps_role_is_named_with_the_way_to_find_it(self) -> None:
+        dump = (
+            b"CREATE SCHEMA old; CREATE TABLE old.orders (); ALTER TABLE old.orders OWNER TO old;"
+        )
+        (remark,) = await self.restore(self.directory(dump))
+        await self.sql(remark.partition("shell: ")[2])
+        self.assertEqual(await self.sql(COUNT), "0")
+
     async def test_dump_alone_gets_no_extension_that_needs_the_superuser(self) -> None:
         dump = self.directory(b"CREATE EXTENSION IF NOT EXISTS dblink WITH SCHEMA public;")
         refusal = await self.refusal(self.restore(dump))

@@ -92,6 +92,7 @@ class Loader:
             raise self._explained(statement, error) from None
         if outline.summary() != self._load.summary:
             raise DumpError("the dump has changed while it was loaded")
+        self._mention_own_schema()
         self._finish()
         return _shortened(self._adaptations), _shortened(self._omissions)
 
@@ -110,6 +111,18 @@ class Loader:
             raise DumpError(f"the database can't be emptied: {error}", _hint(error)) from None
         self._kept_tables = server.column(sql.KEPT_TABLES)
         self._old_large_objects = set(server.column("SELECT oid FROM pg_largeobject_metadata"))
+
+    def _mention_own_schema(self) -> None:
+        """The default search path begins with the schema that has the role's name."""
+        former = self._load.former_role
+        schemas = self._server.column("SELECT nspname FROM pg_catalog.pg_namespace")
+        if former != self._role and former in schemas:
+            path = f"SET search_path = {sql.identifier(former)}, public"
+            remark = (
+                f"the schema {former} is named after the dump's role. If the site doesn't find its "
+                f"tables, run in its shell: ALTER DATABASE {sql.identifier(self._load.name)} {path}"
+            )
+            self._adaptations[remark] = None
 
     def _finish(self) -> None:
         self._server.run("SET CONSTRAINTS ALL IMMEDIATE")
