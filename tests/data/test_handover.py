@@ -667,6 +667,9 @@ class OwnDirectoryTests(HandoverCase):
         for number in (1, self.build("img/logo.png")):
             self.switch(number)
             self.assert_has("uploads/a.png", *MANY)
+        before, self.app = self.app, replace(self.app, release=None)
+        notes = "\n".join(self.successResultOf(self.keeper.gather("shop", self.app, before)))
+        self.assertIn("its own directory: uploads", notes)
 
     def test_shared_code_that_was_edited_after_a_return_to_cwd_is_named(self) -> None:
         put(self.cwd, "pages/a.md", "pages/same.md")

@@ -41,6 +41,10 @@ class UrlTests(SynchronousTestCase):
         redis = replace(LOGIN, engine="redis", port=6379, database="")
         self.assertEqual(gaps_module.urls_of(env, redis), ["WITHOUT_NUMBER", "FIRST"])
 
+    def test_options_for_the_content_outlive_the_server(self) -> None:
+        options = gaps_module.content_options(f"{URL}&schema=app&host=/run/x")
+        self.assertEqual((options, gaps_module.content_options(URL)), ("?schema=app", ""))
+
 
 class GapTests(SiteDataCase):
     def gaps(self, *known: Login, **values: object) -> list[str]:

@@ -258,13 +258,22 @@ class ContentTests(PostgresCase):
         (remark,) = await self.restore(self.directory(foreign))
         self.assertIn("lacks the locale xx_XX.utf8", remark)
 
-    async def test_schema_of_the_dumps_role_is_named_with_the_way_to_find_it(self) -> None:
+    async def test_schema_of_the_dumps_role_stays_in_the_search_path(self) -> None:
         dump = (
             b"CREATE SCHEMA old; CREATE TABLE old.orders (); ALTER TABLE old.orders OWNER TO old;"
         )
-        (remark,) = await self.restore(self.directory(dump))
-        await self.sql(remark.partition("shell: ")[2])
-        self.assertEqual(await self.sql(COUNT), "0")
+        external = replace(await self.site("other"), external=True)
+        (remark,) = await self.engine.load(external, self.directory(dump))
+        await self.sql(remark.partition("shell: ")[2], external)
+        await self.restore(self.directory(dump))
+        self.assertEqual([await self.sql(COUNT), await self.sql(COUNT, external)], ["0", "0"])
+
+    async def test_new_database_gets_the_search_path_of_the_external_one(self) -> None:
+        external = replace(await self.site("other"), external=True)
+        await self.sql('CREATE SCHEMA "A, b"; ALTER ROLE other SET search_path = "A, b";', external)
+        await self.sql(ORDERS, external)
+        await self.restore(await self.dumped(external))
+        self.assertEqual(await self.sql(COUNT), "1")
 
     async def test_dump_alone_gets_no_extension_that_needs_the_superuser(self) -> None:
         dump = self.directory(b"CREATE EXTENSION IF NOT EXISTS dblink WITH SCHEMA public;")

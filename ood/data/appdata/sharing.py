@@ -44,7 +44,7 @@ def leave(release: ReleaseTree) -> None:
     """
     site, changes = release.site, release.changes
     Sharing(release, release, (), ()).take_from(release)
-    for key in map(release.key, changes.shared):
+    for key in {*map(release.key, changes.shared), *release.links.values()}:
         site.tell(f"kept in {site.data.path} for its next release, {NOT_IN_CWD}", key)
     for path in sorted(changes.files):
         is_left = release.resolve(path.rstrip("/"))[0] is release.tree

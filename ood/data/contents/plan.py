@@ -25,7 +25,7 @@ from ood.data.contents.copying import TreeCopy
 from ood.data.contents.directories import opened
 from ood.data.contents.loads import Loads
 from ood.data.contents.saved import FOUND, RECORDS, Owners, SavedDirectory, SavedSite, records
-from ood.data.core.gaps import is_within, urls_of
+from ood.data.core.gaps import content_options, is_within, urls_of
 from ood.data.core.usernames import PREFIX, candidates
 from ood.data.inventory import CWD, DATA, RELEASE, site_trees
 from ood.deploy.releases.archive import digest_of, platform
@@ -385,7 +385,8 @@ def with_databases_of(app: App, saved: SavedDirectory, loads: Loads) -> App:
         env = {key: value for key, value in saved_env.items() if placeholder in value} | env
         if load.lost is None:
             continue
-        env |= dict.fromkeys(urls_of(env, load.lost), f"{placeholder}url}}")
+        for variable in urls_of(env, load.lost):
+            env[variable] = f"{placeholder}url}}{content_options(env[variable])}"
         loads.notes.append(
             f"it has a new database on this machine instead of {load.lost.database or 'one'} "
             f"on {load.lost.host}; a variable or file with the old address needs the new one, such "

@@ -39,6 +39,10 @@ SYSTEM_DIRECTORIES = (
     *("/var/log", "/var/cache"),
 )
 """Directories whose content belongs to packages, or isn't meant to last."""
+CONTENT_OPTIONS = frozenset(
+    {"schema", "currentSchema", "search_path", "charset", "timezone", "multipleStatements"}
+)
+"""Options of a URL that say how a driver reads a database, and not how it reaches the server."""
 
 _URL = re.compile(
     r"(?:jdbc:)?([a-z0-9+]+)://(?:.*@)?(\[[^]]*\]|[^:/?;]*)(?::(\d{0,5}))?[^/?]*/?([^?]*)", re.I
@@ -109,6 +113,13 @@ def urls_of(env: Mapping[str, str], login: Login) -> list[str]:
         if _URL.match(env[found.variable]) and found.may_be(login)
         if (found.database or default) == (login.database or default)
     ]
+
+
+def content_options(url: str) -> str:
+    """Return the part of a URL's query that holds on any server, with its question mark."""
+    options = url.partition("?")[2].split("&")
+    kept = "&".join(option for option in options if option.partition("=")[0] in CONTENT_OPTIONS)
+    return kept and f"?{kept}"
 
 
 def references(env: Mapping[str, str]) -> Iterator[Reference]:

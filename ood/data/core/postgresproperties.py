@@ -85,12 +85,24 @@ class Companion(msgspec.Struct, frozen=True, kw_only=True):
 
     :ivar role: the site's role when the dump was made.
     :ivar properties: None for an external database, whose administrator isn't this machine's.
+    :ivar schemas: the search path that the site had in an external database.
     """
 
     role: str
     properties: Properties | None = None
     additions: Additions = Additions()
+    schemas: tuple[str, ...] = ()
 
+
+SCHEMAS = "SELECT pg_catalog.to_json(pg_catalog.current_schemas(false));"
+SEARCH_PATH = """\
+SELECT jsonb_build_array(
+    coalesce((SELECT setting FROM pg_db_role_setting, pg_database AS d, unnest(setconfig) AS setting
+        WHERE (setdatabase, setrole, datname) = (d.oid, 0, current_database())
+            AND starts_with(setting, 'search_path=')), 'search_path="$user", public'),
+    EXISTS (SELECT FROM pg_namespace WHERE nspname = {schema}))
+"""
+"""A database's setting, and whether it has a schema."""
 
 PROPERTIES = """\
 SELECT jsonb_build_object(

@@ -29,7 +29,7 @@ from ood.data.clients import (
 )
 from ood.data.core import postgres as sql
 from ood.data.core.postgresdigest import differences
-from ood.data.core.postgresproperties import Companion
+from ood.data.core.postgresproperties import SCHEMAS, Companion
 from ood.data.engines.alterations import undisturbed
 from ood.data.engines.postgresdumps import DUMP, Dump, write_companion
 from ood.data.engines.postgresserver import (
@@ -222,16 +222,23 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
             file,
             lambda: self._clients.query(asking, layout.text, user),
         )
-        companion = await _companion(login, superuser)
+        companion = await self._companion(login, superuser)
         write_companion(directory, companion)
         doubts = (f"in the database {login.database}, {gap}" for gap in altered)
         return (*_gaps(login, companion), *doubts)
 
     async def dump_command(self, login: Login) -> ClientProgram:
         client, superuser = await self._reader(login, *ARCHIVE)
-        user, gaps = _runner(login, superuser), _gaps(login, await _companion(login, superuser))
+        companion = await self._companion(login, superuser)
+        user, gaps = _runner(login, superuser), _gaps(login, companion)
         layout = _layout_query(login, superuser)
         return replace(client, user=user.pw_name if user else "", gaps=gaps, layout=layout)
+
+    async def _companion(self, login: Login, superuser: Superuser | None) -> Companion:
+        if superuser is not None:
+            return await Staging(superuser, login).describe()
+        (schemas,) = await self._query(login, SCHEMAS)
+        return Companion(role=login.user, schemas=tuple(parse_json(schemas.encode())))
 
     async def load(self, login: Login, directory: Path) -> Sequence[str]:
         if self.can_stage(login):
@@ -303,12 +310,6 @@ def _layout_query(login: Login, superuser: Superuser | None) -> LayoutQuery:
     else:
         client = superuser.client(program("psql"), login.database, *QUERY)
     return LayoutQuery(arguments=client.arguments, text=sql.LAYOUT)
-
-
-async def _companion(login: Login, superuser: Superuser | None) -> Companion:
-    if superuser is None:
-        return Companion(role=login.user)
-    return await Staging(superuser, login).describe()
 
 
 def _gaps(login: Login, companion: Companion) -> tuple[str, ...]:

@@ -113,10 +113,10 @@ class Loader:
         self._old_large_objects = set(server.column("SELECT oid FROM pg_largeobject_metadata"))
 
     def _mention_own_schema(self) -> None:
-        """The default search path begins with the schema that has the role's name."""
+        """A role finds the schema with its name; ood sets no search path in a live database."""
         former = self._load.former_role
         schemas = self._server.column("SELECT nspname FROM pg_catalog.pg_namespace")
-        if former != self._role and former in schemas:
+        if self._load.in_place and former != self._role and former in schemas:
             path = f"SET search_path = {sql.identifier(former)}, public"
             remark = (
                 f"the schema {former} is named after the dump's role. If the site doesn't find its "

@@ -115,6 +115,7 @@ class Staging:
         await self._in_loading(
             properties.configuration_tables(login.user, writable=False),
             *granting,
+            *await self._search_path(dump, summary),
             f"ALTER DATABASE {identifier(self._loading)}"
             f" CONNECTION LIMIT {wanted.connection_limit if wanted else -1};",
         )
@@ -127,6 +128,22 @@ class Staging:
             for slot in (live.slots if live else ())
         ]
         return list(dict.fromkeys(remarks))
+
+    async def _search_path(self, dump: Dump, summary: Summary) -> list[str]:
+        """Return what makes the site find its tables in the schemas where the dump's role did."""
+        former, schemas = (
+            dump.former_role(summary),
+            dump.companion.schemas if dump.companion else (),
+        )
+        if {*schemas} - {"public"}:
+            setting = f"search_path={', '.join(map(identifier, schemas))}"
+        else:
+            query = properties.SEARCH_PATH.format(schema=literal(former))
+            found = await self._superuser.read(tuple[str, bool], query, self._loading)
+            if found is None or not found[1] or former == self._login.user:
+                return []
+            setting = found[0].replace('"$user"', identifier(former))
+        return [properties.set_setting(setting, database=self._loading)]
 
     async def _in_loading(self, *statements: str) -> None:
         await self._superuser.run("\n".join(("BEGIN;", *statements, "COMMIT;")), self._loading)
