@@ -40,7 +40,7 @@ from ood.control.notifications import add_target, remove_target
 from ood.control.parts import Parts, changed
 from ood.control.progress import DeploymentProgress
 from ood.control.pushes import push_hook
-from ood.control.readiness import missing_databases, unreadiness, unusable_databases
+from ood.control.readiness import unreadiness, unusable_databases
 from ood.control.securityupdates import SecurityUpdates
 from ood.control.statuses import AppStatuses
 from ood.errors import ConflictError, OodError
@@ -55,6 +55,7 @@ from ood.model.nodeversions import NodeUpdate, NodeUse
 from ood.model.notify import TargetStatus
 from ood.model.pushes import PushHook
 from ood.model.release import OnStep, Order, Release
+from ood.model.remarks import NOT_READY
 from ood.model.rules import Maintenance
 from ood.model.schema import scaled
 from ood.model.status import ACCESS_STREAM, AppStatus, LogLine
@@ -116,7 +117,8 @@ class Controller:
         return await self._with_readiness(status, *warnings)
 
     async def _with_readiness(self, status: AppStatus, *warnings: str) -> AppStatus:
-        lacking = await unreadiness(self._parts, status.name) if status.running else ()
+        causes = await unreadiness(self._parts, status.name) if status.running else ()
+        lacking = [f"{NOT_READY}: {cause}" for cause in causes]
         others = (text for text in warnings if text.removeprefix(LOGGED) not in "".join(lacking))
         return structs.replace(status, trouble=(*status.trouble, *lacking, *others))
 
@@ -512,8 +514,8 @@ class Controller:
         return self._apps.find(name).deaths()
 
     @deferred
-    async def missing_databases(self, name: str) -> list[str]:
-        return await missing_databases(self._parts, name)
+    async def unreadiness(self, name: str) -> list[str]:
+        return await unreadiness(self._parts, name)
 
     def tail(self, name: str, lines: int, stream: str | None) -> Deferred[list[LogLine]]:
         return self._log_of(name, stream).tail(name, lines, stream)

@@ -35,6 +35,7 @@ from ood.detect.core.migrations import (
 from ood.detect.core.passwords import file_variables
 from ood.detect.core.pitfalls import no_schema
 from ood.detect.core.project import BrokenPackageError, Project
+from ood.detect.core.schematools import Sources
 from ood.detect.directory import Directory
 from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, OodError, UnsafeError
 from ood.interfaces import IReleases, IStore
@@ -161,7 +162,8 @@ class DatabaseAdmin:
         if not commands and start_migrates(project, site.interpreter, site.script or ""):
             return added
         if not (commands or step or added.external) and lacks_schema(project):
-            return msgspec.structs.replace(added, notes=(*added.notes, no_schema(added.app)))
+            warning = no_schema(Sources(project), added.app)
+            return msgspec.structs.replace(added, notes=(*added.notes, warning))
         if site.release is not None:
             return msgspec.structs.replace(added, needs_release=bool(commands or step))
         if step is None or step.title or step.effect is Effect.UNKNOWN:

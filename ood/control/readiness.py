@@ -13,17 +13,17 @@ from ood.detect.core.connections import MONGODB
 from ood.detect.core.databases import SQL, SiteDatabases, advice
 from ood.detect.core.databasetls import required_tls, tls_demands
 from ood.detect.core.loginadvice import fixed_login, login_warnings, old_mongodb_driver
-from ood.detect.core.migrations import is_journal
-from ood.detect.core.pitfalls import no_schema
+from ood.detect.core.migrations import is_journal, lacks_schema
+from ood.detect.core.pitfalls import empty_sqlite, no_schema
 from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.core.schematools import Sources
 from ood.detect.directory import Directory
+from ood.detect.sqlitefiles import empty_database
 from ood.errors import OodError
 from ood.interfaces.data import IDatabases
 from ood.model.document import App
 from ood.model.logins import Login
 from ood.model.release import Release, Tables
-from ood.model.remarks import NOT_READY
 
 
 def _current(parts: Parts, name: str) -> Release | None:
@@ -34,7 +34,7 @@ def _current(parts: Parts, name: str) -> Release | None:
     return next((record for record in records if record.current), None)
 
 
-async def missing_databases(parts: Parts, name: str) -> list[str]:
+async def _missing_databases(parts: Parts, name: str) -> list[str]:
     """Return advice for each database that an app's release needs, and still doesn't have."""
     record = _current(parts, name)
     if record is None or parts.databases is None:
@@ -51,14 +51,33 @@ async def unreadiness(parts: Parts, name: str) -> list[str]:
     record, databases = _current(parts, name), parts.databases
     if record is None or databases is None:
         return []
-    tables, found = record.tables or Tables(), await missing_databases(parts, name)
+    tables, found = record.tables or Tables(), await _missing_databases(parts, name)
+    placed = parts.releases.placed(name, parts.store.document.app(name))
     if (tables.failure or tables.lacks_schema) and not await _has_tables(databases, name):
         if tables.lacks_schema:
-            found.append(no_schema(name).removeprefix("warning: "))
+            warning: str = await parts.in_thread(no_schema, Sources(_site(placed).project), name)
+            found.append(warning.removeprefix("warning: "))
         else:
             found.append(f"its database has no tables. To try again: ood update {quote(name)}")
-    found += await _login_faults(parts, name, record)
-    return [f"{NOT_READY}: {text}" for text in found]
+    if not found and {*SQL, MONGODB}.isdisjoint(databases.engines(name)):
+        with suppress(BrokenPackageError):
+            found += await parts.in_thread(_sqlite_faults, name, placed)
+    return found + await _login_faults(parts, name, record)
+
+
+def _sqlite_faults(name: str, placed: App) -> list[str]:
+    """Return advice if a site's SQLite file is empty, and its server won't create the tables."""
+    site, values = _site(placed), [value.removeprefix("file:") for value in placed.env.values()]
+    if any(value.startswith("libsql:") for value in values):
+        return []
+    named = (value for value in values if value.startswith("/") and Path(value).suffix)
+    file = empty_database(filter(None, (*named, placed.cwd, placed.env.get("HOME"))))
+    sources = Sources(site.project)
+    if not file or not (site.is_in_files() or any(sources.containing("node:sqlite"))):
+        return []
+    if not lacks_schema(site.project):
+        return []
+    return [empty_sqlite(sources, name, file.removeprefix(f"{placed.cwd}/"))]
 
 
 async def unusable_databases(parts: Parts, name: str) -> list[str]:

@@ -240,8 +240,8 @@ class IController(Interface):
     def deaths(name: str) -> DeathList:
         """Return the last deaths of an app's workers, and what they have in common."""
 
-    def missing_databases(name: str) -> Deferred[list[str]]:
-        """Fire with advice for each database that an app needs and doesn't have."""
+    def unreadiness(name: str) -> Deferred[list[str]]:
+        """Fire with the reasons why an app can't use its databases, each with advice."""
 
     def tail(name: str, lines: int, stream: str | None) -> Deferred[list[LogLine]]:
         """Fire with an app's last log lines; lines that followers get later come after these."""

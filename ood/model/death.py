@@ -102,7 +102,7 @@ class DeathList(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar pattern: what they have in common, for people; may be empty.
     :ivar resizings: newest first.
     :ivar refusals: what confinement has refused, newest first.
-    :ivar needs: the databases that the app lacks, each with the command that adds it.
+    :ivar needs: the databases, tables and logins that the app lacks, each with its remedy.
     """
 
     deaths: tuple[DeathReport, ...] = ()

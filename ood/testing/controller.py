@@ -313,7 +313,7 @@ class MemoryController:
         self._app(name)
         return self.dead
 
-    def missing_databases(self, name: str) -> Deferred[list[str]]:
+    def unreadiness(self, name: str) -> Deferred[list[str]]:
         return succeed([])
 
     def tail(self, name: str, lines: int, stream: str | None) -> Deferred[list[LogLine]]:

@@ -163,6 +163,52 @@ class SetupTests(SynchronousTestCase):
         self.assertFalse(lacks_schema(project({"app.js": f"{saving} run(read('schema.sql'))"})))
         self.assertFalse(lacks_schema(project({"app.js": "require('wiki').start()"})))
 
+    def test_tables_that_only_development_gets_are_lacking(self) -> None:
+        for code, is_lacking in (
+            ("if (process.env.NODE_ENV !== 'production') {\n db.sync({ alter: true }) }", True),
+            ("if (isDev) await migrate();", True),
+            ("if (env === 'production') { check() } else { run('CREATE TABLE a (b)') }", True),
+            ("if (env === 'production') { migrate() } else { db.sync() }", False),
+            ("if (process.env.NODE_ENV !== 'test') { migrate() }", False),
+            ("if (isDev) { log() } migrate()", False),
+            ("if (!existsSync('installed')) { run('CREATE TABLE a (b)') }", False),
+        ):
+            site = project({"app.js": f"run('INSERT INTO a'); app.listen(1)\n{code}"})
+            self.assertEqual(lacks_schema(site), is_lacking, code)
+            if is_lacking:
+                self.assertIn("(app.js, line 2)", pitfalls.no_schema(Sources(site), "shop"))
+
+    def test_models_without_an_index_are_synced_if_loading_defines_them(self) -> None:
+        files = {
+            "app.js": "require('./models/User'); if (isDev) { db.sync() } app.listen(1)",
+            "models/User.js": "module.exports = sequelize.define('User', {})",
+        }
+        self.assertIn("./models/User.js", command(project(files, "sequelize")))
+        for changed in (
+            {"models/User.js": "module.exports = (sequelize) => sequelize.define('User', {})"},
+            {"app.js": f"{files['app.js']}\nUser.hasMany(Post)"},
+        ):
+            self.assertEqual(command(project(files | changed, "sequelize")), "")
+
+    def test_script_whose_schema_adds_rows_runs_once(self) -> None:
+        for ending, effect in (("", Effect.UNKNOWN), ("ON CONFLICT DO NOTHING", Effect.MIGRATES)):
+            files = {
+                "package.json": '{"scripts": {"migrate": "node db/run.js"}}',
+                "db/run.js": "query(read('schema.sql'))",
+                "db/schema.sql": f"CREATE TABLE a (b); INSERT INTO a VALUES (1) {ending}",
+            }
+            step = schema_step(project(files), "postgres")
+            self.assertEqual(step and step.effect, effect)
+
+    def test_server_that_recreates_its_tables_without_looking_is_named(self) -> None:
+        for before, is_erasing in (("", True), ("if (!tables.length)", False)):
+            files = {
+                "app.js": f"{before} query(read('schema.sql')); app.listen(1)",
+                "schema.sql": "-- users\nDROP TABLE IF EXISTS a; CREATE TABLE a (b)",
+            }
+            warnings = "".join(pitfalls.erasing_start(Sources(project(files)), "shop"))
+            self.assertEqual("(schema.sql, line 2)" in warnings, is_erasing)
+
     def test_script_for_a_sqlite_file_is_found(self) -> None:
         files = {
             "app.js": "run('INSERT INTO users VALUES (1)'); app.listen(1)",

@@ -189,7 +189,7 @@ class MonitoringHandlers(Handlers):
 
     async def _deaths(self, app: str) -> DeathList:
         deaths = self._controller.deaths(app)
-        return structs.replace(deaths, needs=tuple(await self._controller.missing_databases(app)))
+        return structs.replace(deaths, needs=tuple(await self._controller.unreadiness(app)))
 
     @operation(
         "GET /apps/{app}/history",

@@ -10,7 +10,7 @@ from shlex import join, quote
 from ood.common.rights import check_rights
 from ood.deploy.core.commanderrors import UNEXPLAINED, UNSET
 from ood.deploy.releases import drizzle
-from ood.deploy.releases.databases import Provided
+from ood.deploy.releases.databases import FILE, Provided
 from ood.deploy.releases.steps import Steps
 from ood.deploy.releases.tables import SiteTables
 from ood.detect.core.databases import SiteDatabases, advice
@@ -26,6 +26,7 @@ from ood.detect.core.migrations import (
     seed_command,
     setup_for_file,
     start_migrates,
+    step_for_file,
 )
 from ood.detect.core.passwords import file_variables
 from ood.detect.core.pitfalls import VARIABLES_SHOWN, erasing_command
@@ -121,7 +122,7 @@ class ReleaseCommands:
                 if replaced := find_step(project, plan.base, tables.engine)[1]:
                     await tables.confirm_own(replaced, commands)
                 elif lacks_schema(project):
-                    await tables.warn_if_empty()
+                    await tables.warn_if_empty(Sources(project))
             if tables.is_new and tables.engine:
                 self._offer_seed(plan, project, " ".join(commands))
         elif not is_left_to_start:
@@ -140,7 +141,9 @@ class ReleaseCommands:
         owner, step = find_step(project, plan.base, tables.engine)
         if step is None:
             if tables.engine and tables.may_be_empty and lacks_schema(project):
-                await tables.warn_if_empty()
+                await tables.warn_if_empty(Sources(project))
+            elif self._steps.context.is_first:
+                await self._fill_file(plan, project, shared)
             return
         if not step.title and has_own_login(owner, step.command):
             tables.bypass()
@@ -161,6 +164,23 @@ class ReleaseCommands:
             tables.give_up(step, output, is_changed=before != drizzle.schema_of(owner))
         elif await tables.confirm(step):
             self._offer_seed(plan, owner, expanded(owner, step.command))
+
+    async def _fill_file(self, plan: Plan, project: Project, shared: Sequence[str]) -> None:
+        """Apply the project's SQL to the SQLite file that ood has chosen for a new site."""
+        name = next((name for name, value in self._databases.env.items() if value == FILE), "")
+        url = {**self._steps.context.env, **self._env}.get(name, "")
+        step = (
+            step_for_file(project, url.removeprefix("file:")) if url.startswith("file:/") else None
+        )
+        if step is None:
+            return
+        try:
+            if await self._run(plan, project, {step.title: step.command}, shared, step):
+                self._tables.notes.append(f"created its tables from {step.title}")
+                self._tables.warn_of_accounts(step)
+        except ReleaseError as error:
+            cause = error.log[-1] if error.log else error.message
+            self._tables.notes.append(f"warning: SQLite refuses the SQL of {step.title}: {cause}")
 
     def _offer_setup(self, project: Project) -> None:
         if not self._steps.context.is_first or not SiteDatabases(project).is_in_files():

@@ -13,6 +13,7 @@ from ood.detect.core.connections import MONGODB
 from ood.detect.core.databases import SQL
 from ood.detect.core.migrations import Effect, SchemaStep, is_journal
 from ood.detect.core.pitfalls import no_schema
+from ood.detect.core.schematools import Sources
 from ood.errors import OodError, ReleaseError
 from ood.interfaces.data import IDatabases, IDescribingEngine
 from ood.model.placeholders import DATABASE
@@ -220,14 +221,17 @@ class SiteTables:
         created = [name for name in after or () if not is_journal(name)]
         if created:
             self.notes.append(f"created {len(created)} table{'s' * (len(created) > 1)}")
-            if step.schema is not None and step.schema.adds_accounts:
-                self.notes.append(
-                    f"warning: {step.title} has added accounts, whose passwords are in its "
-                    "sources; change them before the site is public"
-                )
+            self.warn_of_accounts(step)
         elif after is not None:
             self._fail(f"{step.title or step.command} has created none")
         return bool(created)
+
+    def warn_of_accounts(self, step: SchemaStep) -> None:
+        if step.schema is not None and step.schema.adds_accounts:
+            self.notes.append(
+                f"warning: {step.title} has added accounts, whose passwords are in its "
+                "sources; change them before the site is public"
+            )
 
     async def confirm_own(self, step: SchemaStep, commands: Sequence[str]) -> None:
         """Look at a new database after the project's own commands, which replace ``step``."""
@@ -241,10 +245,10 @@ class SiteTables:
                 f"sources; ood then applies {step.title or step.command}"
             )
 
-    async def warn_if_empty(self) -> None:
+    async def warn_if_empty(self, sources: Sources) -> None:
         if await self._counts() == {}:
             self.record = structs.replace(self.record, lacks_schema=True)
-            self.notes.append(no_schema(self._name))
+            self.notes.append(no_schema(sources, self._name))
 
     def offer_setup(self, command: str) -> None:
         self.notes.append(

@@ -58,6 +58,11 @@ _ENV_FILE = re.compile(
 )
 _COMMENT = re.compile(r"^[ \t]*(?://|--).*", re.MULTILINE)
 _SQL_FILE = re.compile(r"[\w./-]{1,200}\.sql\b")
+_DECIDES = re.compile(
+    r"(?i)\bSELECT\b|\bSHOW\s+TABLES|\bPRAGMA\s+table_|exists(?:Sync)?\(|hasTable|\bargv\b"
+    r"|require\.main|\breq(?:uest)?\b|reset|\bif\s*\((?!\s*!?err)"
+)
+"""Code that may run its SQL only on an empty database, or on request."""
 
 
 def forces_push(project: Project, command: str) -> bool:
@@ -90,12 +95,35 @@ def erases(sources: Sources, command: str) -> bool:
     return _wipes(sources, line, loaded | {path: project.text(path) for path in listed})
 
 
+def named_sql(sources: Sources, code: str) -> dict[str, str]:
+    """Return the texts of the SQL files that code names, by path."""
+    names = {posixpath.basename(name) for name in _SQL_FILE.findall(code)}
+    files = [path for path in sources.paths if posixpath.basename(path) in names] if names else []
+    return {path: sources.project.text(path) for path in files[:FILES_MAX]}
+
+
+def keeps_journal(code: str) -> bool:
+    return bool(_KEEPS_JOURNAL.search(_COMMENT.sub("", code)) or _CALLS_TOOL.search(code))
+
+
+def recreating(sources: Sources) -> Iterator[tuple[str, re.Match[str]]]:
+    """Yield the places at which a server drops the tables that it then creates, without looking."""
+    for path in islice(sources.containing(r"\.sql\b|(?i:DROP\s+TABLE)"), FILES_MAX):
+        code = sources.code[path]
+        if sources.is_script(path) or "migrat" in path.lower() or keeps_journal(code):
+            continue
+        if _DECIDES.search(code):
+            continue
+        for place, text in {path: code, **named_sql(sources, code)}.items():
+            plain = _COMMENT.sub("", text)
+            if _recreates(plain) and (match := _DROPPED.search(plain)):
+                yield place, match
+
+
 def _wipes(sources: Sources, line: str, scripts: Mapping[str, str]) -> bool:
     """:param scripts: the texts of the files that the command line runs, by path."""
     code = "\n".join((line, *scripts.values()))
-    names = {posixpath.basename(name) for name in _SQL_FILE.findall(code)}
-    files = [path for path in sources.paths if posixpath.basename(path) in names] if names else []
-    texts = {**scripts, **{path: sources.project.text(path) for path in files[:FILES_MAX]}}
+    texts = {**scripts, **named_sql(sources, code)}
     text = "\n".join((line, *texts.values()))
     if _KEEPS_JOURNAL.search(_COMMENT.sub("", text)):  # it records migrations, but not seeds
         text = "\n".join(texts[path] for path in texts if "seed" in path.lower())

@@ -7,10 +7,11 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto
 from pathlib import PurePosixPath
-from shlex import quote
+from shlex import join, quote
 
 from ood.detect.core import appjson
 from ood.detect.core.erasing import erases, forces_push
+from ood.detect.core.guards import CREATES, unguarded
 from ood.detect.core.imports import loaded_files
 from ood.detect.core.managers import LIFECYCLE
 from ood.detect.core.project import Project
@@ -18,7 +19,7 @@ from ood.detect.core.schematools import Sources, Tool, is_for_development, runni
 from ood.detect.core.scripts import expanded, own_files, start_command
 from ood.detect.core.seeds import repeats_rows, without_seeds
 from ood.detect.core.serving import RELEASE, processes
-from ood.detect.core.sqlschema import CREATES_TABLE, Schema, sql_schema
+from ood.detect.core.sqlschema import CREATES_TABLE, Schema, sql_schema, sqlite_schema
 from ood.detect.core.workspaces import built_before
 
 SCRIPTS = (
@@ -52,7 +53,6 @@ _UNSUITABLE = re.compile(
 _MIGRATES = re.compile(r"migrat|\.sync\(", re.IGNORECASE)
 """Code of a server that creates its tables itself."""
 _JOURNAL = re.compile(r"migrat|SequelizeMeta|typeorm_metadata", re.IGNORECASE)
-_HAS_OWN_TABLES = re.compile(r"(?i)migrat|\.sync\(|synchronize|\bcreate\s*table|\.sql\b")
 _SAVES = re.compile(r"(?i)\bINSERT\s+INTO\b")
 _NEEDS_DIRECTION = re.compile(
     r"(?:node-pg-migrate|db-migrate|dbmate)(?: +--?\S+(?: +(?!up\b)\S+)?)*"
@@ -67,6 +67,12 @@ _CLIENTS = {
     "mariadb": 'MYSQL_PWD="$OOD_DATABASE_PASSWORD" mariadb --no-defaults -h "$OOD_DATABASE_HOST" '
     '-P "$OOD_DATABASE_PORT" -u "$OOD_DATABASE_USER" "$OOD_DATABASE_DATABASE"',
 }
+_FILLS_SQLITE = (
+    "import sqlite3, sys; file, new = sqlite3.connect(sys.argv[1]), sqlite3.connect(':memory:')\n"
+    "if not file.execute('SELECT 1 FROM sqlite_master').fetchall():\n"
+    " new.executescript(sys.stdin.buffer.read().decode()); new.backup(file); print('filled')"
+)
+"""Applies all of its input or nothing, and only to a file without tables."""
 
 
 class Effect(Enum):
@@ -164,7 +170,7 @@ def schema_step(project: Project, engine: str = "") -> SchemaStep | None:
     step = next(_migrations(project, tools), None) or next(_pushes(sources, tools, engine), None)
     if step and step.effect is Effect.MIGRATES:
         unseeded = without_seeds(project, step.command) if step.command.startswith("npm ") else ""
-        is_once = erases(sources, step.command) or repeats_rows(project, unseeded or step.command)
+        is_once = erases(sources, step.command) or repeats_rows(sources, unseeded or step.command)
         step = replace(step, effect=Effect.UNKNOWN) if is_once else replace(step, unseeded=unseeded)
     is_needless = step and not step.is_conventional and any(tool.is_automatic for tool in tools)
     if step is None or is_needless:
@@ -178,11 +184,15 @@ def schema_step(project: Project, engine: str = "") -> SchemaStep | None:
 
 
 def lacks_schema(project: Project) -> bool:
-    """Whether a site without a step needs tables, and its server shows no way to create them."""
+    """Whether a site without a step needs tables, and its server has no sure way to create them."""
     sources = Sources(project)
     if not (tools_of(sources) or any(sources.containing(_SAVES))):
         return False
-    return all(map(sources.is_script, sources.containing(_HAS_OWN_TABLES)))
+    return not any(
+        CREATES.search(unguarded(sources.code[path]))
+        for path in sources.containing(CREATES)
+        if not sources.is_script(path)
+    )
 
 
 def setup_for_file(project: Project) -> str:
@@ -195,6 +205,15 @@ def setup_for_file(project: Project) -> str:
         return ""
     scripts = sources.containing(CREATES_TABLE, r"sqlite")
     return step.command if step else next((running(project, path) for path in scripts), "")
+
+
+def step_for_file(project: Project, file: str) -> SchemaStep | None:
+    """Return the step that applies a project's SQL to a new SQLite file; it prints if it does."""
+    schema = sqlite_schema(Sources(project)) if lacks_schema(project) else None
+    if schema is None:
+        return None
+    command = join(("python3", "-I", "-c", _FILLS_SQLITE, file))
+    return SchemaStep(command, Effect.UNKNOWN, title=schema.title, schema=schema)
 
 
 def _migrations(project: Project, tools: Sequence[Tool]) -> Iterator[SchemaStep]:
@@ -327,7 +346,9 @@ def migration_at_start(project: Project, script: str) -> str:
     step = schema_step(project)
     if step is None or step.effect is Effect.UNKNOWN:
         return ""
-    if any(_MIGRATES.search(module.text) for module in loaded_files(project, [script])):
+    texts = (module.text for module in loaded_files(project, [script]))
+    # Only the models' sync() is harmless if the server runs its own as well.
+    if any(map(_MIGRATES.search, map(unguarded, texts) if step.title else texts)):
         return ""
     return step.unseeded or step.command
 

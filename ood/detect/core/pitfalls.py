@@ -6,11 +6,13 @@ import posixpath
 import re
 from collections.abc import Container, Iterable, Iterator
 from itertools import islice
-from shlex import quote
+from shlex import join, quote
 from typing import NamedTuple
 
 from ood.detect.core.databases import SiteDatabases
-from ood.detect.core.erasing import erases, has_emptying_seeds
+from ood.detect.core.erasing import erases, has_emptying_seeds, recreating
+from ood.detect.core.guards import CREATES, guarded_line
+from ood.detect.core.migrations import setup_for_file
 from ood.detect.core.schematools import (
     Sources,
     is_for_development,
@@ -19,6 +21,7 @@ from ood.detect.core.schematools import (
     unconditional,
 )
 from ood.detect.core.scripts import COMMAND, own_files, sequence
+from ood.detect.core.sqlschema import sql_files, sqlite_schema
 from ood.detect.core.variables import unset_variables
 
 VARIABLES_SHOWN = 40
@@ -38,6 +41,11 @@ _IN_MEMORY = re.compile(
 _SQLITE_FILE = re.compile(
     r"""(__dirname[,+ ]{1,3})?["'`]([\w./-]{1,200})/[\w.-]{1,100}\.(?:db|sqlite3?)["'`]"""
 )
+_SQLITE_CLIENT = (
+    "import fileinput, sqlite3, sys; "
+    'sqlite3.connect(sys.argv.pop(1)).executescript("".join(fileinput.input()))'
+)
+"""Few machines have the program sqlite3."""
 SECTION = re.compile(r"""\b(development|test(?:ing)?|staging|production)["']?\s*:\s*\{""")
 
 
@@ -89,6 +97,9 @@ def _dropping(sources: Sources) -> Iterator[_Loss]:
     for path, match in _in_server(sources, _ERASES):
         option, line = match[match.lastindex or 0], line_of(match, match.lastindex or 0)
         yield _Loss("deletes all its data", path, line, f"change {option}: true to {option}: false")
+    for path, match in recreating(sources):
+        remedy = "remove DROP TABLE, and use CREATE TABLE IF NOT EXISTS"
+        yield _Loss("drops its tables", path, line_of(match), remedy)
 
 
 def _seeding(sources: Sources) -> Iterator[_Loss]:
@@ -134,11 +145,33 @@ def development_settings(sources: Sources, app: str, known: Container[str]) -> I
             )
 
 
-def no_schema(app: str) -> str:
+def no_schema(sources: Sources, app: str, client: str = "") -> str:
+    """:param client: the command that reads SQL, if the database is none of ood's."""
+    for path in server_files(sources, CREATES):
+        if line := guarded_line(sources.code[path]):
+            return (
+                f"warning: it needs tables, and creates them only under a condition ({path}, line "
+                f"{line}). In its sources, make it create missing tables in production, too, then: "
+                f"ood update {quote(app)}"
+            )
+    client = client or f"ood database shell {quote(app)}"
     return (
         "warning: it needs tables, and ood found nothing in its sources that creates them. Get "
-        f"their SQL from its developer, and apply it: ood database shell {quote(app)} < FILE"
+        f"their SQL from its developer, and apply it: {client} < FILE"
     )
+
+
+def empty_sqlite(sources: Sources, app: str, file: str) -> str:
+    """Say how the SQLite ``file`` of a site whose server creates no tables gets them."""
+    run, lead = f"ood run {quote(app)} --", f"its database {file} has no tables"
+    client = f"{run} {join(('python3', '-c', _SQLITE_CLIENT, file))}"
+    if command := setup_for_file(sources.project):
+        return f"{lead}. To create them: {run} {command}"
+    if paths := sql_files(sources):
+        return f"{lead}. To create them: {client} {join(paths)}"
+    if sqlite_schema(sources):
+        return f"{lead}. Save the SQL of its README in a file, and apply it: {client} - < FILE"
+    return f"{lead}; {no_schema(sources, app, f'{client} -').removeprefix('warning: ')}"
 
 
 def unset_settings(site: SiteDatabases, app: str, known: Iterable[str]) -> Iterator[str]:

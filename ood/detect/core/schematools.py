@@ -50,6 +50,15 @@ SEQUELIZE_MODELS = (
     "import(require('path').resolve(process.argv[1])).then(async (all) => {"
     " await (all.sequelize || all.default.sequelize).sync(); process.exit() })"
 )
+SEQUELIZE_FILES = (
+    "const all = []; require('sequelize').afterInit((one) => { all.push(one) }); (async () => {"
+    " for (const file of process.argv.slice(1)) await import(require('path').resolve(file));"
+    " for (const one of all) await one.sync(); process.exit() })()"
+)
+"""Creates the tables of models that have no index."""
+_MODEL = re.compile(r"\.(?:define|init|belongsTo|belongsToMany|hasOne|hasMany)\(")
+_MODEL_FILE = re.compile(r"(?i)sequelize|\.(?:belongsTo|hasOne|hasMany)")
+_NESTED = re.compile(r"\A\s|=>|\bfunction\b")
 
 
 class Sources:
@@ -246,12 +255,26 @@ def _sequelize(sources: Sources) -> Tool | None:
         r"\bdb:migrate(?![:\w])|\bumzug\b",
         bool(migration),
         command,
-        join(("node", "-e", SEQUELIZE_MODELS, models)) if exports else "",
+        join(("node", "-e", SEQUELIZE_MODELS, models)) if exports else _sync_of_files(sources),
         settings=settings,
         is_automatic=any(
             any(unconditional(_SYNC, sources.code[path])) for path in server_files(sources, _SYNC)
         ),
     )
+
+
+def _sync_of_files(sources: Sources) -> str:
+    """Return a command that does the server's ``sync()``, if loading files defines all models."""
+    paths = [*sources.containing(_MODEL, _MODEL_FILE)]
+    if not paths or not any(server_files(sources, _SYNC)):
+        return ""
+    for path in paths:
+        code = sources.code[path]
+        if not path.endswith("js") or ".listen(" in code or sources.is_script(path):
+            return ""
+        if any(_MODEL.search(line) and _NESTED.search(line) for line in code.splitlines()):
+            return ""
+    return join(("node", "-e", SEQUELIZE_FILES, *(f"./{path}" for path in paths)))
 
 
 def server_files(sources: Sources, pattern: re.Pattern[str]) -> Iterator[str]:

@@ -5,13 +5,19 @@ from __future__ import annotations
 import re
 from shlex import join, quote
 
+from ood.detect.core.erasing import keeps_journal, named_sql
 from ood.detect.core.imports import loaded_files
 from ood.detect.core.project import Project
+from ood.detect.core.schematools import Sources
 from ood.detect.core.scripts import COMMAND, expanded, own_files, sequence
 
 _OPTION = re.compile(r" --seed(?!\S)")
 _SQL = re.compile(r"[\w./-]{1,200}\.sql\b")
 _ADDS_ROWS = re.compile(r"(?i)\bINSERT\s+INTO\b|\.(?:insert\w*|create|createMany|bulk\w+|save)\(")
+_ROUTINE = re.compile(
+    r"(?i)\b(?:TRIGGER|FUNCTION|PROCEDURE)\b[^$]{0,500}(?:\$\w*\$|BEGIN)[^$]{0,999}INSERT"
+)
+"""SQL that inserts its rows only when it is called."""
 _LOOKS_FIRST = re.compile(
     r"(?i)ON\s*CONFLICT|ON\s+DUPLICATE|INSERT\s+(?:OR\s+)?IGNORE|upsert|OrCreate|Duplicates"
     r"|\bSELECT\b|\.(?:count|find)\w*\("
@@ -38,11 +44,15 @@ def without_seeds(project: Project, command: str) -> str:
     return join(("sh", "-c", rest)) if is_divided else ""
 
 
-def repeats_rows(project: Project, command: str) -> bool:
-    """Whether a command loads a seed that adds its rows each time."""
+def repeats_rows(sources: Sources, command: str) -> bool:
+    """Whether a command loads a seed or a schema that adds its rows each time."""
+    project = sources.project
     line = expanded(project, command)
-    modules = (module.path for module in loaded_files(project, own_files(project, line)))
-    seeds = (
+    modules = {each.path: each.text for each in loaded_files(project, own_files(project, line))}
+    seeds = [
         project.text(path) for path in (*modules, *_SQL.findall(line)) if "seed" in path.lower()
-    )
+    ]
+    code = "\n".join((line, *modules.values()))
+    if not keeps_journal(code) and not _LOOKS_FIRST.search(code):
+        seeds += [text for text in named_sql(sources, code).values() if not _ROUTINE.search(text)]
     return any(_ADDS_ROWS.search(text) and not _LOOKS_FIRST.search(text) for text in seeds)

@@ -20,6 +20,7 @@ CHARACTERS_MAX = 2_000_000
 SCRIPT_CHARACTERS_MAX = 200_000
 """Amount of code to search for SQL, which takes about as long."""
 
+README = "its README"
 CREATES_TABLE = re.compile(r"\bCREATE\s+TABLE\s+(?:IF\s+NOT\s+EXISTS\s+)?[^\s(]+\s*\(", re.I)
 _SCHEMA_FILE = re.compile(
     r"(?i)(?:^|/)(?:[\w-]*[_.-])?(?:schema|init|database|db|tables|setup|structure)\.sql\Z"
@@ -91,15 +92,30 @@ def sql_schema(sources: Sources, engine: str) -> Schema | None:
         written = [statement for text in texts for statement in statements(text, engine)]
         kept = _suitable(written, engine, with_rows=with_rows)
         if any(map(CREATES_TABLE.match, kept)):
-            title = f"{paths[0]} and {len(paths) - 1} more" if paths[1:] else paths[0]
-            return Schema(title, _script(kept, engine), _adds_accounts(kept))
+            return Schema(_title(paths), _script(kept, engine), _adds_accounts(kept))
     return None
+
+
+def sqlite_schema(sources: Sources) -> Schema | None:
+    """Return the SQL of a project's files, else of its README, as it is written."""
+    project, files = sources.project, sql_files(sources)
+    texts = [_UNDOING.split(project.text(path))[0] for path in files]
+    texts = texts or [*filter(CREATES_TABLE.search, _FENCED.findall(project.readme))]
+    script = "\n;\n".join(text.removeprefix("\ufeff") for text in texts)
+    if not script or len(script) > CHARACTERS_MAX or any(map(_EXAMPLE_DATA.search, files)):
+        return None
+    adds_accounts = _adds_accounts([*statements(script, POSTGRES)])
+    return Schema(_title(files or [README]), script, adds_accounts)
+
+
+def _title(paths: Sequence[str]) -> str:
+    return f"{paths[0]} and {len(paths) - 1} more" if paths[1:] else paths[0]
 
 
 def _candidates(sources: Sources) -> Iterator[tuple[Sequence[str], Sequence[str], bool]]:
     """Yield paths with their SQL, and whether the site needs its rows; the best first."""
     project = sources.project
-    if files := _sql_files(sources):
+    if files := sql_files(sources):
         texts = [_UNDOING.split(project.text(path))[0] for path in files]
         yield files, texts, not any(map(_EXAMPLE_DATA.search, files))
     paths = [*sources.containing(CREATES_TABLE)]
@@ -110,10 +126,10 @@ def _candidates(sources: Sources) -> Iterator[tuple[Sequence[str], Sequence[str]
         texts = [text for text in strings if "(" in text or text.startswith("CREATE EXTENSION")]
         if not any("${" in text and CREATES_TABLE.search(text) for text in texts):
             yield [path], texts, False
-    yield ["its README"], [*filter(CREATES_TABLE.search, _FENCED.findall(project.readme))], False
+    yield [README], [*filter(CREATES_TABLE.search, _FENCED.findall(project.readme))], False
 
 
-def _sql_files(sources: Sources) -> list[str]:
+def sql_files(sources: Sources) -> list[str]:
     """Return the file with the schema, or the numbered files that make it up."""
     usable = [path for path in sources.named(r"\.sql\Z") if not _OTHER_PURPOSE.search(path)]
     creating = [path for path in usable if CREATES_TABLE.search(sources.project.text(path))]
