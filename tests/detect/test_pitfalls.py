@@ -19,6 +19,7 @@ from ood.detect.core.migrations import (
     seed_command,
     setup_for_file,
 )
+from ood.detect.core.passwords import is_guessable
 from ood.detect.core.plan import Build
 from ood.detect.core.project import Project
 from ood.detect.core.schematools import Sources
@@ -208,6 +209,10 @@ class SetupTests(SynchronousTestCase):
             }
             warnings = "".join(pitfalls.erasing_start(Sources(project(files)), "shop"))
             self.assertEqual("(schema.sql, line 2)" in warnings, is_erasing)
+
+    def test_secrets_from_well_known_examples_are_guessable(self) -> None:
+        for value in ("your-256-bit-secret", "keyboard cat", "secreto", "P@ssw0rd"):
+            self.assertTrue(is_guessable(value), value)
 
     def test_script_for_a_sqlite_file_is_found(self) -> None:
         files = {

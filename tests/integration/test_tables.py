@@ -346,6 +346,8 @@ class OrmTests(SiteCase):
         self.assertIn("has changed nothing", self.update())
         self.write({"schema.js": files["schema.js"].replace("text()", "text('title')")})
         self.assertIn("has not applied the schema", self.update(status=1))
+        self.write({"Procfile": "release: drizzle-kit push --force\n"})
+        self.assertIn("has not applied the schema", self.update(status=1))
         self.assertEqual(self.users(), ["ada"])
 
     def keeps_a_user(self, name: str) -> None:

@@ -118,7 +118,8 @@ class ReleaseCommands:
             )
         if commands := release_commands(project):
             await self._run(plan, project, {command: command for command in commands}, shared)
-            if tables.engine and tables.may_be_empty and not is_left_to_start:
+            is_judged = is_left_to_start or tables.record.failure
+            if tables.engine and tables.may_be_empty and not is_judged:
                 if replaced := find_step(project, plan.base, tables.engine)[1]:
                     await tables.confirm_own(replaced, commands)
                 elif lacks_schema(project):
@@ -160,10 +161,13 @@ class ReleaseCommands:
                 raise
             return
         if drizzle.has_given_up(owner, step.command, output):
-            before = self._current and drizzle.schema_of(Project(self._current, owner.directory))
-            tables.give_up(step, output, is_changed=before != drizzle.schema_of(owner))
+            self._give_up(owner, step.command, output)
         elif await tables.confirm(step):
             self._offer_seed(plan, owner, expanded(owner, step.command))
+
+    def _give_up(self, project: Project, command: str, output: Sequence[str]) -> None:
+        before = self._current and drizzle.schema_of(Project(self._current, project.directory))
+        self._tables.give_up(command, output, is_changed=before != drizzle.schema_of(project))
 
     async def _fill_file(self, plan: Plan, project: Project, shared: Sequence[str]) -> None:
         """Apply the project's SQL to the SQLite file that ood has chosen for a new site."""
@@ -230,6 +234,8 @@ class ReleaseCommands:
                         output = await steps.run(
                             ("sh", "-c", command), directory=project.directory, env=env, stdin=stdin
                         )
+                    if step is None and drizzle.has_given_up(project, command, output):
+                        self._give_up(project, command, output)
         except ReleaseError as error:
             raise self._explained(error, project, " && ".join(commands.values())) from None
         return output

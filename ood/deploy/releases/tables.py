@@ -120,8 +120,8 @@ class SiteTables:
             if step.is_conventional or self.record.step:
                 self.notes.append(
                     f"ood runs {step.title or step.command} only on a new database, because it "
-                    "could drop data. If this version needs other tables, change them by hand: "
-                    f"ood database shell {quote(self._name)}"
+                    "could drop or repeat data. If this version needs other tables, change them "
+                    f"by hand: ood database shell {quote(self._name)}"
                 )
             elif self._earlier and self._earlier.failure and self._before:
                 name, engine = self._name, self.engine
@@ -182,16 +182,17 @@ class SiteTables:
             self.notes.append(f"warning: {loss} {', '.join(places[:TABLES_SHOWN])}{others}")
             self.record = structs.replace(self.record, has_losses=True)
 
-    def give_up(self, step: SchemaStep, output: Sequence[str], *, is_changed: bool) -> None:
+    def give_up(self, command: str, output: Sequence[str], *, is_changed: bool) -> None:
         """Deal with a push that has ended well, but hasn't made the tables match the schema.
 
         :param is_changed: whether the schema differs from that of the current release.
         :raises ReleaseError: the new release would run on the old tables.
         """
         error = ReleaseError(
-            f"{step.command} has not applied the schema: it has failed, or would drop data",
-            f"change the tables by hand (ood database shell {quote(self._name)}), or accept the "
-            "loss with this line in a Procfile: release: drizzle-kit push --force",
+            f"{command} has not applied the schema: it has failed, or would drop data",
+            f"change the tables by hand (ood database shell {quote(self._name)}), then update "
+            "again. Only that can rename a table or column. To accept another loss, use this "
+            "line in a Procfile for one update: release: drizzle-kit push --force",
             tuple(output),
         )
         if self.is_new:
@@ -199,9 +200,7 @@ class SiteTables:
         elif is_changed:
             raise error
         else:  # as with a table of sessions, which it wants to drop each time
-            self.notes.append(
-                f"{step.command} has changed nothing; the schema is the same as before"
-            )
+            self.notes.append(f"{command} has changed nothing; the schema is the same as before")
 
     def tolerate(self, step: SchemaStep, error: ReleaseError) -> bool:
         """Record the failure of a step that is inferred and unproven; return whether it is."""

@@ -11,6 +11,7 @@ from ood.detect.core.variables import ENV_FILES, own_variables, unquoted
 _GUESSABLE = re.compile(
     r"(?:(?:a|admin|administrator|change|changed|default|demo|dev|example|here|in|insecure|is|it|key"
     r"|jwt|me|my|new|pass|passwd|password|please|prod|production|qwerty|random|replace|root|secret"
+    r"|keyboard|cat|\d{3}[\W_]?bit|secret[ao]|segredo|geheim|clave|senha|p[a@][s$]{2}w[o0]rd"
     r"|secure|session|set|some|string|strong|super|test|this|todo|token|very|your|x{3}x?)[\W_]{0,3}){1,8}"
     r"\d{0,8}!?|0?123\d{0,7}|<.*>|.*(?:change|replace)[\W_]?(?:me|this|it\b).*",
     re.IGNORECASE,
