@@ -94,6 +94,8 @@ DECIDING_SETTINGS = ("script", "cwd", *SOURCE_OPTIONS)
 @click.option(
     "--database",
     metavar="ENGINE",
+    multiple=True,
+    callback=lambda _context, _option, engines: ",".join(engines) or None,
     help="Create a database: postgres, mariadb, mongodb, redis, several with commas; or none.",
 )
 @click.option("--port", metavar="N", help="Its own port on 127.0.0.1.")

@@ -257,6 +257,7 @@ class Deployments:
         async with self._handing_over(name, note):
             before = self._app(name)
             await self._add_shared(name, (await self._data.written(name, before)).shared, note)
+            await self._share_changing(name, release, note)
             app = self._app(name)
             if app.release is None:
                 app = changed_app(name, app, {"shared": [*dict.fromkeys((*app.shared, *shared))]})
@@ -402,6 +403,7 @@ class Deployments:
             if record.tables is not None and record.tables.has_losses:
                 progress.note(copy.way_back(name))
             async with self._handing_over(name, progress.note):
+                await self._share_changing(name, record.name, progress.note)
                 await self._share_data(name, record, order, progress.note)
                 app = self._app(name)
                 starting = STARTING if app.overlaps else REPLACING
@@ -459,6 +461,12 @@ class Deployments:
         app, _ = on_release(name, self._app(name), release, order)
         if app.is_program and here:
             await self._data.share(name, app, before, wrote.along)
+
+    async def _share_changing(self, name: str, release: str, note: Callable[[str], None]) -> None:
+        """Share what an app rewrites in its own directory, so that it stops for the last copy."""
+        app = self._app(name)
+        if app.release is None and app.cwd and app.is_program and self._machines.runs_here(app):
+            await self._add_shared(name, await self._data.changing(name, app, release), note)
 
     async def _add_shared(
         self, name: str, found: Sequence[str], note: Callable[[str], None]

@@ -231,6 +231,9 @@ class IAppData(Interface):
     def written(name: str, app: App) -> Deferred[Written]:
         """Return the files that the app wrote into its active release."""
 
+    def changing(name: str, app: App, release: str) -> Deferred[Sequence[str]]:
+        """Return the unshared files that an app rewrites in ``cwd`` while ``release`` is made."""
+
     def share(name: str, app: App, before: App | None, along: Iterable[str]) -> Deferred[None]:
         """Make the app's files available to a new release.
 

@@ -66,6 +66,9 @@ class MemoryAppData:
         """Fire with :attr:`wrote`, which the test sets."""
         return succeed(Written() if app.release is None else self.wrote)
 
+    def changing(self, name: str, app: App, release: str) -> Deferred[Sequence[str]]:
+        return succeed(())
+
     def share(
         self, name: str, app: App, before: App | None, along: Iterable[str]
     ) -> Deferred[None]:

@@ -625,6 +625,20 @@ class OwnDirectoryTests(HandoverCase):
         self.assert_has("server.js", text="version 1")
         self.assertRegex(self.notes, f"^[^\n]*stay in {self.cwd}: reports/a.pdf$")
 
+    def test_files_that_are_rewritten_during_the_build_have_to_be_shared(self) -> None:
+        release = self.path(self.build("server.js", "db.json", "same.json", "kept/a.json")).name
+        put(self.cwd, "server.js", "db.json", "kept/a.json", "uploads/a.png", "a.db", "b", "b-wal")
+        put(self.cwd, "same.json", text="version 1")
+        found = self.keeper.changing("shop", replace(self.app, shared=("kept/",)), release)
+        self.assertEqual(self.successResultOf(found), ["a.db", "b", "db.json"])
+
+    def test_files_that_change_under_the_new_workers_are_named(self) -> None:
+        self.update("db.json", "a.db", workers=lambda *_: put(self.cwd, "db.json", "a.db"))
+        self.assert_has("db.json")
+        self.assert_has("a.db", text="version 1")
+        self.assertRegex(self.notes, f"may have read them.* {self.cwd}: db.json")
+        self.assertIn(f"they stay in {self.cwd}: a.db", self.notes)
+
     def test_copy_from_a_failed_deployment_is_renewed_also_after_a_restore(self) -> None:
         put(self.cwd, "uploads/a.png")
         self.app = replace(self.app, shared=("uploads",))

@@ -28,6 +28,7 @@ from ood.data.core.written import (
     is_output,
     is_same,
 )
+from ood.deploy.core.releases import began_ns
 from ood.detect.core.running import cache_test
 from ood.model.written import CODE, DATABASES, MANIFESTS, UNWATCHED
 from ood.system.sealing import unseal
@@ -36,6 +37,10 @@ FROM_CWD = "because the site may have written them in its own directory, which n
 FROM_SOURCE = (
     "because they may be data that came with the previous directory or archive, and the new "
     "source lacks them or has other versions"
+)
+READ_EARLIER = (
+    "the site changed these after its new workers may have read them; restart it if it keeps them "
+    "in memory. The old workers' versions also stay in"
 )
 COPIED = ".copied"
 """Directory in the data directory with a mark for each shared path that is only a copy from
@@ -103,6 +108,27 @@ def _is_older(source: Path, copy: Path) -> bool:
     return _version(original) == _version(copied) and original.st_ctime < copied.st_ctime - 1
 
 
+def changing(release: ReleaseTree, cwd: str) -> list[str]:
+    """Return the files in ``cwd`` that the site keeps rewriting while a release is made.
+
+    New workers would open or read an outdated version, so they have to be shared first.
+    """
+    since_ns, is_cache = began_ns(release.name), cache_test(release.shipped)
+    with acting_as(release.site.account.identity):
+        files = dict(_files(cwd))
+        found = {database for path in files if (database := database_of(path, files))}
+        for path, status in files.items():
+            if status.st_mtime_ns < since_ns or _is_source(path) or database_of(path, files):
+                continue
+            target = release.tree.path / release.places(path)[0]
+            with suppress(OSError):  # it is named after the switch
+                if not target.exists():
+                    found |= {path} if path.endswith(DATABASES) else set()
+                elif not is_output(path) and not _is_copy(Path(cwd, path), status, target):
+                    found.add(path)
+    return sorted(path for path in found if not is_cache(path) and not path.endswith(LOCKS))
+
+
 def catch_up(release: ReleaseTree, cwd: str, since_ns: int | None) -> None:
     """Copy the files that the site has written during the deployment, and name other missing ones.
 
@@ -131,8 +157,11 @@ def catch_up(release: ReleaseTree, cwd: str, since_ns: int | None) -> None:
                 is_late = since_ns is not None and status.st_mtime_ns >= since_ns
                 is_free = not exists or shipped.get(place) == _version(target.lstat())
                 is_ahead = exists and 0 < migration.began_ns <= target.lstat().st_mtime_ns
-                if is_late and is_free and not is_ahead and path not in databases:
+                is_open = path in databases or (exists and path.endswith(DATABASES))
+                if is_late and is_free and not is_ahead and not is_open:
                     _copy(source, target)
+                    if exists:
+                        site.tell(f"{READ_EARLIER} {cwd}", path)
                     continue
             site.tell(
                 f"the release lacks these files, or has other versions; they stay in {cwd}", path

@@ -31,7 +31,7 @@ from ood.data.appdata.release import BESIDE, ReleaseTree, SiteFiles, below, prep
 from ood.data.appdata.sharing import Sharing, set_aside_abandoned
 from ood.data.appdata.users import SystemUsers, home_of
 from ood.data.core.usernames import PREFIX
-from ood.data.core.written import outermost
+from ood.data.core.written import is_below, outermost
 from ood.deploy.releases.files import ReleaseFiles
 from ood.errors import ConflictError, ReleaseError, WorkerError
 from ood.interfaces import IAppData
@@ -123,6 +123,15 @@ class AppData(Service):
 
     def written(self, name: str, app: App) -> Deferred[Written]:
         return self._do(lambda: self._written(name, app))
+
+    def changing(self, name: str, app: App, release: str) -> Deferred[Sequence[str]]:
+        def find_changing() -> Sequence[str]:
+            with self._opened(name, app) as site:
+                found = owndirectory.changing(site.release(release, app.directory), app.cwd)
+            shared = [path.rstrip("/") for path in app.shared]
+            return [path for path in found if path not in shared and not is_below(path, shared)]
+
+        return self._do(find_changing)
 
     @deferred
     async def share(self, name: str, app: App, before: App | None, along: Iterable[str]) -> None:
