@@ -632,6 +632,16 @@ class OwnDirectoryTests(HandoverCase):
         found = self.keeper.changing("shop", replace(self.app, shared=("kept/",)), release)
         self.assertEqual(self.successResultOf(found), ["a.db", "b", "db.json"])
 
+    def test_shared_copy_that_new_workers_have_changed_is_not_named(self) -> None:
+        def write(_old: Path, new: Path) -> None:
+            (new / "db.json").write_text("newer")
+            os.utime(new / "db.json", (2**32, 2**32))
+
+        put(self.cwd, "db.json")
+        self.app = replace(self.app, shared=("db.json",))
+        self.update("db.json", workers=write)
+        self.assertNotIn("stay in", self.notes)
+
     def test_files_that_change_under_the_new_workers_are_named(self) -> None:
         self.update("db.json", "a.db", workers=lambda *_: put(self.cwd, "db.json", "a.db"))
         self.assert_has("db.json")

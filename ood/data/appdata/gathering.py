@@ -138,13 +138,14 @@ def _gather(
         if before is not None and before.release not in {None, app.release}:
             site.note_replaced(before)
         changed = bool(pending.releases or (tell and earlier))
+        copied: list[str] = []
         if app.release is not None or (before is not None and before.release is not None):
-            owndirectory.forget_copied(site)
+            copied = owndirectory.forget_copied(site, app.shared)
         lingering: list[Process] = []
         if app.release is not None and site.has(app.release):
             current = site.current(app)
             if before is not None and before.release != app.release and before.cwd:
-                lingering += _leave_directory(before, current)
+                lingering += _leave_directory(before, current, copied)
             if pending.releases:
                 lingering += _gather_into(current, app, commanded)
         elif app.release is None and app.is_program and before is not None and before.release:
@@ -197,12 +198,12 @@ def _leave_releases(site: SiteFiles) -> list[Process]:
     return running
 
 
-def _leave_directory(before: App, current: ReleaseTree) -> list[Process]:
+def _leave_directory(before: App, current: ReleaseTree, copied: Collection[str]) -> list[Process]:
     """Look for files that stay behind in ``cwd``, if the site ran there, or a copy of it."""
     site = current.site
     if before.release is None:
         running = _processes_in(site, Path(before.cwd))
-        owndirectory.catch_up(current, before.cwd, began_ns(current.name))
+        owndirectory.catch_up(current, before.cwd, began_ns(current.name), copied)
         return running
     if site.has(before.release):
         old, new = site.release(before.release).record, current.record

@@ -11,7 +11,7 @@ import hashlib
 import os
 import shutil
 import stat
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
@@ -73,10 +73,13 @@ def is_copied(site: SiteFiles, key: str) -> bool:
     return site.data.is_real(_mark(key))
 
 
-def forget_copied(site: SiteFiles) -> None:
-    """Record that a release has run on the copies, which makes them the site's data."""
-    if (site.home / "data").is_dir():
-        site.data.remove(COPIED)
+def forget_copied(site: SiteFiles, shared: Iterable[str]) -> list[str]:
+    """Return the copies, and record that a release has run on them: they are its data now."""
+    if not (site.home / "data").is_dir():
+        return []
+    copied = [key for path in shared if is_copied(site, key := path.rstrip("/"))]
+    site.data.remove(COPIED)
+    return copied
 
 
 def _mark(key: str) -> str:
@@ -129,10 +132,13 @@ def changing(release: ReleaseTree, cwd: str) -> list[str]:
     return sorted(path for path in found if not is_cache(path) and not path.endswith(LOCKS))
 
 
-def catch_up(release: ReleaseTree, cwd: str, since_ns: int | None) -> None:
+def catch_up(
+    release: ReleaseTree, cwd: str, since_ns: int | None, copied: Collection[str] = ()
+) -> None:
     """Copy the files that the site has written during the deployment, and name other missing ones.
 
     :param since_ns: when the deployment began; None if the site didn't run in ``cwd`` then.
+    :param copied: the shared paths that it has copied; new workers may have changed them since.
     """
     site, is_cache, shipped = release.site, cache_test(release.shipped), release.shipped
     migration = release.migration
@@ -153,6 +159,9 @@ def catch_up(release: ReleaseTree, cwd: str, since_ns: int | None) -> None:
                 continue
             with suppress(OSError):  # it is named below
                 if exists and (since_ns is None or _is_copy(source, status, target)):
+                    continue
+                is_shared = path in copied or is_below(path, copied)
+                if is_shared and exists and status.st_ctime_ns < target.stat().st_mtime_ns:
                     continue
                 is_late = since_ns is not None and status.st_mtime_ns >= since_ns
                 is_free = not exists or shipped.get(place) == _version(target.lstat())
