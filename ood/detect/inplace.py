@@ -85,7 +85,7 @@ def is_server(files: Files) -> bool:
 
 
 def saving(files: Files, values: Mapping[str, Any], directory: str = "") -> Saving | None:
-    """Return the data that an app saves on exit for its next start; None if there is none.
+    """Return the data that an app saves for its next start; None if there is none.
 
     The parameters are those of :func:`is_worker`.
     """

@@ -157,10 +157,14 @@ class MigrationTests(SynchronousTestCase):
         scripts = {"migrate": "prisma migrate dev", "db:migrate": "sequelize-cli db:migrate"}
         prisma = {"prisma/migrations/1/migration.sql": ""}
         knex = {"knexfile.js": ""}
+        kysely, steps = ["kysely", "kysely-ctl"], {"migrations/1_a.js": ""}
         for expected, used, files, named in (
             ("prisma migrate deploy", ["prisma"], prisma, scripts),
             ("npm run db:migrate", ["knex"], knex, scripts),
             ("knex migrate:latest", ["knex"], knex, {}),
+            ("knex migrate:latest", ["knex"], knex, {"migrate": "knex migrate:up"}),
+            ("kysely migrate:latest", kysely, steps, {"db:migrate:up": "kysely migrate:up"}),
+            ("npm run migrate-latest", [], {}, {"migrate-up": "m up", "migrate-latest": "m all"}),
             ("", ["knex"], {}, {}),
             ("prisma db push", ["prisma"], {}, {}),
         ):

@@ -720,6 +720,25 @@ class SavingTests(SynchronousTestCase):
             found = self.saving(code)
             self.assertEqual(found, Saving((f"{files}.json",) if files else ()), code)
 
+    def test_file_that_is_read_once_and_rewritten_is_found(self) -> None:
+        self.assertEqual(self.saving("app.post('/', () => fs.writeFile('x.json', x))"), Saving())
+        file = "path.join(__dirname, 'a')"
+        for read, expected in (
+            ("let rows = read('F')", Saving()),
+            ("try { rows = JSON.parse(read('F')) } catch {}", Saving()),
+            ("const load = () => read('F')", None),
+            ("function load() {\n  const rows = read('F')\n}", None),
+        ):
+            for path in ("FILE", file):
+                code = f"{read};\nfs.writeFile({path}, x)".replace(
+                    "read('F'", f"readFileSync({path}"
+                )
+                found = saving_of(Project(Tree({"index.js": code})), "index.js")
+                self.assertEqual(found, expected, code)
+
+    def test_package_that_keeps_its_data_in_memory_is_found(self) -> None:
+        self.assertEqual(saving_of(Project(Tree({"package.json": package("lowdb")})), ""), Saving())
+
     def test_other_writes_do_not_count(self) -> None:
         """Writes at other times, and files that are never read, don't count."""
         for code in (

@@ -121,6 +121,7 @@ BEGIN
     END LOOP;
     IF to_regnamespace('public') IS NULL THEN
         CREATE SCHEMA public;
+        GRANT USAGE ON SCHEMA public TO PUBLIC;  -- as initdb does; no dump has it
     END IF;
 END $$
 """  # noqa: S608 - constants

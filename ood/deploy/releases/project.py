@@ -341,7 +341,7 @@ class ProjectBuild:
         return Detected({**found.settings, "type": WORKER}, (*found.notes, note))
 
     def _alone(self, found: Detected, result: Result) -> Detected:
-        """Disable overlapping workers for an app that writes its data when it ends."""
+        """Disable overlapping workers for an app that saves its data from memory."""
         saved = saving(self._files, found.settings, result.directory)
         if saved is None:
             return found

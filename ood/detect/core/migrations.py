@@ -29,12 +29,14 @@ SCRIPTS = (
     "migrate",
     "db:migrate:deploy",
     "db:migrate:prod",
+    "db:migrate:latest",
     "db:migrate",
     "migration:run",
 )
 """Usual names of scripts that apply migrations, those for production first."""
 _OTHER_SCRIPTS = re.compile(
-    r"(?:db[:-])?migrat(?:e|ions?)(?:[:-](?:up|run|db|apply|production))?|run[:-]migrations?|db:deploy"
+    r"(?:db[:-])?migrat(?:e|ions?)(?:[:-](?:up|run|db|apply|production|latest))?"
+    r"|run[:-]migrations?|db:deploy"
 )
 _SETUP_SCRIPTS = re.compile(
     r"(?:db|database|schema)[:_-]?(?:init|setup|sync|schema|tables)"
@@ -54,6 +56,8 @@ _MIGRATES = re.compile(r"migrat|\.sync\(", re.IGNORECASE)
 """Code of a server that creates its tables itself."""
 _JOURNAL = re.compile(r"migrat|SequelizeMeta|typeorm_metadata", re.IGNORECASE)
 _SAVES = re.compile(r"(?i)\bINSERT\s+INTO\b")
+_ONE_STEP = re.compile(r"\b(?:kysely|knex)\b[^&;|]* migrate[: ]up\b")
+"""Commands that apply only the next migration."""
 _NEEDS_DIRECTION = re.compile(
     r"(?:node-pg-migrate|db-migrate|dbmate)(?: +--?\S+(?: +(?!up\b)\S+)?)*"
 )
@@ -302,15 +306,18 @@ def _call(script: str) -> str:
 def _usual_scripts(project: Project) -> Iterator[str]:
     for name in SCRIPTS:
         command = project.scripts.get(name, "")
-        if command and not (_FOR_DEVELOPERS.search(command) or forces_push(project, _call(name))):
+        is_unsuitable = _FOR_DEVELOPERS.search(command) or _ONE_STEP.search(command)
+        if command and not (is_unsuitable or forces_push(project, _call(name))):
             yield name
 
 
 def _plain_scripts(project: Project) -> Iterator[str]:
     """Yield the scripts that neither seed nor drop, those for production first."""
-    for name in sorted(project.scripts, key=lambda name: "prod" not in name):
+    for name in sorted(
+        project.scripts, key=lambda name: ("prod" not in name, "latest" not in name)
+    ):
         text = f"{name} {expanded(project, _call(name))}".replace("create-tables", "")
-        if not _UNSUITABLE.search(text) and not _FOR_DEVELOPERS.search(text):
+        if not any(pattern.search(text) for pattern in (_UNSUITABLE, _FOR_DEVELOPERS, _ONE_STEP)):
             yield name
 
 

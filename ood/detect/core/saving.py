@@ -1,4 +1,4 @@
-"""Finds programs that save their data when they stop, and load it when they start.
+"""Finds programs that load their data when they start, and save all of it from memory.
 
 Such a program loses recent changes if the next one starts before it has stopped.
 """
@@ -7,18 +7,22 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
+from itertools import islice
 
 from ood.detect.core.imports import loaded_files
-from ood.detect.core.project import Project
+from ood.detect.core.project import BrokenPackageError, Project
+from ood.detect.core.scaling import SINGLE_WORKER
 
 NO_OVERLAP_NOTE = (
-    "it saves data when it stops, so a restart stops the old worker first (overlap false)"
+    "it saves data from its memory, so a restart stops the old worker first (overlap false)"
 )
 """The note shown to the user for such a program."""
 CHARACTERS_MAX = 1_000_000
 """Size of text to examine: an app's own code is shorter."""
 BODY_CHARACTERS_MAX = 5_000
 """Maximum length of a function's body."""
+LOADS_MAX = 20
+"""Files of a module to examine; each takes a search through its text."""
 
 _HANDLER = re.compile(r"\bprocess\s*\.\s*(?:on|once|addListener|prependListener)\s*\(")
 _END = re.compile(r"\(\s*(?:[\"'`](?:SIGTERM|SIGINT|SIGHUP|beforeExit|exit)[\"'`]|[a-z]\w*)\s*,")
@@ -26,6 +30,12 @@ _END = re.compile(r"\(\s*(?:[\"'`](?:SIGTERM|SIGINT|SIGHUP|beforeExit|exit)[\"'`
 _BRACKETS = {"(": ")", "{": "}"}
 _READS = re.compile(r"\bread(?:File|Json|JSON)\w*\s*\(|\brequire\s*\(\s*[\"'][^\"']+\.json[\"']")
 _WRITES = re.compile(r"\b(?:write|output)(?:File|Json|JSON)\w*\s*\(\s*([^,\n]{1,200}?)\s*,")
+_LOADS = re.compile(
+    r"^(?:(?:const|let|var|try|if)\b|\w+ ?=).{0,200}?\bread(?:File|Json|JSON)\w*\(\s*"
+    r"((?:[^(),\n]|\([^()\n]{0,200}\)){1,200}?)\s*[,)]",
+    re.MULTILINE,
+)
+"""A file that a module reads as it is loaded, unless the line defines a function."""
 _NAMES = re.compile(r"\b([A-Za-z_$][\w$]*)\s*(?=[(),])")
 _PATH = re.compile(
     r"(?:(?:path\.)?(?:join|resolve)\(\s*__dirname\s*,\s*)?[\"'`](?:\$\{__dirname\}/|\./)?"
@@ -42,7 +52,12 @@ class Saving:
 
 
 def saving_of(project: Project, script: str) -> Saving | None:
-    """Return the data that a program saves on exit for its next start; None if there is none."""
+    """Return the data that a program saves for its next start; None if there is none."""
+    try:
+        if not SINGLE_WORKER.keys().isdisjoint(project.dependencies):
+            return Saving()
+    except BrokenPackageError:
+        return None
     texts: list[str] = []
     for _, text, _ in loaded_files(project, [script]):
         texts.append(text)
@@ -52,7 +67,17 @@ def saving_of(project: Project, script: str) -> Saving | None:
         return None
     written = [one for text in texts for one in _written_at_end(text)]
     files = (_file(where, text) for where, text in written)
-    return Saving(tuple(dict.fromkeys(filter(None, files)))) if written else None
+    is_saving = written or any(map(_rewrites, texts))
+    return Saving(tuple(dict.fromkeys(filter(None, files)))) if is_saving else None
+
+
+def _rewrites(text: str) -> bool:
+    """Whether a module reads a file once, and writes the same one."""
+    loads = (load for load in _LOADS.finditer(text) if not re.search(r"=>|\bfunction\b", load[0]))
+    calls = (
+        rf"\b(?:write|output)(?:File|Json|JSON)\w*\(\s*{re.escape(load[1])}\s*," for load in loads
+    )
+    return any(re.search(call, text) for call in islice(calls, LOADS_MAX))
 
 
 def _written_at_end(text: str) -> list[tuple[str, str]]:
