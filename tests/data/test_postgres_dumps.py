@@ -151,3 +151,5 @@ class ExternalTests(PostgresCase):
         await self.engine.load(external, saved)
         await self.engine.compare(external, saved)
         self.assertEqual(await self.sql("SELECT pubname FROM pg_publication_tables"), "feed")
+        usage = "SELECT has_schema_privilege('public', 'public', 'USAGE')"
+        self.assertEqual(await self.sql(usage), "t")
