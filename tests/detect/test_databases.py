@@ -5,6 +5,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.detect.core.databases import Needs, SiteDatabases
 from ood.detect.core.migrations import schema_step, start_migrates
 from ood.detect.core.project import Project
+from ood.detect.core.schematools import new_migrations
 from tests.detect.support import Tree, package
 
 PRISMA = """
@@ -171,6 +172,14 @@ class MigrationTests(SynchronousTestCase):
             tree = Tree({"package.json": package(*used, scripts=named), **files})
             step = schema_step(Project(tree))
             self.assertEqual(step.command if step else "", expected)
+
+    def test_new_migrations_are_found_unless_the_server_applies_them(self):
+        old = {"package.json": package("sequelize"), "migrations/1.js": "", "app.js": "db.sync()"}
+        new = {**old, "migrations/2.js": "// a migration"}
+        current = Project(Tree(old))
+        self.assertEqual(new_migrations(Project(Tree(new)), current), ["migrations/2.js"])
+        own = {**new, "app.js": "await umzug.up(); app.listen(1)"}
+        self.assertEqual(new_migrations(Project(Tree(own)), current), [])
 
     def test_start_script_migrates_only_if_it_is_run(self):
         scripts = {"prestart": "knex migrate:latest", "start": "node .", "prod": "cd a; node ."}

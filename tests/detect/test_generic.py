@@ -722,6 +722,7 @@ class SavingTests(SynchronousTestCase):
 
     def test_file_that_is_read_once_and_rewritten_is_found(self) -> None:
         self.assertEqual(self.saving("app.post('/', () => fs.writeFile('x.json', x))"), Saving())
+        self.assertIsNone(self.saving("\nfs.writeFileSync('x.json', process.pid)"))
         file = "path.join(__dirname, 'a')"
         for read, expected in (
             ("let rows = read('F')", Saving()),
@@ -730,7 +731,7 @@ class SavingTests(SynchronousTestCase):
             ("function load() {\n  const rows = read('F')\n}", None),
         ):
             for path in ("FILE", file):
-                code = f"{read};\nfs.writeFile({path}, x)".replace(
+                code = f"{read};\n  fs.writeFile({path}, x)".replace(
                     "read('F'", f"readFileSync({path}"
                 )
                 found = saving_of(Project(Tree({"index.js": code})), "index.js")

@@ -32,7 +32,7 @@ from ood.detect.core.passwords import file_variables
 from ood.detect.core.pitfalls import VARIABLES_SHOWN, erasing_command
 from ood.detect.core.plan import Plan, Server
 from ood.detect.core.project import Files, Project
-from ood.detect.core.schematools import Sources
+from ood.detect.core.schematools import Sources, new_migrations
 from ood.detect.core.scripts import expanded, needs_tools, start_command
 from ood.detect.core.sqlschema import Schema
 from ood.detect.core.variables import unset_variables
@@ -145,11 +145,13 @@ class ReleaseCommands:
                 await tables.warn_if_empty(Sources(project))
             elif self._steps.context.is_first:
                 await self._fill_file(plan, project, shared)
+            self._warn_of_unapplied(project)
             return
         if not step.title and has_own_login(owner, step.command):
             tables.bypass()
         if not await tables.admit(step):
             self.keeps_tools = tables.decline(step, _for_user(plan, owner, step.command))
+            self._warn_of_unapplied(owner)
             return
         step = tables.without_seeds(step)
         await drizzle.skip_confirmation(self._steps, owner)
@@ -164,6 +166,11 @@ class ReleaseCommands:
             self._give_up(owner, step.command, output)
         elif await tables.confirm(step):
             self._offer_seed(plan, owner, expanded(owner, step.command))
+
+    def _warn_of_unapplied(self, project: Project) -> None:
+        if self._current is not None and not self._tables.is_new:
+            current = Project(self._current, project.directory)
+            self._tables.warn_of_unapplied(new_migrations(project, current))
 
     def _give_up(self, project: Project, command: str, output: Sequence[str]) -> None:
         before = self._current and drizzle.schema_of(Project(self._current, project.directory))

@@ -249,6 +249,15 @@ class SiteTables:
             self.record = structs.replace(self.record, lacks_schema=True)
             self.notes.append(no_schema(sources, self._name))
 
+    def warn_of_unapplied(self, migrations: Sequence[str]) -> None:
+        if migrations:
+            self.notes.append(
+                "warning: ood has not applied its new migrations, so the site may fail: "
+                f"{', '.join(migrations[:TABLES_SHOWN])}. Its developer can have them applied with "
+                "a line such as this in a Procfile: release: npm run migrate. Until then: "
+                f"ood rollback {quote(self._name)}"
+            )
+
     def offer_setup(self, command: str) -> None:
         self.notes.append(
             "its server doesn't create its tables. A script does, which may replace existing ones. "
@@ -257,8 +266,8 @@ class SiteTables:
 
     def offer_seed(self, command: str) -> None:
         self.notes.append(
-            "it has a seed script, which may add example data or accounts with known passwords. "
-            f"To run it: ood run {quote(self._name)} -- {command}"
+            "it has a seed script, which may empty tables, and add example data or accounts with "
+            f"known passwords. To run it: ood run {quote(self._name)} -- {command}"
         )
 
     def _fail(self, reason: str) -> None:

@@ -56,8 +56,8 @@ _MIGRATES = re.compile(r"migrat|\.sync\(", re.IGNORECASE)
 """Code of a server that creates its tables itself."""
 _JOURNAL = re.compile(r"migrat|SequelizeMeta|typeorm_metadata", re.IGNORECASE)
 _SAVES = re.compile(r"(?i)\bINSERT\s+INTO\b")
-_ONE_STEP = re.compile(r"\b(?:kysely|knex)\b[^&;|]* migrate[: ]up\b")
-"""Commands that apply only the next migration."""
+_ONE_STEP = re.compile(r"\b(?:kysely|knex)\b[^&;|]* migrate[: ]up\b|[:-](?:status|redo|list)\b")
+"""Commands that apply only one migration, or none."""
 _NEEDS_DIRECTION = re.compile(
     r"(?:node-pg-migrate|db-migrate|dbmate)(?: +--?\S+(?: +(?!up\b)\S+)?)*"
 )

@@ -22,7 +22,7 @@ CHARACTERS_MAX = 1_000_000
 BODY_CHARACTERS_MAX = 5_000
 """Maximum length of a function's body."""
 LOADS_MAX = 20
-"""Files of a module to examine; each takes a search through its text."""
+"""Reads and writes of a module to examine; each takes a search through its text."""
 
 _HANDLER = re.compile(r"\bprocess\s*\.\s*(?:on|once|addListener|prependListener)\s*\(")
 _END = re.compile(r"\(\s*(?:[\"'`](?:SIGTERM|SIGINT|SIGHUP|beforeExit|exit)[\"'`]|[a-z]\w*)\s*,")
@@ -36,6 +36,7 @@ _LOADS = re.compile(
     re.MULTILINE,
 )
 """A file that a module reads as it is loaded, unless the line defines a function."""
+_FUNCTION = re.compile(r"=>|\bfunction\b")
 _NAMES = re.compile(r"\b([A-Za-z_$][\w$]*)\s*(?=[(),])")
 _PATH = re.compile(
     r"(?:(?:path\.)?(?:join|resolve)\(\s*__dirname\s*,\s*)?[\"'`](?:\$\{__dirname\}/|\./)?"
@@ -72,12 +73,15 @@ def saving_of(project: Project, script: str) -> Saving | None:
 
 
 def _rewrites(text: str) -> bool:
-    """Whether a module reads a file once, and writes the same one."""
-    loads = (load for load in _LOADS.finditer(text) if not re.search(r"=>|\bfunction\b", load[0]))
-    calls = (
-        rf"\b(?:write|output)(?:File|Json|JSON)\w*\(\s*{re.escape(load[1])}\s*," for load in loads
-    )
-    return any(re.search(call, text) for call in islice(calls, LOADS_MAX))
+    """Whether a module reads a file once, and writes the same one later; a PID file isn't such."""
+    loads = (load for load in _LOADS.finditer(text) if not _FUNCTION.search(load[0]))
+    for load in islice(loads, LOADS_MAX):
+        call = rf"\b(?:write|output)(?:File|Json|JSON)\w*\(\s*{re.escape(load[1])}\s*,"
+        for write in islice(re.finditer(call, text), LOADS_MAX):
+            before = text[text.rfind("\n", 0, write.start()) + 1 : write.start()]
+            if before[:1].isspace() or _FUNCTION.search(before):
+                return True
+    return False
 
 
 def _written_at_end(text: str) -> list[tuple[str, str]]:

@@ -27,6 +27,7 @@ _NO_SOURCES = re.compile(
 )
 _CODE = re.compile(r"\.[cm]?[jt]s\Z")
 _MIGRATION = re.compile(r"(?:^|/)[^/]*migrations?/.*\.(?:[cm]?[jt]s|sql)\Z", re.IGNORECASE)
+_APPLIES = re.compile(r"(?i)migrat|umzug")
 _COMMENT = re.compile(r"^[ \t]*(?://|/?\*).*", re.MULTILINE)
 _IMPORTED = re.compile(r"""(?:from|require|import)[ (]*["'][^"'\n]{0,200}/([^/"'\n]+)/?["']""")
 _SECTION = re.compile(r"""\b(?:development|production)["']?\s*:\s*\{""")
@@ -275,6 +276,15 @@ def _sync_of_files(sources: Sources) -> str:
         if any(_MODEL.search(line) and _NESTED.search(line) for line in code.splitlines()):
             return ""
     return join(("node", "-e", SEQUELIZE_FILES, *(f"./{path}" for path in paths)))
+
+
+def new_migrations(project: Project, current: Project) -> list[str]:
+    """Return the migrations that ``current`` lacks, unless the server applies them itself."""
+    sources = Sources(project)
+    servers = (path for path in server_files(sources, _APPLIES) if not _MIGRATION.search(path))
+    if any(not sources.is_script(path) for path in servers):
+        return []
+    return [path for path in sources.named(_MIGRATION) if not current.has(path)]
 
 
 def server_files(sources: Sources, pattern: re.Pattern[str]) -> Iterator[str]:
