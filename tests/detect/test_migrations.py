@@ -61,6 +61,15 @@ class ChoiceTests(SynchronousTestCase):
         }
         self.assertEqual(chosen(orms.ORMS["typeorm"], **scripts), "npm run typeorm:run-migrations")
 
+    def test_migrator_that_can_undo_gets_the_argument_to_go_forward(self) -> None:
+        for code, argument in (
+            ("process.argv[2] === 'up' ? m.migrateToLatest() : m.migrateDown()", " up"),
+            ("process.argv[2] === 'up' ? m.migrateUp() : m.migrateToLatest()", ""),
+            ("process.argv[2] === 'latest' ? m.migrateToLatest() : m.migrateDown()", " latest"),
+        ):
+            files = {**orms.ORMS["kysely"], "migrator.js": code}
+            self.assertEqual(chosen(files), f"node migrator.js{argument}")
+
     def test_own_migrator_without_migrations_gives_way_to_a_push(self) -> None:
         files = {**orms.DRIZZLE, "db/up.ts": "import 'drizzle-orm/node-postgres/migrator'"}
         self.assertEqual(chosen(files, **{"db:migrate": "tsx db/up.ts"}), "drizzle-kit push")

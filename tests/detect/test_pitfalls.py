@@ -49,6 +49,16 @@ class WarningTests(SynchronousTestCase):
             warnings = "".join(pitfalls.erasing_start(Sources(project({path: code})), "shop"))
             self.assertEqual(f"({path}, line 2)" in warnings, is_erasing, code)
 
+    def test_missing_table_for_sessions_is_named(self) -> None:
+        store = "require('connect-pg-simple')(session)"
+        for files, count in (
+            ({"app.js": store}, 1),
+            ({"app.js": f"{store}({{ createTableIfMissing: true }})"}, 0),
+            ({"app.js": store, "a.sql": 'CREATE TABLE "session" (sid text)'}, 0),
+            ({"app.js": "session()"}, 0),
+        ):
+            self.assertEqual(len([*pitfalls.sessions_table(Sources(project(files)), "a")]), count)
+
     def test_start_command_that_drops_the_tables_is_named(self) -> None:
         files = {
             "reset.js": "db.sync({ force: true })",

@@ -60,6 +60,11 @@ class ChoiceTests(SynchronousTestCase):
         self.assertEqual(applied(files), [USERS, POSTS])
         self.assertEqual(applied({**files, "app.js": "readdir('migrations'); app.listen(1)"}), [])
 
+    def test_numbered_file_that_drops_a_column_is_applied(self) -> None:
+        change = "ALTER TABLE users DROP COLUMN name"
+        files = {"1_init.sql": USERS, "2_drop_name.sql": change, "9_drop.sql": "DROP TABLE users"}
+        self.assertEqual(applied(files), [USERS, change])
+
     def test_script_and_readme_give_their_tables_but_not_their_rows(self) -> None:
         script = f"const SQL = `{USERS};\n{ADA};`\nlog('Create table failed'); run(SQL)"
         readme = f"Run:\n```sql\n{USERS};\n{ADA};\n```\nand\n```\nnpm start\n```\n"

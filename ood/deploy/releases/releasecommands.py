@@ -29,7 +29,7 @@ from ood.detect.core.migrations import (
     step_for_file,
 )
 from ood.detect.core.passwords import file_variables
-from ood.detect.core.pitfalls import VARIABLES_SHOWN, erasing_command
+from ood.detect.core.pitfalls import VARIABLES_SHOWN, erasing_command, sessions_table
 from ood.detect.core.plan import Plan, Server
 from ood.detect.core.project import Files, Project
 from ood.detect.core.schematools import Sources, new_migrations
@@ -116,6 +116,8 @@ class ReleaseCommands:
             tables.notes += erasing_command(
                 Sources(project), self._steps.context.env["OOD_APP"], line
             )
+        if tables.is_new and tables.engine == "postgres":
+            tables.notes += sessions_table(Sources(project), self._steps.context.env["OOD_APP"])
         if commands := release_commands(project):
             await self._run(plan, project, {command: command for command in commands}, shared)
             is_judged = is_left_to_start or tables.record.failure

@@ -383,6 +383,7 @@ def _kysely(sources: Sources) -> Tool | None:
         return None
     file = next(sources.containing(r"\.migrateToLatest\("), "")
     command = running(project, file) if file and sources.is_script(file) else ""
+    command += _forward(sources.code[file]) if command else ""
     has_program = project.uses("kysely-ctl")
     return Tool(
         "kysely",
@@ -390,6 +391,12 @@ def _kysely(sources: Sources) -> Tool | None:
         bool(file) or any(sources.named(_MIGRATION)),
         "kysely migrate:latest" if has_program else command,
     )
+
+
+def _forward(code: str) -> str:
+    """Return the argument with which a migrator applies everything; without, it may undo some."""
+    words = ("latest", *(() if ".migrateUp(" in code else ("up",))) if "argv" in code else ()
+    return next((f" {word}" for word in words if re.search(f"[\"'`]{word}[\"'`]", code)), "")
 
 
 def running(project: Project, file: str) -> str:

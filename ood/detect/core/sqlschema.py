@@ -131,7 +131,7 @@ def _candidates(sources: Sources) -> Iterator[tuple[Sequence[str], Sequence[str]
 
 def sql_files(sources: Sources) -> list[str]:
     """Return the file with the schema, or the numbered files that make it up."""
-    usable = [path for path in sources.named(r"\.sql\Z") if not _OTHER_PURPOSE.search(path)]
+    usable = [path for path in sources.named(r"\.sql\Z") if not _has_other_purpose(sources, path)]
     creating = [path for path in usable if CREATES_TABLE.search(sources.project.text(path))]
     creating = [path for path in creating if not _EXAMPLE_DATA.search(path)] or creating
     single = [path for path in creating if not _NUMBERED.search(path)]
@@ -149,6 +149,12 @@ def sql_files(sources: Sources) -> list[str]:
         if (number := _NUMBERED.search(path)) and (path == first or not _EXAMPLE_DATA.search(path))
     }
     return sorted(numbers, key=numbers.__getitem__)
+
+
+def _has_other_purpose(sources: Sources, path: str) -> bool:
+    """A numbered file that drops a column is one of the steps forward."""
+    is_step = _NUMBERED.search(path) and re.search(r"(?i)ALTER\s+TABLE", sources.project.text(path))
+    return _OTHER_PURPOSE.search(re.sub("(?i)drop", "", path) if is_step else path) is not None
 
 
 def _strings(tokens: Tokens, depth: int = NESTING_MAX) -> Iterator[str]:
