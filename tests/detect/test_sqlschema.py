@@ -60,6 +60,11 @@ class ChoiceTests(SynchronousTestCase):
         self.assertEqual(applied(files), [USERS, POSTS])
         self.assertEqual(applied({**files, "app.js": "readdir('migrations'); app.listen(1)"}), [])
 
+    def test_files_beside_the_schema_add_their_tables_but_repeat_none(self) -> None:
+        other = USERS.replace("TABLE users", "TABLE IF NOT EXISTS `users`")
+        files = {"db/schema.sql": USERS, "db/blog.sql": POSTS, "db/mysql.sql": other}
+        self.assertEqual(applied(files), [USERS, POSTS])
+
     def test_numbered_file_that_drops_a_column_is_applied(self) -> None:
         change = "ALTER TABLE users DROP COLUMN name"
         files = {"1_init.sql": USERS, "2_drop_name.sql": change, "9_drop.sql": "DROP TABLE users"}

@@ -22,6 +22,7 @@ SCRIPT_CHARACTERS_MAX = 200_000
 
 README = "its README"
 CREATES_TABLE = re.compile(r"\bCREATE\s+TABLE\s+(?:IF\s+NOT\s+EXISTS\s+)?[^\s(]+\s*\(", re.I)
+_TABLE_NAME = re.compile(r"""\bcreate\s+table\s+[^(;]{0,200}?(\w+)["`\]]?\s*\(""")
 _SCHEMA_FILE = re.compile(
     r"(?i)(?:^|/)(?:[\w-]*[_.-])?(?:schema|init|database|db|tables|setup|structure)\.sql\Z"
 )
@@ -136,7 +137,7 @@ def sql_files(sources: Sources) -> list[str]:
     creating = [path for path in creating if not _EXAMPLE_DATA.search(path)] or creating
     single = [path for path in creating if not _NUMBERED.search(path)]
     if named := next(filter(_SCHEMA_FILE.search, single), ""):
-        return [named]
+        return _with_siblings(sources, named, single)
     first = next(filter(_NUMBERED.search, creating), "")
     if not first:
         return single if len(single) == 1 else []
@@ -149,6 +150,19 @@ def sql_files(sources: Sources) -> list[str]:
         if (number := _NUMBERED.search(path)) and (path == first or not _EXAMPLE_DATA.search(path))
     }
     return sorted(numbers, key=numbers.__getitem__)
+
+
+def _with_siblings(sources: Sources, first: str, others: Sequence[str]) -> list[str]:
+    """Add the files beside a schema that create only further tables, unlike another dialect's."""
+    found: list[str] = []
+    created: set[str] = set()
+    for path in (first, *others):
+        tables = {*_TABLE_NAME.findall(sources.project.text(path).lower())}
+        is_beside = posixpath.dirname(path) == posixpath.dirname(first)
+        if is_beside and path not in found and created.isdisjoint(tables):
+            found.append(path)
+            created |= tables
+    return found
 
 
 def _has_other_purpose(sources: Sources, path: str) -> bool:
