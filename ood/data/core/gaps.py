@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 from urllib.parse import unquote
 
+from ood.detect.core.addresses import PORTS
 from ood.model.logins import Login
 
 SCHEMES: Mapping[str, str] = {
@@ -26,12 +27,6 @@ WORDS: Mapping[str, str] = {
     **dict.fromkeys(("DB", "DATABASE", "SQL", "TYPEORM"), ""),
 }
 """Database engines by the word in a variable's name; empty for any."""
-USUAL_PORTS: Mapping[str, int] = {
-    "postgres": 5432,
-    "mariadb": 3306,
-    "redis": 6379,
-    "mongodb": 27017,
-}
 LOCAL_HOSTS = frozenset({"", "localhost", "127.0.0.1", "::1"})
 SYSTEM_DIRECTORIES = (
     *("/bin", "/sbin", "/lib", "/lib64", "/usr/bin", "/usr/sbin", "/usr/lib", "/usr/share"),
@@ -128,7 +123,7 @@ def references(env: Mapping[str, str]) -> Iterator[Reference]:
         url, named = _URL.match(value), _HOST.fullmatch(variable)
         if url is not None and url[1].lower() in SCHEMES and "{" not in url[2]:
             engine, host = SCHEMES[url[1].lower()], url[2].strip("[]").lower()
-            port = USUAL_PORTS.get(engine, 0) if url[3] is None else int(url[3] or 0)
+            port = PORTS.get(engine, 0) if url[3] is None else int(url[3] or 0)
             yield Reference(variable, engine, host, unquote(url[4]), port)
         elif named is not None and value and "{" not in value:
             host = "" if value.startswith("/") else value.lower()  # a socket

@@ -115,8 +115,9 @@ class Loader:
     def _mention_own_schema(self) -> None:
         """A role finds the schema with its name; ood sets no search path in a live database."""
         former = self._load.former_role
-        schemas = self._server.column("SELECT nspname FROM pg_catalog.pg_namespace")
-        if self._load.in_place and former != self._role and former in schemas:
+        if not self._load.in_place or former == self._role:
+            return
+        if former in self._server.column("SELECT nspname FROM pg_catalog.pg_namespace"):
             path = f"SET search_path = {sql.identifier(former)}, public"
             remark = (
                 f"the schema {former} is named after the dump's role. If the site doesn't find its "

@@ -8,14 +8,13 @@ from urllib.parse import unquote
 
 from msgspec import structs
 
-from ood.detect.core.connections import MARIADB, MONGODB, POSTGRES, REDIS, SERVER
+from ood.detect.core.connections import LOCAL, MARIADB, MONGODB, POSTGRES, REDIS, SERVER
 from ood.model.logins import Login
 
 PORTS: Mapping[str, int] = {POSTGRES: 5432, MARIADB: 3306, REDIS: 6379, MONGODB: 27017}
 """The ports that drivers use by default."""
 PORT_MAX = 65535
 LOOPBACK = "127.0.0.1"
-_LOCAL = frozenset({"localhost", LOOPBACK, "::1", "[::1]", "0.0.0.0"})  # noqa: S104 - not bound
 _URL = re.compile(
     r"[\w+]+://(?:(?P<user>[^:@/]*)(?::(?P<password>.*))?@)?(?P<host>\[::1\]|[^:/?]*)"
     r"(?::(?P<port>[^/?]*))?(?:/(?P<database>[^?]*))?(?:\?(?!.*\b(?:host|socket\w*)=).*)?"
@@ -45,7 +44,7 @@ def _split(part: str, value: str) -> dict[str, str]:
 def remote_host(part: str, value: str) -> str:
     """Return the other machine that the value of a variable names; empty if there is none."""
     host = _split(part, value).get("host", "")
-    return host if _REMOTE.fullmatch(host) and host not in _LOCAL else ""
+    return host if _REMOTE.fullmatch(host) and host not in LOCAL else ""
 
 
 def local_login(engine: str, parts: Mapping[str, str], values: Mapping[str, str]) -> Login | None:
@@ -63,7 +62,7 @@ def local_login(engine: str, parts: Mapping[str, str], values: Mapping[str, str]
         found |= _split(parts[name], value)
     number = found.get("port", "")
     port = int(number) if re.fullmatch("[0-9]{1,5}", number) else PORTS[engine]
-    if found.get("host") not in _LOCAL or port > PORT_MAX:
+    if found.get("host") not in LOCAL or port > PORT_MAX:
         return None
     login = usual_login(engine, port)
     user, database, password = (found.get(part, "") for part in ("user", "database", "password"))

@@ -72,7 +72,7 @@ _URL = re.compile(
     r"(?:[^:/]+://(?:(?P<user>[^:@/]*)(?::(?P<password>[^@]*))?@)?(?P<host>[^:/?]*)"
     rf"(?::(?P<port>[^/?]*))?|(?P<{SERVER}>\x00\d+\x00))(?:/(?P<database>[^?]*))?(?:\?.*)?"
 )
-_LOCAL = frozenset({"localhost", "127.0.0.1", "::1", "0.0.0.0", ""})  # noqa: S104 - not bound
+LOCAL = frozenset({"localhost", "127.0.0.1", "::1", "[::1]", "0.0.0.0"})  # noqa: S104 - not bound
 
 
 @dataclass
@@ -113,7 +113,7 @@ class Connection:
     def is_elsewhere(self) -> bool:
         """Whether it always leads to another machine, which must not get ood's passwords."""
         host = self.fixed("host")
-        return host is not None and host.text not in _LOCAL and not self.variables("url")
+        return host is not None and host.text not in {"", *LOCAL} and not self.variables("url")
 
 
 def connections(flow: Flow) -> Iterator[Connection]:

@@ -16,9 +16,10 @@ from typing import Any
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.background import InThread
-from ood.data.core.gaps import LOCAL_HOSTS, USUAL_PORTS
+from ood.data.core.gaps import LOCAL_HOSTS
 from ood.data.databases import Databases
 from ood.data.serverprocess import DATA, LOG
+from ood.detect.core.addresses import PORTS
 from ood.errors import NotFoundError, OodError
 from ood.interfaces import IStore
 from ood.model.logins import Login
@@ -85,7 +86,7 @@ class _Server:
     def package(self) -> tuple[str, str] | None:
         """Its unit and data directory, if it is a package's."""
         login = self.login
-        is_usual = self.is_local and login.port == USUAL_PORTS.get(login.engine)
+        is_usual = self.is_local and login.port == PORTS.get(login.engine)
         found = PACKAGED.get(login.engine)
         is_system = self.own is None and (is_usual or not login.external)
         return found if found and is_system and os.path.lexists(found[1]) else None
