@@ -17,7 +17,7 @@ from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.status.describe import Status, advice_line, closed_ports, one_line_status, with_parts
-from ood.cli.text import count
+from ood.cli.text import count, restart_line
 from ood.errors import NotFoundError, OodError
 from ood.model.apptypes import SITES
 from ood.model.remarks import EXPOSED, OPEN_PORTS
@@ -126,6 +126,8 @@ def _show(session: CommandContext, status: Status) -> None:
         session.output.sentence(one_line_status(status))
         show_problems(session, status)
         advice = (entry["text"] for entry in status.get("advice", ()))
+        if status["running"] and status["pendingRestart"]:
+            session.output.sentence(f"{status['name']}: {restart_line(status['name'])}")
         for text in (*(text for text in advice if text.startswith(EXPOSED)), *closed_ports(status)):
             session.output.sentence(f"{status['name']}: {text}")
 

@@ -32,7 +32,6 @@ from ood.control.configuration import Configuration
 from ood.control.datacopies import DataCopies
 from ood.control.deployments import Deployments
 from ood.control.firstrelease import InitialDeployments
-from ood.control.firststart import LOGGED
 from ood.control.freeing import Freeing
 from ood.control.machines import Machines, RemoteRequest, keeps_node
 from ood.control.nodejs_versions import NodejsVersions
@@ -43,6 +42,7 @@ from ood.control.pushes import push_hook
 from ood.control.readiness import unreadiness, unusable_databases
 from ood.control.securityupdates import SecurityUpdates
 from ood.control.statuses import AppStatuses
+from ood.control.symptoms import failing_inserts, logged_faults
 from ood.errors import ConflictError, OodError
 from ood.interfaces import IController, ILogs, Notified
 from ood.model.apptypes import NODE, PROXY
@@ -114,13 +114,18 @@ class Controller:
         warnings: list[str] = []
         status = await self._with_parts(name, "start", partial(self._start, warnings=warnings))
         warnings += await unusable_databases(self._parts, name)
-        return await self._with_readiness(status, *warnings)
+        return await self._with_readiness(status, *warnings, reads_log=True)
 
-    async def _with_readiness(self, status: AppStatus, *warnings: str) -> AppStatus:
+    async def _with_readiness(
+        self, status: AppStatus, *warnings: str, reads_log: bool = False
+    ) -> AppStatus:
+        """:param reads_log: False after a replacement, when the log has the old workers' errors."""
         causes = await unreadiness(self._parts, status.name) if status.running else ()
         lacking = [f"{NOT_READY}: {cause}" for cause in causes]
-        others = (text for text in warnings if text.removeprefix(LOGGED) not in "".join(lacking))
-        return structs.replace(status, trouble=(*status.trouble, *lacking, *others))
+        if not lacking:
+            lacking += await logged_faults(self._parts, status.name) if reads_log else ()
+            lacking += await failing_inserts(self._parts, status.name)
+        return structs.replace(status, trouble=(*status.trouble, *lacking, *warnings))
 
     async def _start(self, name: str, warnings: list[str] | None = None) -> None:
         await self._copies.resumed(name)
@@ -516,6 +521,11 @@ class Controller:
     @deferred
     async def unreadiness(self, name: str) -> list[str]:
         return await unreadiness(self._parts, name)
+
+    @deferred
+    async def symptoms(self, name: str) -> list[str]:
+        logged = await logged_faults(self._parts, name, with_any=True)
+        return logged + await failing_inserts(self._parts, name)
 
     def tail(self, name: str, lines: int, stream: str | None) -> Deferred[list[LogLine]]:
         return self._log_of(name, stream).tail(name, lines, stream)

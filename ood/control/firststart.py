@@ -20,9 +20,8 @@ from ood.errors import WorkerError
 from ood.events import Event, EventBus
 from ood.interfaces import IApp, ILogs
 from ood.model.document import App
-from ood.model.remarks import NOT_READY
 from ood.procmon.core.causes import Cause, explain_page
-from ood.procmon.core.nodeerrors import NO_SQLITE
+from ood.procmon.core.nodeerrors import NO_COLUMN, NO_TABLE
 from ood.procmon.crashes.site import site_facts
 
 WATCHED_SECONDS_MIN = 1.0
@@ -40,6 +39,8 @@ RETRY_SECONDS = 1.0
 """Interval between requests to such an app."""
 LINES_READ = 100
 """Lines in which to look for the cause: some errors are longer than a screen."""
+EARLIER_LINES_READ = 1000
+"""The same for an app that has served for a while: a few dozen errors with their stacks."""
 LINES_SHOWN = 10
 """Lines of the app's log in an error, which usually contain a stack trace."""
 DISTRUSTS = re.compile(r'"trustProxyHeaders" was not set up')
@@ -47,8 +48,6 @@ NOT_RENDERED = (
     "Angular doesn't trust ood's proxy headers, so its pages may lack their rendered text. In the "
     "sources, give AngularNodeAppEngine the option trustProxyHeaders: true"
 )
-LOGGED = "it runs, but its log shows that"
-"""Beginning of the warning of an error that an app has survived."""
 
 AskPage = Callable[[IApp, str, str], Awaitable[Page]]
 """``ask(app, host, path)``."""
@@ -136,23 +135,26 @@ class FirstStart:
 
     async def warnings(self, name: str, app: IApp, placed: App, page: Page) -> list[str]:
         """Return the signs that visitors won't see the site, although it answers."""
-        uptime_ms = max((worker.uptime_ms for worker in app.status().workers), default=0)
-        since = stamp(wall_time() - timedelta(milliseconds=uptime_ms))
-        log = [line.text for line in await self._logs.tail(name, LINES_READ) if line.time >= since]
+        log = await self.workers_log(name, app)
         found = [NOT_RENDERED] if any(map(DISTRUSTS.search, log)) else []
-        if cause := self._logged_cause(name, placed, log):
-            lead = f"{NOT_READY}:" if cause.kind == NO_SQLITE else LOGGED
-            found.append(f"{lead} {cause.text}; {cause.advice}")
         if placed.proxied_because():  # rules may serve the page and its scripts
             return found
         if page.status == NOT_FOUND:
             found += _missing_frontend(name, placed)
         return found + await self._missing_files(placed.main_host(name), app, page)
 
-    def _logged_cause(self, name: str, placed: App, log: Sequence[str]) -> Cause | None:
+    async def workers_log(self, name: str, app: IApp) -> list[str]:
+        """Return what an app has written since its youngest worker started."""
+        uptimes = [worker.uptime_ms for worker in app.status().workers if worker.uptime_ms]
+        since = stamp(wall_time() - timedelta(milliseconds=min(uptimes, default=0)))
+        lines = await self._logs.tail(name, EARLIER_LINES_READ)
+        return [line.text for line in lines if line.time >= since and line.stream != "ood"]
+
+    def logged_cause(self, name: str, placed: App, log: Sequence[str]) -> Cause | None:
         """Return the error of a database that an app has logged, and survived."""
-        if explain_page(name, log) is None:  # the facts take a search of the sources
-            return None
+        cause = explain_page(name, log)
+        if cause is None or cause.kind in (NO_TABLE, NO_COLUMN):
+            return cause  # the facts take a search of the sources
         facts = site_facts(placed, log, logins=self._logins(name))
         return explain_page(name, log, facts, placed.cwd)
 
@@ -191,7 +193,7 @@ class FirstStart:
         lines = await self._logs.tail(name, LINES_READ)
         message = f"{name} runs, but its home page is an error: GET / returned {status}"
         log = tuple(line.text for line in lines if line.stream != "ood")
-        hint, cause = f"see its log: ood log {quote(name)}", self._logged_cause(name, placed, log)
+        hint, cause = f"see its log: ood log {quote(name)}", self.logged_cause(name, placed, log)
         if cause is not None:
             message, hint = f"{message}, because {cause.text}", cause.advice
         raise WorkerError(message, hint, log[-LINES_SHOWN:])

@@ -243,6 +243,9 @@ class IController(Interface):
     def unreadiness(name: str) -> Deferred[list[str]]:
         """Fire with the reasons why an app can't use its databases, each with advice."""
 
+    def symptoms(name: str) -> Deferred[list[str]]:
+        """Fire with the signs that a running app fails: in its log, and in its statements."""
+
     def tail(name: str, lines: int, stream: str | None) -> Deferred[list[LogLine]]:
         """Fire with an app's last log lines; lines that followers get later come after these."""
 

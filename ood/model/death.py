@@ -103,6 +103,7 @@ class DeathList(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar resizings: newest first.
     :ivar refusals: what confinement has refused, newest first.
     :ivar needs: the databases, tables and logins that the app lacks, each with its remedy.
+    :ivar symptoms: otherwise, the signs that it fails while it runs.
     """
 
     deaths: tuple[DeathReport, ...] = ()
@@ -110,3 +111,4 @@ class DeathList(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     resizings: tuple[Resizing, ...] = ()
     refusals: tuple[Refusal, ...] = ()
     needs: tuple[str, ...] = ()
+    symptoms: tuple[str, ...] = ()

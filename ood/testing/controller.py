@@ -316,6 +316,9 @@ class MemoryController:
     def unreadiness(self, name: str) -> Deferred[list[str]]:
         return succeed([])
 
+    def symptoms(self, name: str) -> Deferred[list[str]]:
+        return succeed([])
+
     def tail(self, name: str, lines: int, stream: str | None) -> Deferred[list[LogLine]]:
         self._app(name)
         wanted = [line for line in self.lines.get(name, ()) if stream in {None, line.stream}]

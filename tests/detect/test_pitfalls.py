@@ -17,6 +17,7 @@ from ood.detect.core.migrations import (
     lacks_schema,
     schema_step,
     seed_command,
+    sessions_step,
     setup_for_file,
 )
 from ood.detect.core.passwords import is_guessable
@@ -49,15 +50,18 @@ class WarningTests(SynchronousTestCase):
             warnings = "".join(pitfalls.erasing_start(Sources(project({path: code})), "shop"))
             self.assertEqual(f"({path}, line 2)" in warnings, is_erasing, code)
 
-    def test_missing_table_for_sessions_is_named(self) -> None:
+    def test_table_for_sessions_is_created_if_nothing_else_does(self) -> None:
         store = "require('connect-pg-simple')(session)"
-        for files, count in (
-            ({"app.js": store}, 1),
-            ({"app.js": f"{store}({{ createTableIfMissing: true }})"}, 0),
-            ({"app.js": store, "a.sql": 'CREATE TABLE "session" (sid text)'}, 0),
-            ({"app.js": "session()"}, 0),
+        for files, table in (
+            ({"app.js": store}, "session"),
+            ({"app.js": f"{store}({{ pool, tableName: 'logins', ttl }})"}, "logins"),
+            ({"app.js": store, "a.sql": "CREATE TABLE training_sessions (id int)"}, "session"),
+            ({"app.js": f"{store}({{ createTableIfMissing: true }})"}, ""),
+            ({"app.js": store, "a.sql": 'CREATE TABLE "session" (sid text)'}, ""),
+            ({"app.js": "session()"}, ""),
         ):
-            self.assertEqual(len([*pitfalls.sessions_table(Sources(project(files)), "a")]), count)
+            step = sessions_step(project(files))
+            self.assertEqual(step.schema.script.split('"')[1] if step else "", table, files)
 
     def test_start_command_that_drops_the_tables_is_named(self) -> None:
         files = {

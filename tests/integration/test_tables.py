@@ -20,7 +20,7 @@ from tests.integration.orms import ORMS, server
 from tests.support.apps import UNREACHABLE
 from tests.support.databases import NO_MARIADB, NO_POSTGRES
 from tests.support.http import get
-from tests.support.ood import RunningOod
+from tests.support.ood import RunningOod, wait_until
 from tests.support.sources import write_sources
 
 HOST = f"tables-{os.getpid()}.test"
@@ -209,6 +209,20 @@ class TablesTests(SiteCase):
         self.follow(output, "To try again")
         self.ood("start", HOST)
         self.assert_user_survives_update()
+
+    def test_column_that_a_running_site_misses_is_named_until_it_exists(self) -> None:
+        files = {**plain_site(), "schema.sql": "CREATE TABLE users (nick text)"}
+        files["server.js"] += "const store = 'connect-pg-simple';"
+        self.init(files, "--database", "postgres")
+        self.assertIn("writes to the column users.name, which", self.ood("start", HOST))
+        self.assertEqual(get(self.service.http_port, HOST, "/users/ada").status, 500)
+        cause = "not ready: its database lacks a column: name"
+        wait_until(lambda: cause in self.ood("why", HOST), "the cause")
+        self.ood("start", HOST, status=3)
+        mending = "SELECT sid FROM session; ALTER TABLE users ADD name text"
+        self.ood("run", HOST, "--", "psql", "-Xc", mending)
+        self.assertNotIn("not ready", self.ood("why", HOST))
+        self.assertEqual(self.users("ada"), ["ada"])
 
     def test_release_command_that_creates_no_tables_leaves_the_site_not_ready(self) -> None:
         schema = {"schema.sql": "CREATE TABLE users (name text)", "Procfile": "release: true\n"}

@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.model.death import DeathReport, RequestInFlight
 from ood.model.document import App
 from ood.procmon.core.advice import SiteFacts
-from ood.procmon.core.causes import Cause, ExitFacts, explain
+from ood.procmon.core.causes import Cause, ExitFacts, explain, explain_page, last_error
 from ood.procmon.core.crashreport import NOTHING, SLOT_BYTES, Thrown, masked, parse, pattern
 from ood.procmon.core.nodeerrors import ERRORS, STATUSES
 from ood.procmon.crashes.evidence import Growth
@@ -334,6 +334,25 @@ class CauseTests(SynchronousTestCase):
     ) -> None:
         found = cause(code=code, err=err, thrown=Thrown(name, name * 100, name, stack))
         self.assertLess(len(found.error), 500 + 2 * len(stack) + len(name) + 100)
+
+
+class RunningAppTests(SynchronousTestCase):
+    def test_logged_errors_of_each_database_name_what_is_missing(self) -> None:
+        for line, text in (
+            ('error: column "age" of relation "users" does not exist', "a column: age"),
+            ("error: column users.age does not exist", "a column: users.age"),
+            (r'{"msg":"relation \"session\" does not exist"}', "a table: session"),
+            ("Error: Unknown column 'age' in 'INSERT INTO'", "a column: age"),
+            ("SQLITE_ERROR: table users has no column named age", "a column: age"),
+            ("The table `public.User` does not exist in the current", "a table: public.User"),
+            ("INSERT command denied to user 'a'@'b' for table `shopdb`.`users`", "own: shopdb"),
+        ):
+            self.assertIn(text, explain_page("shop", ["started", line]).text)
+
+    def test_last_error_is_found_among_other_lines(self) -> None:
+        lines = ["Error: first", "MongooseError: buffering timed out", "    at x", "GET / 200"]
+        self.assertEqual(last_error(lines), "MongooseError: buffering timed out")
+        self.assertEqual(last_error(lines[2:]), "")
 
 
 class LastWordsTests(SynchronousTestCase):

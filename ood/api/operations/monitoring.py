@@ -189,7 +189,9 @@ class MonitoringHandlers(Handlers):
 
     async def _deaths(self, app: str) -> DeathList:
         deaths = self._controller.deaths(app)
-        return structs.replace(deaths, needs=tuple(await self._controller.unreadiness(app)))
+        needs = await self._controller.unreadiness(app)
+        symptoms = [] if needs else await self._controller.symptoms(app)
+        return structs.replace(deaths, needs=tuple(needs), symptoms=tuple(symptoms))
 
     @operation(
         "GET /apps/{app}/history",

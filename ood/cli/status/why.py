@@ -45,8 +45,8 @@ DEATHS_MAX = 20
 async def why_command(session: CommandContext, app: str | None, number: int | None) -> None:
     """Show why an app's workers died, and what to do about it; without APP, the latest of all.
 
-    Also shows its problems, signs of a break-in, what confinement has refused the app, and how ood
-    has changed the number of workers, and why.
+    Also shows its problems, why it can't use its database, the last error in its log, signs of a
+    break-in, what confinement has refused it, and how ood has changed the number of workers.
     """
     limit = number or (DEATHS_MAX if session.output.json else DEATHS_DEFAULT)
     await (_latest(session, limit) if app is None else _of_one(session, app, limit))
@@ -68,6 +68,8 @@ async def _of_one(session: CommandContext, app: str, number: int) -> None:
     _show_refusals(output, app, found.get("refusals", ()))
     for text in found.get("needs", ()):
         output.sentence(f"{app}: {NOT_READY}: {text}")
+    for text in found.get("symptoms", ()):
+        output.sentence(f"{app}: {text}")
     if not deaths:
         output.say(f"No worker of {app} has died.")
         return

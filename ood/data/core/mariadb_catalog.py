@@ -235,6 +235,18 @@ UNION ALL SELECT 'EVENT', name, CONCAT_WS(' ', execute_at, interval_value, inter
     FROM mysql.event WHERE db = {name}"""
 
 
+COLUMN_TYPES = """\
+SELECT HEX(table_name), HEX(column_name), HEX(column_type) FROM information_schema.columns
+    WHERE table_schema = DATABASE();
+"""
+
+
+def column_types(lines: Iterable[str]) -> dict[tuple[str, str], str]:
+    """Return the output of :data:`COLUMN_TYPES` by table and column."""
+    rows = (map(_decoded, line.split("\t")) for line in lines)
+    return {(table, column): kind for table, column, kind in rows}
+
+
 def sequence_defaults(database: str) -> str:
     """Return a query for the defaults of columns that name a sequence, and so its database."""
     return f"""\

@@ -168,7 +168,7 @@ SELECT json_build_array(CASE nspname WHEN 'public' THEN relname ELSE nspname || 
     attname, format_type(atttypid, atttypmod))
 FROM pg_attribute JOIN pg_class ON pg_class.oid = attrelid
     JOIN pg_namespace ON pg_namespace.oid = relnamespace
-WHERE relkind = 'r' AND attnum > 0 AND NOT attisdropped
+WHERE relkind IN ('r', 'p', 'v', 'f') AND attnum > 0 AND NOT attisdropped
     AND nspname NOT LIKE 'pg\\_%' AND nspname <> 'information_schema';
 """
 """Prints ``[table, column, type]`` on each line."""

@@ -49,7 +49,7 @@ from ood.data.engines.mariadb_staging import Staging
 from ood.data.engines.shared import SharedServerEngine
 from ood.data.logins import PASSWORD_BYTES, database_name, new_login
 from ood.errors import OodError
-from ood.interfaces.data import IMeasuringEngine, IRenewingEngine, IStagingEngine
+from ood.interfaces.data import IDescribingEngine, IMeasuringEngine, IRenewingEngine, IStagingEngine
 from ood.model.logins import ClientProgram, Login
 
 STAGED = "staged"
@@ -76,6 +76,7 @@ DENIED = re.compile(r"ERROR (1044|1142) ")
     IProbingEngine,
     IMeasuringEngine,
     IIdentifyingEngine,
+    IDescribingEngine,
 )
 class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
     name = "mariadb"
@@ -216,6 +217,9 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
         tables = (await session.catalog()).names("BASE TABLE", "SYSTEM VERSIONED")
         rows = await session.query(sql.counts(tables), COUNT_SECONDS)
         return dict(zip(tables, map(int, rows), strict=True))
+
+    async def column_types(self, login: Login) -> Mapping[tuple[str, str], str]:
+        return objects.column_types(await Session(self._clients, login).query(objects.COLUMN_TYPES))
 
     async def _reader(self, login: Login) -> Session:
         """Return a session that reads a database even if its site has used up its connections.

@@ -24,12 +24,13 @@ from ood.detect.core.migrations import (
     release_commands,
     schema_step,
     seed_command,
+    sessions_step,
     setup_for_file,
     start_migrates,
     step_for_file,
 )
 from ood.detect.core.passwords import file_variables
-from ood.detect.core.pitfalls import VARIABLES_SHOWN, erasing_command, sessions_table
+from ood.detect.core.pitfalls import VARIABLES_SHOWN, erasing_command
 from ood.detect.core.plan import Plan, Server
 from ood.detect.core.project import Files, Project
 from ood.detect.core.schematools import Sources, new_migrations
@@ -116,8 +117,6 @@ class ReleaseCommands:
             tables.notes += erasing_command(
                 Sources(project), self._steps.context.env["OOD_APP"], line
             )
-        if tables.is_new and tables.engine == "postgres":
-            tables.notes += sessions_table(Sources(project), self._steps.context.env["OOD_APP"])
         if commands := release_commands(project):
             await self._run(plan, project, {command: command for command in commands}, shared)
             is_judged = is_left_to_start or tables.record.failure
@@ -134,6 +133,14 @@ class ReleaseCommands:
             step = schema_step(project)
             if step and step.unseeded and step.unseeded in project.text(start.script):
                 tables.offer_seed(step.command)
+        is_set_up = not (tables.record.failure or tables.record.lacks_schema or is_left_to_start)
+        if tables.engine == "postgres" and tables.may_be_empty and is_set_up:
+            await self._add_sessions(plan, project, shared)
+
+    async def _add_sessions(self, plan: Plan, project: Project, shared: Sequence[str]) -> None:
+        """This comes last, because other steps may refuse a database that has a table."""
+        if step := sessions_step(project):
+            await self._run(plan, project, {step.title: step.command}, shared, step)
 
     async def _run_step(self, plan: Plan, project: Project, shared: Sequence[str]) -> None:
         """Set up the tables of a project that has no release commands of its own."""

@@ -71,6 +71,13 @@ _CLIENTS = {
     "mariadb": 'MYSQL_PWD="$OOD_DATABASE_PASSWORD" mariadb --no-defaults -h "$OOD_DATABASE_HOST" '
     '-P "$OOD_DATABASE_PORT" -u "$OOD_DATABASE_USER" "$OOD_DATABASE_DATABASE"',
 }
+_SESSIONS = """\
+CREATE TABLE IF NOT EXISTS "{0}" (
+    sid varchar PRIMARY KEY, sess json NOT NULL, expire timestamp(6) NOT NULL);
+CREATE INDEX IF NOT EXISTS "IDX_{0}_expire" ON "{0}" (expire);
+"""
+"""The table that connect-pg-simple's documentation has developers create by hand."""
+_SESSIONS_NAME = re.compile(r"""\btableName\s*:\s*["'`](\w{1,50})["'`]""")
 _FILLS_SQLITE = (
     "import sqlite3, sys; file, new = sqlite3.connect(sys.argv[1]), sqlite3.connect(':memory:')\n"
     "if not file.execute('SELECT 1 FROM sqlite_master').fetchall():\n"
@@ -218,6 +225,21 @@ def step_for_file(project: Project, file: str) -> SchemaStep | None:
         return None
     command = join(("python3", "-I", "-c", _FILLS_SQLITE, file))
     return SchemaStep(command, Effect.UNKNOWN, title=schema.title, schema=schema)
+
+
+def sessions_step(project: Project) -> SchemaStep | None:
+    """Return the step that creates the table of connect-pg-simple, if nothing else does."""
+    sources = Sources(project)
+    store = "\n".join(sources.code[path] for path in sources.containing("connect-pg-simple"))
+    if not store or re.search(r"createTableIfMissing\s*:\s*true|schemaName", store):
+        return None
+    table = next(iter(_SESSIONS_NAME.findall(store)), "session")
+    defined = re.compile(rf"""(?i)(?:table|model)\b[^;:\n]{{0,40}}\b{table}\b["'`]?\s*[({{,]""")
+    others = map(project.text, sources.named(r"\.(?:sql|prisma)\Z"))
+    if any(map(defined.search, (*sources.code.values(), *others))):
+        return None
+    schema = Schema("the table of connect-pg-simple", _SESSIONS.format(table), adds_accounts=False)
+    return SchemaStep(_CLIENTS["postgres"], title=schema.title, schema=schema)
 
 
 def _migrations(project: Project, tools: Sequence[Tool]) -> Iterator[SchemaStep]:

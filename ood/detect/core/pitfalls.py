@@ -46,7 +46,6 @@ _SQLITE_CLIENT = (
     'sqlite3.connect(sys.argv.pop(1)).executescript("".join(fileinput.input()))'
 )
 """Few machines have the program sqlite3."""
-_HAS_SESSIONS = re.compile(r"(?i)createTableIfMissing|(?:table|model)\b[^;\n]{0,40}session")
 SECTION = re.compile(r"""\b(development|test(?:ing)?|staging|production)["']?\s*:\s*\{""")
 
 
@@ -143,18 +142,6 @@ def development_settings(sources: Sources, app: str, known: Container[str]) -> I
                 f"warning: {settings} has settings for development, but none for production. To "
                 "use those, although its error pages may then show visitors details of its code: "
                 f"ood config -a {quote(app)} -s env.NODE_ENV development"
-            )
-
-
-def sessions_table(sources: Sources, app: str) -> Iterator[str]:
-    """Yield a warning if nothing in the sources creates the table of connect-pg-simple."""
-    project = sources.project
-    if any(sources.containing("connect-pg-simple")):
-        others = map(project.text, sources.named(r"\.(?:sql|prisma)\Z"))
-        if not any(map(_HAS_SESSIONS.search, (*sources.code.values(), *others))):
-            yield (
-                "warning: nobody can log in until connect-pg-simple has its table. To create it: "
-                f"ood run {quote(app)} -- psql -f node_modules/connect-pg-simple/table.sql"
             )
 
 

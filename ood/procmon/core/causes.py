@@ -26,7 +26,7 @@ from ood.procmon.core.advice import (
     unset,
 )
 from ood.procmon.core.crashreport import Thrown
-from ood.procmon.core.nodeerrors import ERRORS, NO_SQLITE, STATUSES, KnownError
+from ood.procmon.core.nodeerrors import ERRORS, NO_COLUMN, NO_SQLITE, NO_TABLE, STATUSES, KnownError
 from ood.text.cutting import cut
 from ood.text.encoding import without_colours
 from ood.text.phrases import UNSET_VARIABLE
@@ -68,6 +68,8 @@ WAITS = re.compile(r"ood: it waits for a service: (.*)")
 """Lines that ``guard/start.cjs`` writes."""
 ERROR_LENGTH_MAX = 500
 """Maximum length of an exception: some include a whole query."""
+LINE_LENGTH_MAX = 2000
+"""Characters to search in a line of a running app's log, which may be a long piece of JSON."""
 
 
 @dataclass(frozen=True)
@@ -163,7 +165,14 @@ def _for_sources(advice: str) -> str:
 
 OF_LOGINS = frozenset({"refused", "no-host", "database-login", "database-rights", "no-database"})
 """Kinds of errors that a wrong login causes."""
-OF_PAGES = OF_LOGINS | {NO_SQLITE, "no-tables", "database-tls", "database-driver"}
+OF_PAGES = OF_LOGINS | {
+    NO_SQLITE,
+    NO_TABLE,
+    NO_COLUMN,
+    "database-name",
+    "database-tls",
+    "database-driver",
+}
 """Kinds of errors that a running app may log when it fails to render a page."""
 
 
@@ -179,7 +188,7 @@ def explain_page(
     app: str, lines: Sequence[str], site: SiteFacts = UNKNOWN_SITE, cwd: str = "."
 ) -> Cause | None:
     """Return the cause of an error page from the app's log; None if it is unknown."""
-    text = "\n".join(map(without_colours, lines))
+    text = "\n".join(without_colours(cut(line, LINE_LENGTH_MAX)) for line in reversed(lines))
     for known_error in ERRORS:
         if known_error.kind in OF_PAGES and known_error.pattern.search(text):
             subject = known_error.subject(text)
@@ -188,6 +197,12 @@ def explain_page(
             cause = _by_fixed_login(site, cause)
             return replace(cause, advice=_filled(cause.advice, {"app": app, "cwd": cwd}))
     return None
+
+
+def last_error(lines: Sequence[str]) -> str:
+    """Return the last line of a log that is an exception or marked as an error; empty if none."""
+    plain = (without_colours(cut(line, ERROR_LENGTH_MAX)).strip() for line in reversed(lines))
+    return next((line for line in plain if LOGGED.fullmatch(line) or LEVEL.fullmatch(line)), "")
 
 
 def _filled(text: str, values: dict[str, str]) -> str:

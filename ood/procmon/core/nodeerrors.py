@@ -43,7 +43,13 @@ _WITHOUT_TLS = (
     "one on this machine doesn't need it: remove the option ssl in its sources, then: "
     "ood update {app}"
 )
+_SET_UP_TABLES = (
+    "its README may name a command that creates or migrates the tables; to run one: ood run {app} "
+    "-- COMMAND. To apply a file with SQL: ood database shell {app} < FILE"
+)
 
+NO_TABLE = "no-tables"
+NO_COLUMN = "no-column"
 NO_SQLITE = "no-sqlite"
 SQLITE_UNOPENED = "SQLITE_CANTOPEN|unable to open database file|Cannot open database because"
 
@@ -162,12 +168,25 @@ ERRORS: tuple[KnownError, ...] = (
         anywhere=True,
     ),
     _error(
-        "no-tables",
-        r"relation \"([^\"\n]+)\" does not exist|Table '([^'\n]+)' doesn't exist"
-        r"|no such table: ([\w.]+)",
+        "database-name",
+        r"command denied to user [^\n]{1,200} for table `([^`\n]+)`\.",
+        "its queries name a database that isn't its own",
+        "in its sources, remove that name and its dot from the queries, then: ood update {app}",
+    ),
+    _error(
+        NO_COLUMN,
+        r"column \\?\"?([\w.]+)\\?\"?(?: of relation \S+)? does not exist"
+        r"|Unknown column '([\w.]+)' in|(?:no such column:|has no column named) ([\w.]+)"
+        r"|The column `([\w.]+)` does not exist",
+        "its database lacks a column",
+        _SET_UP_TABLES,
+    ),
+    _error(
+        NO_TABLE,
+        r"relation \\?\"([^\"\\\n]+)\\?\" does not exist|Table '([^'\n]+)' doesn't exist"
+        r"|no such table: ([\w.]+)|The table `([^`\n]+)` does not exist",
         "its database lacks a table",
-        "its README may name a command that creates the tables; to run one: ood run {app} -- "
-        "COMMAND. To apply a file with SQL: ood database shell {app} < FILE",
+        _SET_UP_TABLES,
     ),
     _error(
         "database-tls",

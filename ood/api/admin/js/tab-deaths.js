@@ -41,16 +41,20 @@ export async function deathsTab(root, name) {
   const resizeCard = h("details.card", { hidden: true }, h("summary", "Scaling history"), resizeList);
   const refusalList = h("ul");
   const refusalCard = h("section.card", { hidden: true }, h("h3", "What the app was not allowed to do"), refusalList);
-  root.append(h("h2.sr-only", "Crashes"), pattern, refusalCard, list, none, resizeCard);
+  const faultList = h("ul");
+  const faultCard = h("section.card", { hidden: true }, h("h3", "Why the app may fail"), faultList);
+  root.append(h("h2.sr-only", "Crashes"), pattern, faultCard, refusalCard, list, none, resizeCard);
   const rows = new List(list, death(name));
   let timer = 0;
   async function load() {
     try {
-      const { deaths, pattern: description, resizings = [], refusals = [] } = await request("GET", appPath(name, "deaths"));
+      const { deaths, pattern: description, resizings = [], refusals = [], needs = [], symptoms = [] } = await request("GET", appPath(name, "deaths"));
       resizeList.replaceChildren(...resizings.map((item) => h("li", h("time", { datetime: item.time }, dateTime(item.time)),
         ` ${item.workers ? `${item.before} → ${item.workers}` : "asleep"}${onMachine(item)}, ${item.reason}`)));
       refusalList.replaceChildren(...refusals.map((item) => h("li", h("time", { datetime: item.time }, dateTime(item.time)),
         `${onMachine(item)} ${item.explanation}; ${item.advice}`)));
+      faultList.replaceChildren(...[...needs, ...symptoms].map((item) => h("li", item)));
+      show(faultCard, needs.length + symptoms.length);
       show(refusalCard, refusals.length);
       show(resizeCard, resizings.length);
       show(pattern, description);

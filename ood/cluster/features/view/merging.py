@@ -145,7 +145,10 @@ def merged_deaths(reports: Mapping[str, Plain]) -> Plain:
         "pattern": "; ".join(texts),
         "resizings": _newest(reports, "resizings"),
         "refusals": _newest(reports, "refusals"),
-        "needs": sorted({text for part in reports.values() for text in part.get("needs", ())}),
+        **{
+            key: sorted({text for part in reports.values() for text in part.get(key, ())})
+            for key in ("needs", "symptoms")
+        },
     }
 
 
