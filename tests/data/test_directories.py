@@ -13,6 +13,7 @@ from twisted.trial.unittest import SkipTest
 from ood.data.contents.directories import ReplaceableDirectory
 from ood.errors import ConflictError, PartlySavedError, UnavailableError, UnsafeError
 from ood.model.apptypes import STATIC
+from ood.system.accounts import find
 from tests.data.support import NEW, Machine
 from tests.data.test_sitedata import SiteDataCase
 
@@ -79,6 +80,26 @@ class DirectoryTests(SiteDataCase):
         self.done(other.sites.load("docs", self.top / "docs"))
         self.assertIsNone(other.store.document.app("docs").release)
         self.assertEqual(self.file.read_text(), "today")
+
+    def test_uploads_that_come_back_as_roots_with_a_static_site_are_named(self) -> None:
+        if os.geteuid() != 0:
+            raise SkipTest("needs root")
+        uploads, owner = (
+            self.cwd / "uploads",
+            find(self.machine.store.document.app("blog").user, None),
+        )
+        uploads.mkdir()
+        self.add("files", uploads, type=STATIC, user=None)
+        os.chown(uploads, owner.uid, -1)
+        self.done(self.sites.save("blog", self.top / "blog"))
+        os.chown(uploads, 61_001, -1)  # a user that the other machine lacks
+        self.done(self.sites.save("files", self.top / "files"))
+        other = self.new_machine()
+        occasion = other.sites.occasion("the restore", apps=("files", "blog"))
+        self.done(other.sites.load("files", self.top / "files", occasion=occasion))
+        occasion = replace(occasion, done=("files",))
+        [gap] = self.done(other.sites.load("blog", self.top / "blog", occasion=occasion)).gaps
+        self.assertRegex(gap.hint, f"^chown -R .* {uploads}$")
 
     def test_roots_directory_inside_a_users_is_refused_with_the_remedy(self) -> None:
         if os.geteuid() != 0:

@@ -17,6 +17,7 @@ from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
+from ood.data.appdata import records
 from ood.data.contents import cloning, directories, plan
 from ood.data.contents.checking import DamagedError
 from ood.data.contents.copying import NoRoomError
@@ -103,6 +104,16 @@ class LoadTests(SiteDataCase):
         self.assertEqual(other.state(), self.machine.state())
         self.assertNotEqual(other.store.document.apps["shop"].port, 3001)
         self.assertEqual(other.certificates.kept, self.machine.certificates.kept)
+
+    def test_another_machine_learns_which_shared_files_a_release_was_linked_to(self) -> None:
+        """Without that record, its next update takes a renamed file for its successor."""
+        record = f"shop/manifests/{OLD}.handover"
+        records.write(self.machine.apps / record, records.Handover(linked={"log.txt": (1, 2)}))
+        self.save()
+        other = Machine(self.top / "other")
+        self.done(other.sites.load("shop", self.saved))
+        restored = records.read(other.apps / record, records.Handover)
+        self.assertEqual(restored and restored.linked, {"log.txt": (1, 2)})
 
     def test_spent_files_are_moved_and_live_ones_never_shared(self) -> None:
         """Saved files that aren't needed afterwards are moved; live ones are never shared."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from itertools import chain
@@ -35,6 +35,7 @@ from ood.interfaces import IAppData, INodeVersions, IReleases, IStore
 from ood.model.apptypes import PROXY
 from ood.model.audit import Fix
 from ood.model.conflicts import check_change
+from ood.model.copies import Gap
 from ood.model.document import BY_HAND, App, Document, free_port, to_plain
 from ood.model.nodeversions import SYSTEM
 from ood.model.openings import openings
@@ -360,6 +361,24 @@ def _remarks(name: str, app: App, saved: SavedDirectory) -> Iterator[str]:
             f"its source {source} isn't on this machine; for the next update: "
             f"ood deploy {quote(name)} SOURCE"
         )
+
+
+def unwritable(
+    name: str, app: App, saved: SavedDirectory, directory: str, inner: Iterable[str]
+) -> Iterator[Gap]:
+    """Name the directories of static sites inside a new site's, which were its own and are root's.
+
+    They come first, when no user exists for their files.
+    """
+    for path in inner if app.user else ():
+        with suppress(OSError):
+            then = (saved.tree(CWD) / os.path.relpath(path, os.path.realpath(directory))).lstat()
+            if then.st_uid == saved.site().owner[0] != 0 and userfiles.owner_of(path) == 0:
+                yield Gap(
+                    app=name,
+                    text=f"its right to write in {path}, which another site serves",
+                    hint=f"chown -R {quote(str(app.user))} {quote(path)}",
+                )
 
 
 def unrestored_settings(name: str, app: App, saved: SavedDirectory) -> Iterator[str]:

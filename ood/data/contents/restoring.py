@@ -38,6 +38,7 @@ from ood.data.contents.plan import (
     Planner,
     is_new_here,
     unrestored_settings,
+    unwritable,
     with_databases_of,
 )
 from ood.data.contents.recovery import Recovery
@@ -356,6 +357,12 @@ class Restoration:
             target.gaps += (Gap(app=target.name, text=text) for text in unplaced)
         if is_new_here(target.before):
             target.notes += self._saver.secrets.restore(target.name, plan.app, saved.path)
+            inner = (
+                self._tools.claims.spared(target.directory, self._occasion.done)
+                if target.directory
+                else ()
+            )
+            target.gaps += unwritable(target.name, plan.app, saved, target.directory, inner)
 
     def _has_to_close(self, target: Target, saved: SavedDirectory, app: App) -> bool:
         """Whether a new site's directory lacks the private parent that protected its files."""

@@ -201,5 +201,6 @@ def records(apps: Path, name: str, release: str) -> dict[str, Path]:
     return {
         "release.json": apps / name / "releases" / f"{release}.json",
         "manifest.json": apps / name / "manifests" / f"{release}.json",
+        "handover.json": apps / name / "manifests" / f"{release}.handover",
         FOUND: apps / name / FOUND,
     }
