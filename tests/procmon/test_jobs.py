@@ -199,6 +199,7 @@ class JobTests(MachineTestCase):
         self.clock.pump([1] * 3)
         self.successResultOf(done)
         self.assertEqual((self.outcome(), self.job.deaths().deaths), ("stopped", ()))
+        self.assertIn("the run was stopped", " ".join(self.job.context.logs.last(self.job.name, 9)))
         self.pass_hours(8)
         self.assertEqual((len(self.nodes), self.job.status().state), (1, "stopped"))
 

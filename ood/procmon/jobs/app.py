@@ -110,7 +110,9 @@ class JobApp(BaseApp, WorkerOwner):
     def _stop(self) -> None:
         run, self._run, self._queued, self._ordered = self._run, None, False, False
         if run is not None:
-            self._record_run("stopped", self.context.clock.seconds() - run.started)
+            seconds = self.context.clock.seconds() - run.started
+            self._record_run("stopped", seconds)
+            self.log(f"the run was stopped after {describe_seconds(seconds)}, before its end")
             run.stop(drain=False)
         self.changed()
 
