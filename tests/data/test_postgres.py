@@ -1,5 +1,6 @@
 """PostgreSQL, with a real server."""
 
+import socket
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -8,9 +9,11 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
 from ood.data.clients import Clients, DatabaseError, TakenError
+from ood.data.engines import shared
 from ood.data.engines.postgres import PostgresEngine, program
 from ood.data.serverprocess import LOG
 from ood.model.logins import ClientProgram
+from ood.net.listen import port_is_free
 from tests.support.databases import NO_POSTGRES, SmallPostgres, as_debian, managed, psql
 
 TABLES = """
@@ -44,6 +47,7 @@ class PostgresTests(TestCase):
         """Sites are isolated from each other, and loading a dump is atomic."""
         self.server = managed(self, SmallPostgres)
         self.engine = PostgresEngine(Clients(reactor), self.server)
+        await self.check_port_taken_at_the_last_moment()
         self.wiki = await self.engine.login("wiki.example")
         await self.engine.create(self.wiki)
         await self.check_sites()
@@ -57,6 +61,15 @@ class PostgresTests(TestCase):
     async def refused(self, work, kind=DatabaseError):
         """Return the error with which a coroutine fails."""
         return await self.assertFailure(Deferred.fromCoroutine(work), kind)
+
+    async def check_port_taken_at_the_last_moment(self):
+        with socket.create_server(("127.0.0.1", 0)) as other:
+            taken, stale = other.getsockname()[1], [True]
+            self.patch(type(self.server), "usual_port", taken)
+            self.patch(
+                shared, "port_is_free", lambda port: (stale and stale.pop()) or port_is_free(port)
+            )
+            self.assertGreater(await self.server.reach(), taken)
 
     async def check_sites(self):
         """A site owns its database, other sites can't connect, and passwords are not logged."""

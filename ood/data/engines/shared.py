@@ -14,11 +14,14 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.data.clients import Clients, DatabaseError
 from ood.data.serverprocess import DATA, ServerProcess, account, make_data
+from ood.errors import UnavailableError
 from ood.model.logins import ClientProgram, Login
 from ood.net.listen import port_is_free
 
 PORT = "port"
 """File with the port, which exists once the data directory is complete."""
+PORT_ATTEMPTS = 3
+"""Ports to try for a new server: another program may take one before the server listens."""
 
 
 class Server:
@@ -94,8 +97,17 @@ class ManagedServer(Server, ABC):
         user = self.user
         make_data(self.directory, user)
         await self._clients.run(ClientProgram(arguments=creation), user=user)
-        port = next(one for one in range(self.usual_port, 65536) if port_is_free(one))
-        (self.directory / PORT).write_text(str(port), "ascii")
+        for _ in range(PORT_ATTEMPTS):
+            port = next(one for one in range(self.usual_port, 65536) if port_is_free(one))
+            (self.directory / PORT).write_text(str(port), "ascii")
+            try:
+                await self._server.ready(self._responds)
+            except UnavailableError:
+                await self._server.end()
+                if port_is_free(port):
+                    raise
+            else:
+                return
 
     async def _responds(self) -> bool:
         try:
