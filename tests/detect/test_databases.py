@@ -178,6 +178,8 @@ class MigrationTests(SynchronousTestCase):
         new = {**old, "migrations/2.js": "// a migration"}
         current = Project(Tree(old))
         self.assertEqual(new_migrations(Project(Tree(new)), current), ["migrations/2.js"])
+        plain = {**old, "sql/005_name.sql": "ALTER", "sql/006_seed.sql": "INSERT"}
+        self.assertEqual(new_migrations(Project(Tree(plain)), current), ["sql/005_name.sql"])
         own = {**new, "app.js": "await umzug.up(); app.listen(1)"}
         self.assertEqual(new_migrations(Project(Tree(own)), current), [])
 

@@ -250,13 +250,16 @@ class SiteTables:
             self.notes.append(no_schema(sources, self._name))
 
     def warn_of_unapplied(self, migrations: Sequence[str]) -> None:
-        if migrations:
-            self.notes.append(
-                "warning: ood has not applied its new migrations, so the site may fail: "
-                f"{', '.join(migrations[:TABLES_SHOWN])}. Its developer can have them applied with "
-                "a line such as this in a Procfile: release: npm run migrate. Until then: "
-                f"ood rollback {quote(self._name)}"
-            )
+        if not migrations:
+            return
+        remedy = "Its developer can have them applied by a release command in a Procfile"
+        if self.engine and all(path.endswith(".sql") for path in migrations):
+            remedy = f"To apply one: ood database shell {quote(self._name)} < FILE"
+        self.notes.append(
+            "warning: ood has not applied its new migrations, so the site may fail: "
+            f"{', '.join(migrations[:TABLES_SHOWN])}. {remedy}. To return to the previous release: "
+            f"ood rollback {quote(self._name)}"
+        )
 
     def offer_setup(self, command: str) -> None:
         self.notes.append(

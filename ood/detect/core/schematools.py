@@ -27,6 +27,7 @@ _NO_SOURCES = re.compile(
 )
 _CODE = re.compile(r"\.[cm]?[jt]s\Z")
 _MIGRATION = re.compile(r"(?:^|/)[^/]*migrations?/.*\.(?:[cm]?[jt]s|sql)\Z", re.IGNORECASE)
+_NUMBERED_SQL = re.compile(r"(?i)(?:^|/)v?\d(?![^/]*(?:seed|down|undo))[^/]*\.sql\Z")
 _APPLIES = re.compile(r"(?i)migrat|umzug")
 _COMMENT = re.compile(r"^[ \t]*(?://|/?\*).*", re.MULTILINE)
 _IMPORTED = re.compile(r"""(?:from|require|import)[ (]*["'][^"'\n]{0,200}/([^/"'\n]+)/?["']""")
@@ -284,7 +285,8 @@ def new_migrations(project: Project, current: Project) -> list[str]:
     servers = (path for path in server_files(sources, _APPLIES) if not _MIGRATION.search(path))
     if any(not sources.is_script(path) for path in servers):
         return []
-    return [path for path in sources.named(_MIGRATION) if not current.has(path)]
+    found = sorted({*sources.named(_MIGRATION), *sources.named(_NUMBERED_SQL)})
+    return [path for path in found if not current.has(path)]
 
 
 def server_files(sources: Sources, pattern: re.Pattern[str]) -> Iterator[str]:
