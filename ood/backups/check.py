@@ -51,6 +51,16 @@ async def check_unattended(context: BackupContext, progress: Progress) -> None:
         raise BackupError(error.public, context.record.record.fault_hint) from None
 
 
+async def check_again(context: BackupContext, progress: Progress) -> None:
+    """Test a new backup if the last test has failed: it reuses the data of the earlier ones."""
+    if context.record.record.fault:
+        try:
+            await check_unattended(context, progress)
+        except BackupError as error:
+            message = f"the new backup fails its test, too: {error.message}"
+            raise BackupError(message, error.hint) from None
+
+
 async def _check_all(context: BackupContext, progress: Progress) -> None:
     restic = await context.repositories.open(context.place)
     known, here = await restic.snapshots(), context.origin

@@ -26,6 +26,9 @@ NOISE = re.compile(r'\{"message_type":"status".*|\t\S+:\d+|[\w./-]+\.[\w.()*]+')
 _MISSING = re.compile(r"does not exist|no such file|not exist", re.IGNORECASE)
 _FULL = re.compile(r"no space left|quota exceeded", re.IGNORECASE)
 _SILENT = re.compile(r"timed out|i/o timeout|Timeout, server .* not responding")
+_DAMAGED = re.compile(
+    r"ciphertext verification failed|Load\(<data/.*(?:no such file|ReadFull: unexpected EOF)"
+)
 HINTS: Mapping[str, str] = {
     "Host key verification failed": "connect once by hand, as the user that ood runs as, to accept "
     "its key: sudo ssh USER@HOST",
@@ -75,6 +78,12 @@ def _other_error(result: CommandResult, place: str, text: str) -> BackupError:
     """Return an error that no caller treats specially."""
     if "read-only file system" in text:
         return BackupError(f"{place} is on a read-only disk", "look at that disk")
+    if _DAMAGED.search(text):
+        return BackupError(
+            f"data in {place} is damaged, and new backups there would reuse it",
+            "keep that place for what is still sound, and continue in a new one: "
+            "ood backup --to PLACE",
+        )
     for pattern, hint in HINTS.items():
         if pattern in text:
             return BackupError(f"can't use {place}: {_reason(result)}", hint)

@@ -226,8 +226,12 @@ class Backups(TaskService):
         return self.status()
 
     def make(self, report: OnStep) -> Deferred[BackupStatus]:
+        async def work(context: BackupContext, progress: Progress) -> None:
+            await backup.make(context, progress)
+            await check.check_again(context, progress)
+
         self._context.record.change(wanted=True)
-        return self.tracked(lambda: self._done(backup.make, report))
+        return self.tracked(lambda: self._done(work, report))
 
     def check(self, report: OnStep) -> Deferred[BackupStatus]:
         return self.tracked(lambda: self._done(check.check, report))

@@ -233,7 +233,24 @@ class BackupTests(BackupCase):
         self.assertIn("shop can't be restored: index.html is missing", status.error)
         await here.sites.add("shop", SHOP)
         await here.make(hours=1)
-        await here.backups.check(here.steps.append)
+        self.assertEqual(here.backups.status().state, GOOD)
+
+    async def test_backup_that_reuses_damaged_data_fails_until_it_has_a_new_place(self) -> None:
+        here = self.machine()
+        await here.sites.add("shop", {**SHOP, "photo": os.urandom(50_000).hex()})
+        await here.make()
+        packs = (here.home / "backups/repository/data").glob("*/*")
+        pack = max(packs, key=lambda file: file.stat().st_size)
+        pack.chmod(0o600)
+        with pack.open("r+b") as file:
+            file.seek(10_000)
+            file.write(b"damaged!")
+        with self.assertRaisesRegex(OodError, "is damaged"):
+            await here.backups.check(here.steps.append)
+        with self.assertRaisesRegex(OodError, "fails its test, too.*ood backup --to PLACE"):
+            await here.make(hours=1)
+        await here.backups.use(str(here.home / "elsewhere"), "")
+        await here.make(hours=1)
         self.assertEqual(here.backups.status().state, GOOD)
 
     @unittest.skipIf(is_missing(), "sshd or ssh is not installed (openssh-server)")
