@@ -709,6 +709,8 @@ class OwnDirectoryTests(HandoverCase):
 
     def deploy_from(self, source: Path, *files: str, commit: Commit | None = None) -> None:
         number = self.build(*files)
+        for file in self.path(number).rglob("built.*"):  # the others came with the source
+            os.utime(file)
         record = Release(name=self.path(number).name, time="", source=str(source), digest="0")
         record = replace(record, commit=commit)
         Path(f"{self.path(number)}.json").write_bytes(msgspec.json.encode(record))
@@ -719,7 +721,7 @@ class OwnDirectoryTests(HandoverCase):
 
     def test_files_from_a_lost_cwd_are_set_aside_when_the_source_changes(self) -> None:
         data = ("uploads/a.png", "uploads/a.html", "db.json")
-        self.deploy_from(self.cwd, "server.js", "removed.js", "dist/a.png", *data)
+        self.deploy_from(self.cwd, "server.js", "removed.js", "dist/built.png", *data)
         self.deploy_from(self.apps.with_name("other"), "server.js", "db.json")
         self.assert_set_aside(dict.fromkeys(data, "version 1"))
 
@@ -733,6 +735,13 @@ class OwnDirectoryTests(HandoverCase):
         self.deploy_from(Path("/old.tgz"), "server.js", "removed.js", "db.json", "uploads/a.png")
         self.deploy_from(Path("/v2.tgz"), "server.js", "db.json")
         self.assert_set_aside(dict.fromkeys(("db.json", "uploads/a.png"), "version 1"))
+
+    def test_upload_among_the_build_output_of_an_archive_is_set_aside(self) -> None:
+        self.app = replace(self.app, cwd="")
+        output = ("dist/app.js", "dist/built.png", "dist/logo.png")
+        self.deploy_from(Path("/old.tgz"), "dist/uploads/a.jpg", *output)
+        self.deploy_from(Path("/git"), "dist/logo.png", commit=COMMIT)
+        self.assert_set_aside({"dist/uploads/a.jpg": "version 1"})
 
     def test_files_that_a_repository_drops_are_not_set_aside(self) -> None:
         self.deploy_from(Path("/git"), "server.js", "logo.png", "en.json", commit=COMMIT)

@@ -42,7 +42,7 @@ READ_EARLIER = (
     "the site changed these after its new workers may have read them; restart it if it keeps them "
     "in memory. The old workers' versions also stay in"
 )
-COPIED = ".copied"
+COPIED = ".ood-copied"
 """Directory in the data directory with a mark for each shared path that is only a copy from
 ``cwd``. It is there so that every backup, copy and move has the marks that fit its files.
 """
@@ -192,11 +192,15 @@ def keep_lacking(old: ReleaseTree, new: ReleaseTree, cwd: str) -> None:
     for path, version in old.files.items():
         if is_installed(path) or is_cache(path) or path.endswith("/") or is_link(version):
             continue
-        if not is_same(path, old.shipped.get(path), version) or is_output(path):
+        if not is_same(path, old.shipped.get(path), version):
             continue
         place = new.counterpart(path, old)
         tree, inner = new.resolve(place)
         exists = tree.status(inner) is not None
+        if is_output(path):  # an upload can be there, too, if it is older than the build
+            is_renewed = exists or (is_edited and os.path.dirname(place) in new.held)
+            if is_renewed or _is_source(path) or version[0] >= began_ns(old.name):
+                continue
         if _is_source(path) and (exists or os.path.dirname(place) in new.held):
             continue
         if exists and is_edited and not path.endswith(DATABASES):
