@@ -22,6 +22,8 @@ from ood.data.logins import includes
 from ood.detect.core.connections import MONGODB
 from ood.detect.core.databases import SQL, TITLES, SiteDatabases
 from ood.detect.core.project import BrokenPackageError, Project
+from ood.detect.core.schematools import Sources
+from ood.detect.core.scripts import start_command
 from ood.detect.core.variables import ENV_FILES, own_variables
 from ood.detect.directory import Directory
 from ood.model.copies import Gap
@@ -44,6 +46,10 @@ WORKSPACE_PACKAGES_MAX = 50
 
 _ENV_FILE = re.compile(r"""(?:^|[\s="'])((?:[\w./-]*[/\w])?\.env(?:\.[\w.-]+)?)(?=$|[\s"'])""")
 """A file of variables in a command, as after ``--env-file`` or ``dotenv -e``."""
+_WORD = re.compile(r"""[^\s=;&|<>"'()]+""")
+_LOADS_FROM_ABOVE = r"""\.\.(?:/|["'], *["'])\.env["'`]"""
+STARTED_BY_SHELL = ("npm", "sh", "bash", "dash")
+"""Interpreters whose script is a shell command."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -120,7 +126,7 @@ def take_inventory(
                 lenders += [other] if has_login(env, login) else []
         gaps += [
             path_gap(name, f"{where} names", path, trees[DATA])
-            for where, path in _named_paths(running, env).items()
+            for path, where in reversed(_named_paths(running, env).items())
             if path not in files and is_outside(path) and _may_be_data(path)
         ]
     return Inventory(
@@ -134,15 +140,40 @@ def take_inventory(
 
 
 def _named_paths(running: App, env: Mapping[str, str]) -> dict[str, str]:
-    """Return the paths in a program's variables and settings, by where they are."""
-    words = {f"the variable {variable}": value for variable, value in env.items()}
-    words |= {f"argument {number}": word for number, word in enumerate(running.args, 1)}
-    words |= {"the setting script": running.script or ""}
-    words |= {
-        f"entry {number} of allowWrite": path for number, path in enumerate(running.allow_write, 1)
-    }
+    """Return the paths in a program's variables, settings and command, with where they are."""
+    words = [(f"the variable {variable}", value) for variable, value in env.items()]
+    words += ((f"argument {number}", word) for number, word in enumerate(running.args, 1))
+    words.append(("the setting script", running.script or ""))
+    for key, entries in (("allowWrite", running.allow_write), ("allowRead", running.allow_read)):
+        words += ((f"entry {number} of {key}", path) for number, path in enumerate(entries, 1))
+    words += (("the setting nodeArgs", word) for word in running.node_args)
+    options, project = env.get("NODE_OPTIONS", ""), _project(running)
+    words += (("the variable NODE_OPTIONS", word) for word in _WORD.findall(options))
+    command = _WORD.findall(_start(project, running))
+    words += (("its start command", word) for word in command if "/bin/" not in word)
+    words += (("its code", file) for file in _outer_env_file(project))
     cwd = os.path.realpath(running.cwd)
-    return {where: path for where, word in words.items() if (path := path_in(word, cwd))}
+    return {path: where for where, word in reversed(words) if (path := path_in(word, cwd))}
+
+
+def _project(running: App) -> Project:
+    return Project(Directory(Path(running.cwd)))  # a shared file is a link out of it
+
+
+def _start(project: Project, running: App) -> str:
+    """Return the shell command that starts a program; empty if Node runs it directly."""
+    with suppress(BrokenPackageError):
+        if os.path.basename(running.interpreter) in STARTED_BY_SHELL:
+            return start_command(project, running.interpreter, running.script or "")
+    return ""
+
+
+def _outer_env_file(project: Project) -> list[str]:
+    """Return the ``.env`` above a project that has none, if its code loads one from above."""
+    if project.has(".env"):
+        return []
+    above = [path for path in ("../.env", "../../.env") if project.text(path)][:1]
+    return above if above and any(Sources(project).containing(_LOADS_FROM_ABOVE)) else []
 
 
 def used_paths(apps: Path, name: str, app: App) -> set[str]:
@@ -151,7 +182,7 @@ def used_paths(apps: Path, name: str, app: App) -> set[str]:
     Blocks on the disk.
     """
     running = placed(str(apps), name, app)
-    named = _named_paths(running, variables(apps, name, app)).values()
+    named = _named_paths(running, variables(apps, name, app))
     links = (*_links(running.cwd), *_links(data_directory(str(apps), name)))
     return {os.path.realpath(path) for path in (*named, *links) if os.path.exists(path)}
 
@@ -178,8 +209,8 @@ def has_login(env: Mapping[str, str], login: Login) -> bool:
 def variables(apps: Path, name: str, app: App) -> dict[str, str]:
     """Return the variables in a program's settings and ``.env`` files; blocks on the disk."""
     running = placed(str(apps), name, app)
-    project = Project(Directory(Path(running.cwd)))  # a shared file is a link out of it
-    commands = [*running.node_args, *running.args]
+    project = _project(running)
+    commands = [*running.node_args, *running.args, *_outer_env_file(project)]
     with suppress(BrokenPackageError):
         commands += (project.scripts.get(key, "") for key in ("start", *running.args))
     in_files = {

@@ -143,6 +143,27 @@ class GapTests(SiteDataCase):
         (gap,) = self.gaps(allow_write=(str(uploads), "{data}/x", "/usr/bin"))
         self.assertIn(f"allowWrite names {uploads}", gap)
 
+    def test_file_of_variables_above_its_directory_is_named_however_it_is_loaded(self) -> None:
+        self.patch(gaps_module, "SYSTEM_DIRECTORIES", ())
+        cwd, file = self.top / "mono/api", self.top / "mono/.env"
+        self.machine.write(file, "KEY=only")
+        self.machine.write(
+            cwd / "package.json", '{"scripts": {"a": "dotenv -e ../.env -- node ."}}'
+        )
+        own = {"release": None, "source": None, "cwd": str(cwd)}
+        self.assertEqual(self.gaps(**own), [])
+        for values in (
+            {"node_args": ("--env-file=../.env",)},
+            {"env": {"NODE_OPTIONS": f"--no-warnings --env-file={file}"}},
+            {"allow_read": (str(file),)},
+            {"interpreter": "npm", "script": "a"},
+        ):
+            (gap,) = self.gaps(**own, **values)
+            self.assertIn(f"names {file},", gap)
+        self.machine.write(cwd / "app.js", "dotenv.config({ path: '../.env' })")
+        (gap,) = self.gaps(**own)
+        self.assertIn(f"its code names {file},", gap)
+
     def test_directory_of_root_at_the_top_is_named_unless_every_system_has_it(self) -> None:
         self.patch(gaps_module, "SYSTEM_DIRECTORIES", ())  # /tmp stands for /data
         (gap,) = self.gaps(env={"DATA_DIR": "/tmp", "START_PAGE": "/home"})

@@ -335,6 +335,10 @@ class CauseTests(SynchronousTestCase):
         found = cause(code=code, err=err, thrown=Thrown(name, name * 100, name, stack))
         self.assertLess(len(found.error), 500 + 2 * len(stack) + len(name) + 100)
 
+    def test_missing_file_of_variables_is_not_blamed_on_its_option(self) -> None:
+        found = cause(code=9, err=("/usr/bin/node: ../.env: not found",))
+        self.assertEqual(found.text, "the file with its variables doesn't exist: ../.env")
+
 
 class RunningAppTests(SynchronousTestCase):
     def test_logged_errors_of_each_database_name_what_is_missing(self) -> None:

@@ -354,7 +354,7 @@ def _remarks(name: str, app: App, saved: SavedDirectory) -> Iterator[str]:
             "its certificate came from a file, which ood doesn't follow on this machine; once that "
             "is here: ood cert add CERTIFICATE KEY"
         )
-    source = app.source or ""
+    source = app.source or (app.cwd if app.release else "")
     path = source.removeprefix("file://")
     if path.startswith("/") and not userfiles.exists(path):
         yield (

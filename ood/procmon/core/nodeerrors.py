@@ -350,6 +350,13 @@ ERRORS: tuple[KnownError, ...] = (
         "await it in a try block, or add a catch()",
     ),
     _error(
+        "no-file",
+        r"(?:^|\n)\S*node: (\S+): not found",
+        "the file with its variables doesn't exist",
+        "put it back or create it, then start the app again",
+        anywhere=True,
+    ),
+    _error(
         "bad-option",
         r"(?:^|\n)\S*node\S*: (?:bad option: )?(.*(?:option|argument|NODE_OPTIONS).*)",
         "Node rejected an option",
