@@ -20,11 +20,18 @@ TABLES = """
 CREATE TABLE orders (id serial PRIMARY KEY, item text UNIQUE, state text DEFAULT 'new');
 CREATE INDEX by_state ON orders (state);
 CREATE TABLE payments (paid int REFERENCES orders);
+CREATE TABLE booked (item text);
+CREATE FUNCTION book() RETURNS trigger LANGUAGE plpgsql
+    AS 'BEGIN INSERT INTO booked VALUES (new.item); RETURN new; END';
+CREATE TRIGGER book BEFORE INSERT ON orders FOR EACH ROW EXECUTE FUNCTION book();
+CREATE TRIGGER unused BEFORE INSERT ON orders FOR EACH ROW EXECUTE FUNCTION book();
+ALTER TABLE orders DISABLE TRIGGER unused;
 INSERT INTO orders (item) VALUES ('tea'), ('cheese');
 """
 DEFINITION = """
 SELECT indexdef FROM pg_indexes WHERE schemaname = 'public' ORDER BY 1;
 SELECT conname FROM pg_constraint WHERE connamespace = 'public'::regnamespace ORDER BY 1;
+SELECT tgname, tgenabled FROM pg_trigger WHERE NOT tgisinternal ORDER BY 1;
 """
 
 
@@ -76,6 +83,8 @@ class RecipeTests(SynchronousTestCase):
         self.sql("DELETE FROM orders WHERE id = 2; UPDATE orders SET state = 'sent'")
         self.shell(f"{enter}\n{rows}")
         self.assertEqual(self.sql(listing), ["1,tea,sent", "2,cheese,new"])
+        self.assertEqual(self.sql("COPY booked TO STDOUT"), ["tea", "cheese"])
+        self.assertEqual(self.sql(DEFINITION), definition)
 
         self.sql("DROP TABLE orders CASCADE")
         self.shell(f"{enter}\n{table}")

@@ -373,7 +373,7 @@ def unwritable(
     for path in inner if app.user else ():
         with suppress(OSError):
             then = (saved.tree(CWD) / os.path.relpath(path, os.path.realpath(directory))).lstat()
-            if then.st_uid == saved.site().owner[0] != 0 and userfiles.owner_of(path) == 0:
+            if then.st_uid == saved.site().owner[0] != 0 and userfiles.status(path).st_uid == 0:
                 yield Gap(
                     app=name,
                     text=f"its right to write in {path}, which another site serves",
