@@ -325,6 +325,18 @@ class SecretTests(SynchronousTestCase):
         for other in ("process.env.VIDA || '2h'", "Number(process.env.VIDA)", "env.VIDA * 60"):
             self.assertEqual(site(code % other).lifetimes(), {}, other)
 
+    def test_placeholder_is_found_however_the_site_has_it_for_a_default(self):
+        for code in (
+            "const { PORT, ADMIN_PASSWORD = 'change_me', A = 1 } = process.env",
+            "z.object({ ADMIN_PASSWORD: z.string().min(8).default('change_me') })",
+            "cleanEnv(process.env, { ADMIN_PASSWORD: str({ default: 'change_me' }) })",
+            "config.get<string>('ADMIN_PASSWORD', 'change_me')",
+            "dotenv.config({ path: `${__dirname}/config/config.env` })",
+        ):
+            known = site({"app.js": code, "config/config.env": "ADMIN_PASSWORD=change_me"})
+            self.assertEqual(known.guessable_passwords(), ["ADMIN_PASSWORD"], code)
+        self.assertEqual(site("const ADMIN_PASSWORD = 'change_me'").guessable_passwords(), [])
+
     def test_placeholders_are_told_from_real_values(self):
         def found(env, code=""):
             known = site({".env": env, "app.js": code})

@@ -27,7 +27,21 @@ _OWN = re.compile(
 )
 """Passwords of the site itself; those of other services have the service's name."""
 _READ = r"""\benv(?:\.|\[["'])(\w+)(?:["']\])?"""
-_DEFAULT = re.compile(rf"""{_READ}\s*(?:\|\||\?\?)\s*["']([^"'\n]{{1,100}})["']""")
+_TEXT = r"""["']([^"'\n]{1,100})["']"""
+_DEFAULTS = (
+    re.compile(rf"{_READ}\s*(?:\|\||\?\?)\s*{_TEXT}"),
+    re.compile(
+        rf"\b([A-Z]\w*)(?:\s*:\s*\w+)?\s*=\s*{_TEXT}(?=[^{{}};]{{0,999}}\}}\s*=\s*\S*env\b)"
+    ),
+    re.compile(rf"\b([A-Z][A-Z\d_]*)\s*:\s*\w+(?:\s*\.\w+\([^()]*\)){{1,8}}?\s*\.default\({_TEXT}"),
+    re.compile(rf"\b([A-Z][A-Z\d_]*)\s*:\s*str\(\{{[^{{}}]{{0,200}}\bdefault\s*:\s*{_TEXT}"),
+    re.compile(
+        rf"""(?:[eE]nv\w{0, 20}|\.get(?:<\w+>)?)\(\s*["']([A-Z][A-Z\d_]*)["']\s*,\s*{_TEXT}"""
+    ),
+)
+"""A variable with its default: after it, in a destructuring, in a schema, or in a getter's call."""
+_ENV_FILE = re.compile(r"""([\w-][\w./-]{0,100}\.env|\.env\.[\w.]{1,30})["'`]""")
+"""The path of an env file with a name of its own, without what leads to the project."""
 _COMPARED = re.compile(rf"[!=]==?\s*(?:process\.)?{_READ}|{_READ}\s*[!=]==?\s*(?!undefined|null)\w")
 _FOR_MAIL = re.compile(rf"\bpass\s*:\s*(?:process\.)?{_READ}")
 _NO_SECRET = re.compile(
@@ -51,7 +65,16 @@ def file_variables(project: Project) -> dict[str, str]:
 
 def default_values(code: Iterable[str]) -> dict[str, str]:
     """Return the texts that code uses in place of unset variables."""
-    return {name: value for text in code for name, value in _DEFAULT.findall(text)}
+    found = (pattern.findall(text) for text in code for pattern in _DEFAULTS)
+    return {name: value for pairs in found for name, value in pairs}
+
+
+def _in_other_files(project: Project, code: Iterable[str]) -> dict[str, str]:
+    """Return the variables in the env files that code names, as in ``config/config.env``."""
+    names = {name for text in code if ".env" in text for name in _ENV_FILE.findall(text)}
+    paths = (f"{place}{name}" for name in sorted(names) for place in ("", "config/", "src/"))
+    files = (own_variables(project, path) for path in paths)
+    return {name: unquoted(value) for file in files for name, value in file.items()}
 
 
 def guessable_passwords(
@@ -61,7 +84,7 @@ def guessable_passwords(
 
     :param databases: the site's database variables.
     """
-    values = default_values(code) | file_variables(project)
+    values = default_values(code) | _in_other_files(project, code) | file_variables(project)
     weak = [name for name, value in values.items() if is_guessable(value)]
     weak = [name for name in weak if _is_credential(name, values[name])]
     if not weak:
