@@ -2,6 +2,8 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.detect.core.commands import start_of_script
+from ood.detect.core.project import Project
 from ood.detect.detection import plan
 from tests.detect.support import Tree, package
 
@@ -37,6 +39,25 @@ class StartBuildTests(SynchronousTestCase):
         ):
             files = workspace(start=f"{command} && npm start -w api", pages="cd pages; yarn build")
             self.assertEqual(builds(files), PAGES, command)
+
+    def test_start_that_installs_and_builds_a_front_end_is_left_to_the_build(self):
+        ui = "cd ui && npm install && npm run build"
+        for before, is_built in (
+            ("npm run client", True),
+            (f"{ui} && cd ..", True),
+            (f"({ui})", True),
+            ("npm ci --prefix ui && npm run build --prefix ui", True),
+            (ui, False),
+            (f"{ui} && node copy.js && cd ..", False),
+            ("cd ui && npm install && cd ..", False),
+        ):
+            scripts = {"start": f"{before} && node server.js", "client": ui}
+            files = {"package.json": package("express", scripts=scripts), "server.js": ""}
+            files["ui/package.json"] = MEMBERS["pages/package.json"]
+            serving = start_of_script(Project(Tree(files)), "start").serving
+            self.assertEqual(serving.script, "server.js" if is_built else "start", before)
+            if is_built:
+                self.assertEqual(builds(files), [("ui", "install"), ("ui", "run build")], before)
 
     def test_nothing_is_built_twice(self):
         files = workspace(start="npm run build && npm start -w api", build="npm run build -w pages")

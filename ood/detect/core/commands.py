@@ -64,6 +64,16 @@ _BUILDS = re.compile(
     r"|(?:rimraf|rm -rf) [\w./-]+|(?:next|nuxt|vite|astro|nest|remix|react-router) build)"
 )
 """Commands before the start of a server that belong to the build."""
+_THERE = r"(?: (?:--prefix|--cwd|--dir|-C)[= ][\w./-]+)?"
+_BUILDS_PACKAGE = re.compile(rf"(?:npm|pnpm|yarn|bun){_THERE}(?: run)? build[\w:.-]*{_THERE}")
+_INSTALLS = re.compile(
+    rf"(?:npm|pnpm|yarn|bun){_THERE}(?: (?:install|ci|i))?(?: --?[\w=-]+)*{_THERE}"
+)
+"""The same for another package, which is installed when it is built."""
+_MOVES = re.compile(r"cd ([\w.][\w./-]*)")
+_CALL = re.compile(r"(?:npm|pnpm|yarn|bun) (?:run )?([\w:.-]+)")
+_STEP = re.compile(r"(?:^|(?<=&&))\s*(?:\([^()]*\)\s*(?=&&|\Z)|(?:(?!&&).)+)", re.DOTALL)
+"""A command between ``&&``, or a whole subshell."""
 _DEVELOPMENT: Mapping[str, frozenset[str]] = {
     "vite": frozenset({"", "dev", "serve"}),
     "next": frozenset({"", "dev"}),
@@ -148,7 +158,7 @@ def start_of_script(project: Project, name: str, depth: int = 0) -> Start:
     through_npm = Start(Server(name, "npm"))
     if f"pre{name}" in project.scripts or f"post{name}" in project.scripts:
         before = project.scripts.get(f"pre{name}", "")
-        if f"post{name}" in project.scripts or not _builds(before):
+        if f"post{name}" in project.scripts or not _builds(project, before):
             return through_npm
     found = start_of_command(project, command, depth)
     return through_npm if found is None else found
@@ -157,7 +167,9 @@ def start_of_script(project: Project, name: str, depth: int = 0) -> Start:
 def start_of_command(project: Project, command: str, depth: int = 0) -> Start | None:
     """Return the program that a command starts; None if only a shell can tell."""
     *before, last = (part.strip() for part in command.split("&&"))
-    if _SHELL.search(_PORT.sub("", _HARMLESS.sub("", last))) or not all(map(_builds, before)):
+    if _SHELL.search(_PORT.sub("", _HARMLESS.sub("", last))) or not _builds(
+        project, "&&".join(before)
+    ):
         return None
     try:
         words = shlex.split(_PORT.sub(PORT, last))
@@ -183,8 +195,33 @@ def _through_npm(start: Start) -> bool:
     return isinstance(start.serving, Server) and start.serving.interpreter == "npm"
 
 
-def _builds(command: str) -> bool:
-    return all(_BUILDS.fullmatch(part.strip()) for part in command.split("&&"))
+def _builds(project: Project, command: str) -> bool:
+    return _after_builds(project, command, 0) == "."
+
+
+def _after_builds(project: Project, command: str, depth: int) -> str | None:
+    """Return the directory in which a command ends; None unless a build has done all its work."""
+    place, builds_package = ".", _BUILDS_PACKAGE.search(command)
+    for part in map(str.strip, _STEP.findall(command)):
+        if moved := _MOVES.fullmatch(part):
+            place = posixpath.normpath(posixpath.join(place, moved[1]))
+        elif not (
+            _BUILDS_PACKAGE.fullmatch(part)
+            or (builds_package and _INSTALLS.fullmatch(part))
+            or (place == "." and not depth and _BUILDS.fullmatch(part))
+        ):
+            inner = _inner_command(project, part) if place == "." and depth < DEPTH_MAX else ""
+            if not inner or _after_builds(project, inner, depth + 1) is None:
+                return None
+    return place
+
+
+def _inner_command(project: Project, part: str) -> str:
+    """Return what a subshell or the call of a script runs; empty for other commands."""
+    if call := _CALL.fullmatch(part):
+        has_hooks = {f"pre{call[1]}", f"post{call[1]}"} & project.scripts.keys()
+        return "" if has_hooks else project.scripts.get(call[1], "")
+    return part[1:-1] if part.startswith("(") and part.endswith(")") else ""
 
 
 def _unwrapped(words: list[str]) -> tuple[dict[str, str], list[str]]:
