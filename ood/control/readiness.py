@@ -7,23 +7,29 @@ from contextlib import suppress
 from pathlib import Path
 from shlex import quote
 
+from twisted.internet.task import deferLater
+
 from ood.control.parts import Parts
 from ood.deploy.releases.envfiles import absent_databases
+from ood.deploy.releases.tables import has_tables
 from ood.detect.core.connections import MONGODB
 from ood.detect.core.databases import SQL, SiteDatabases, advice
 from ood.detect.core.databasetls import required_tls, tls_demands
 from ood.detect.core.loginadvice import fixed_login, login_warnings, old_mongodb_driver
-from ood.detect.core.migrations import is_journal, lacks_schema
+from ood.detect.core.migrations import lacks_schema
 from ood.detect.core.pitfalls import empty_sqlite, no_schema
 from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.core.schematools import Sources
 from ood.detect.directory import Directory
 from ood.detect.sqlitefiles import empty_database
 from ood.errors import OodError
-from ood.interfaces.data import IDatabases
 from ood.model.document import App
 from ood.model.logins import Login
 from ood.model.release import Release, Tables
+
+CREATING_SECONDS = 10.0
+"""Time after its start in which a server creates its first table; many listen before that."""
+RETRY_SECONDS = 1.0
 
 
 def _current(parts: Parts, name: str) -> Release | None:
@@ -53,16 +59,35 @@ async def unreadiness(parts: Parts, name: str) -> list[str]:
         return []
     tables, found = record.tables or Tables(), await _missing_databases(parts, name)
     placed = parts.releases.placed(name, parts.store.document.app(name))
-    if (tables.failure or tables.lacks_schema) and not await _has_tables(databases, name):
+    if (tables.failure or tables.lacks_schema) and not await has_tables(databases, name):
         if tables.lacks_schema:
             warning: str = await parts.in_thread(no_schema, Sources(_site(placed).project), name)
             found.append(warning.removeprefix("warning: "))
         else:
             found.append(f"its database has no tables. To try again: ood update {quote(name)}")
+    if tables.is_left_to_server and await _stays_empty(parts, name):
+        found.append(
+            f"its server has created no tables. To have ood create them: ood update {quote(name)}"
+        )
     if not found and {*SQL, MONGODB}.isdisjoint(databases.engines(name)):
         with suppress(BrokenPackageError):
             found += await parts.in_thread(_sqlite_faults, name, placed)
     return found + await _login_faults(parts, name, record)
+
+
+async def _stays_empty(parts: Parts, name: str) -> bool:
+    """Whether a database has no tables, although the site's workers have had the time."""
+    assert parts.databases is not None, "the caller has checked it"
+    workers = parts.apps.find(name).status().workers
+    uptimes = [worker.uptime_ms / 1000 for worker in workers if worker.state == "online"]
+    if not uptimes:
+        return False
+    deadline = parts.clock.seconds() + CREATING_SECONDS - max(uptimes)
+    while not await has_tables(parts.databases, name):
+        if parts.clock.seconds() >= deadline:
+            return True
+        await deferLater(parts.clock, RETRY_SECONDS)
+    return False
 
 
 def _sqlite_faults(name: str, placed: App) -> list[str]:
@@ -155,14 +180,3 @@ def _tls_faults(name: str, placed: App, site: SiteDatabases, engine: str) -> Ite
     if not any(demand.is_certain for demand in tls_demands(sources, engine)):
         return ()
     return required_tls(sources, name, engine, site.code.parts(engine))
-
-
-async def _has_tables(databases: IDatabases, name: str) -> bool:
-    """Whether the site has got tables in another way, as far as ood can see."""
-    try:
-        for login in databases.of(name):
-            if login.engine in SQL:
-                return not all(map(is_journal, await databases.engine(login.engine).counts(login)))
-    except OodError:
-        return True
-    return True

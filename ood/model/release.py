@@ -124,6 +124,8 @@ class Tables(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar step: the kind of step that keeps the tables up to date; empty if there is none.
     :ivar failure: why the project's step hasn't set the tables up; empty if it has.
     :ivar lacks_schema: whether the app needs tables, has none, and has nothing that creates them.
+    :ivar is_left_to_server: whether it has skipped a step, and left an empty database to a server
+        that seems to create its tables.
     :ivar has_losses: whether one of its commands has removed rows, or may have cut values.
     """
 
@@ -131,6 +133,7 @@ class Tables(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     step: str = ""
     failure: str = ""
     lacks_schema: bool = False
+    is_left_to_server: bool = False
     has_losses: bool = False
 
 

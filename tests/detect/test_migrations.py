@@ -180,6 +180,19 @@ class ChoiceTests(SynchronousTestCase):
             self.assertNotEqual(chosen({**orms.ORMS[name], "app.js": f"// {code}"}), "")
             self.assertNotEqual(chosen({**orms.ORMS[name], "seed.js": "sync({force: true})"}), "")
 
+    def test_setting_that_the_server_does_not_use_in_production_replaces_no_step(self) -> None:
+        for name, path, code in (
+            ("sequelize-mariadb", "app.js", "/*\ndb.sequelize.sync()\n*/ app.get('/*', a)"),
+            ("typeorm", "jest.setup.js", "new DataSource({ synchronize: true })"),
+            ("typeorm", "app.js", "{ a: { synchronize: true }, b: { synchronize: false } }"),
+        ):
+            self.assertNotEqual(chosen({**orms.ORMS[name], path: code}), "", code)
+
+    def test_migration_whose_file_runs_the_seeds_gives_way_to_the_tool(self) -> None:
+        code = "knex.migrate.latest().then(() => knex.seed.run())"
+        files = {**orms.ORMS["knex"], "migrate.js": code}
+        self.assertIn("knex migrate:latest", chosen(files, migrate="node migrate.js"))
+
     def test_package_of_the_workspace_has_the_schema(self) -> None:
         tree = Tree(
             {

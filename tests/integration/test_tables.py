@@ -224,6 +224,16 @@ class TablesTests(SiteCase):
         self.assertNotIn("not ready", self.ood("why", HOST))
         self.assertEqual(self.users("ada"), ["ada"])
 
+    def test_server_that_only_seems_to_create_its_tables_gets_them_by_an_update(self) -> None:
+        files = plain_site(**{"db:setup": CREATE})
+        files["package.json"]["dependencies"]["sequelize"] = "file:vendor/sequelize"
+        files["vendor/sequelize/package.json"] = {"name": "sequelize", "version": "6.0.0"}
+        files["server.js"] += "function unused() { db.sync() }"
+        self.init(files, "--database", "postgres")
+        output = self.follow(self.ood("start", HOST, status=3), "To have ood create them")
+        self.assertIn("created 1 table", output)
+        self.assertEqual(self.users("ada"), ["ada"])
+
     def test_release_command_that_creates_no_tables_leaves_the_site_not_ready(self) -> None:
         schema = {"schema.sql": "CREATE TABLE users (name text)", "Procfile": "release: true\n"}
         output = self.init({**plain_site(), **schema}, "--database", "postgres", status=3)

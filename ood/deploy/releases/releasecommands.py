@@ -80,11 +80,15 @@ class ReleaseCommands:
         at_start = self.migrates_at_start and SiteDatabases(project).is_in_files()
         if not self._databases.migrates and not at_start:
             return False
-        owner, step = find_step(project, plan.base, self._tables.engine)
+        owner, step = self._find_step(project, plan)
         if step is None:
             return False
         seed = seed_command(owner) if self._tables.is_new else ""
         return needs_tools(owner, f"{step.command}; {seed}", *step.files)
+
+    def _find_step(self, project: Project, plan: Plan) -> tuple[Project, SchemaStep | None]:
+        tables = self._tables
+        return find_step(project, plan.base, tables.engine, trusts_server=tables.trusts_server)
 
     @asynccontextmanager
     async def in_build(self) -> AsyncIterator[None]:
@@ -148,10 +152,13 @@ class ReleaseCommands:
         if not self._databases.migrates:
             self._offer_setup(project)
             return
-        owner, step = find_step(project, plan.base, tables.engine)
+        owner, step = self._find_step(project, plan)
         if step is None:
-            if tables.engine and tables.may_be_empty and lacks_schema(project):
+            is_open = tables.engine and tables.may_be_empty
+            if is_open and lacks_schema(project):
                 await tables.warn_if_empty(Sources(project))
+            elif is_open and schema_step(project, tables.engine, trusts_server=False):
+                await tables.leave_to_server()
             elif self._steps.context.is_first:
                 await self._fill_file(plan, project, shared)
             self._warn_of_unapplied(project)

@@ -41,7 +41,7 @@ from ood.deploy.releases.releasecommands import ReleaseCommands
 from ood.deploy.releases.reuse import Reuse
 from ood.deploy.releases.steps import BuildContext, Progress, Steps
 from ood.deploy.releases.successor import NothingNewError, Successor
-from ood.deploy.releases.tables import SiteTables
+from ood.deploy.releases.tables import SiteTables, with_outcome
 from ood.deploy.releases.unfinished import UnfinishedBuilds
 from ood.detect.core.commands import COMMAND_FILE
 from ood.detect.core.databases import SiteDatabases
@@ -295,6 +295,8 @@ class ReleaseStore(TaskService):
         else:
             site = _site_file(name, Directory(target, confined=True))
         digest: str = await self._in_thread(digest_of, target)
+        if self._databases is not None and successor.current is not None and app.running:
+            successor.current = await with_outcome(self._databases, name, successor.current)
         successor.check_sources(source, digest, self._engines(name, app))
         app, order = _with_site_file(app, successor.order, site)
         copy_package_file(Directory(target, confined=True), steps)

@@ -11,7 +11,7 @@ from msgspec import structs
 
 from ood.detect.core.connections import MONGODB
 from ood.detect.core.databases import SQL
-from ood.detect.core.migrations import Effect, SchemaStep, is_journal
+from ood.detect.core.migrations import Effect, SchemaStep, has_own_tables, is_journal
 from ood.detect.core.pitfalls import no_schema
 from ood.detect.core.schematools import Sources
 from ood.errors import OodError, ReleaseError
@@ -21,6 +21,7 @@ from ood.model.release import Release, Tables
 from ood.text.encoding import without_colours
 
 PARTS = ("url", "host", "port", "database", "user", "password")
+NONE_CREATED = "its server has created none"
 TABLES_SHOWN = 8
 """Maximum number of tables to name."""
 
@@ -77,7 +78,17 @@ class SiteTables:
     @property
     def may_be_empty(self) -> bool:
         """Whether no build has seen tables in the database yet."""
-        return self.is_new or (self._earlier is not None and self._earlier.lacks_schema)
+        earlier = self._earlier or Tables()
+        return self.is_new or earlier.lacks_schema or earlier.is_left_to_server
+
+    @property
+    def trusts_server(self) -> bool:
+        """Whether the site has needed no step so far, so its server may create the tables."""
+        return self._earlier is None or not (self._earlier.step or self._earlier.failure)
+
+    async def leave_to_server(self) -> None:
+        if (counts := await self._counts()) is not None and not has_own_tables(counts):
+            self.record = structs.replace(self.record, is_left_to_server=True)
 
     def bypass(self) -> None:
         """Record that the step has a login of its own."""
@@ -302,6 +313,23 @@ class SiteTables:
                 with suppress(OodError):
                     return await IDescribingEngine(server).column_types(login)
         return {}
+
+
+async def has_tables(databases: IDatabases, name: str) -> bool:
+    """Whether a site's SQL database has tables; true if ood can't look."""
+    for login in databases.of(name):
+        if login.engine in SQL:
+            with suppress(OodError):
+                return has_own_tables(await databases.engine(login.engine).counts(login))
+    return True
+
+
+async def with_outcome(databases: IDatabases, name: str, running: Release) -> Release:
+    """Return a running release's record, with a failure if its server has created no tables."""
+    tables = running.tables
+    if tables is None or not tables.is_left_to_server or await has_tables(databases, name):
+        return running
+    return structs.replace(running, tables=structs.replace(tables, failure=NONE_CREATED))
 
 
 def _leads_elsewhere(env: Mapping[str, str], wanted: Mapping[str, str], engine: str) -> bool:

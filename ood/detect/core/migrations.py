@@ -17,7 +17,7 @@ from ood.detect.core.managers import LIFECYCLE
 from ood.detect.core.project import Project
 from ood.detect.core.schematools import Sources, Tool, is_for_development, running, tools_of
 from ood.detect.core.scripts import expanded, own_files, start_command
-from ood.detect.core.seeds import repeats_rows, without_seeds
+from ood.detect.core.seeds import repeats_rows, runs_seeds, without_seeds
 from ood.detect.core.serving import RELEASE, processes
 from ood.detect.core.sqlschema import CREATES_TABLE, Schema, sql_schema, sqlite_schema
 from ood.detect.core.workspaces import built_before
@@ -71,6 +71,7 @@ _CLIENTS = {
     "mariadb": 'MYSQL_PWD="$OOD_DATABASE_PASSWORD" mariadb --no-defaults -h "$OOD_DATABASE_HOST" '
     '-P "$OOD_DATABASE_PORT" -u "$OOD_DATABASE_USER" "$OOD_DATABASE_DATABASE"',
 }
+SESSIONS = "session"
 _SESSIONS = """\
 CREATE TABLE IF NOT EXISTS "{0}" (
     sid varchar PRIMARY KEY, sess json NOT NULL, expire timestamp(6) NOT NULL);
@@ -137,20 +138,27 @@ def is_journal(table: str) -> bool:
     return _JOURNAL.search(table) is not None
 
 
+def has_own_tables(tables: Iterable[str]) -> bool:
+    """Whether a database has more than a tool's journal, and the table that ood adds for logins."""
+    return any(not is_journal(table) and table != SESSIONS for table in tables)
+
+
 def release_commands(project: Project) -> tuple[str, ...]:
     """Return the project's own commands for each release, in Dokku's order."""
     commands = (appjson.before_release(project), processes(project).get(RELEASE, ""))
     return tuple(dict.fromkeys(filter(None, commands)))
 
 
-def find_step(project: Project, base: str, engine: str) -> tuple[Project, SchemaStep | None]:
+def find_step(
+    project: Project, base: str, engine: str, *, trusts_server: bool = True
+) -> tuple[Project, SchemaStep | None]:
     """Return a site's step with the package that has it, which may be another of its workspace.
 
     A site in a subdirectory may have its SQL beside it.
 
     :param base: the directory of the workspace.
     """
-    step = schema_step(project, engine)
+    step = schema_step(project, engine, trusts_server=trusts_server)
     if step is None and base != project.directory:
         for directory in built_before(Project(project.files, base), project.directory):
             package = Project(project.files, directory)
@@ -170,10 +178,13 @@ def start_migrates(project: Project, interpreter: str, script: str) -> bool:
     return "migrat" in line
 
 
-def schema_step(project: Project, engine: str = "") -> SchemaStep | None:
+def schema_step(
+    project: Project, engine: str = "", *, trusts_server: bool = True
+) -> SchemaStep | None:
     """Return the project's migrations, or else its way to create tables from a schema.
 
     :param engine: that of its database, if ood provides it.
+    :param trusts_server: False if a server that seemed to create its tables hasn't done so.
     :return: None if the server creates its tables itself, or has no known way to.
     """
     sources = Sources(project)
@@ -184,7 +195,7 @@ def schema_step(project: Project, engine: str = "") -> SchemaStep | None:
         is_once = erases(sources, step.command) or repeats_rows(sources, unseeded or step.command)
         step = replace(step, effect=Effect.UNKNOWN) if is_once else replace(step, unseeded=unseeded)
     is_needless = step and not step.is_conventional and any(tool.is_automatic for tool in tools)
-    if step is None or is_needless:
+    if step is None or (is_needless and trusts_server):
         return None
     if not step.title and any(is_for_development(project, tool.settings) for tool in tools):
         env = "env NODE_ENV=development "
@@ -233,7 +244,7 @@ def sessions_step(project: Project) -> SchemaStep | None:
     store = "\n".join(sources.code[path] for path in sources.containing("connect-pg-simple"))
     if not store or re.search(r"createTableIfMissing\s*:\s*true|schemaName", store):
         return None
-    table = next(iter(_SESSIONS_NAME.findall(store)), "session")
+    table = next(iter(_SESSIONS_NAME.findall(store)), SESSIONS)
     defined = re.compile(rf"""(?i)(?:table|model)\b[^;:\n]{{0,40}}\b{table}\b["'`]?\s*[({{,]""")
     others = map(project.text, sources.named(r"\.(?:sql|prisma)\Z"))
     if any(map(defined.search, (*sources.code.values(), *others))):
@@ -249,7 +260,7 @@ def _migrations(project: Project, tools: Sequence[Tool]) -> Iterator[SchemaStep]
         yield _of_tool(tool, tool.migrate)
     has_command = any(tool.migrate for tool in with_migrations)
     for name in _usual_scripts(project):
-        seeds = has_command and "seed" in expanded(project, _call(name))
+        seeds = has_command and runs_seeds(project, _call(name))
         if not seeds and not _lacks_migrations(project, name, tools):
             files = tuple(file for tool in tools for file in tool.files)
             direction = " up" if _NEEDS_DIRECTION.fullmatch(project.scripts[name]) else ""
@@ -260,7 +271,8 @@ def _migrations(project: Project, tools: Sequence[Tool]) -> Iterator[SchemaStep]
         if tool.is_conventional:
             yield _of_tool(tool, tool.migrate)
         for name in _plain_scripts(project):
-            if "migrat" in name.lower() and _applies(project, name, tool):
+            seeds = bool(tool.migrate) and runs_seeds(project, _call(name))
+            if "migrat" in name.lower() and _applies(project, name, tool) and not seeds:
                 yield _of_tool(tool, _call(name))
         if tool.migrate:
             yield _of_tool(tool, tool.migrate)

@@ -30,7 +30,9 @@ _MIGRATION = re.compile(r"(?:^|/)[^/]*migrations?/.*\.(?:[cm]?[jt]s|sql)\Z", re.
 _NUMBERED_SQL = re.compile(r"(?i)(?:^|/)v?\d(?![^/]*(?:seed|down|undo))[^/]*\.sql\Z")
 _APPLIES = re.compile(r"(?i)migrat|umzug")
 _COMMENT = re.compile(r"^[ \t]*(?://|/?\*).*", re.MULTILINE)
+_BLOCK_COMMENT = re.compile(r"^[ \t]*/\*(?:[^*]|\*(?!/))*(?:\*/|\Z)", re.MULTILINE)
 _IMPORTED = re.compile(r"""(?:from|require|import)[ (]*["'][^"'\n]{0,200}/([^/"'\n]+)/?["']""")
+_FOR_TESTS = re.compile(r"(?i)(?<![a-z])(?:tests?|jest|vitest|seed\w*|dev(?:elopment)?)(?![a-z])")
 _SECTION = re.compile(r"""\b(?:development|production)["']?\s*:\s*\{""")
 _SYNC = re.compile(r"\.sync\(\s*[){]")
 _CONDITION = re.compile(
@@ -99,6 +101,7 @@ class Sources:
             text = self.project.text(path)
             if (left := left - len(text)) < 0:
                 break
+            text = _BLOCK_COMMENT.sub(lambda comment: "\n" * comment[0].count("\n"), text)
             found[path] = _COMMENT.sub("", text)
         return found
 
@@ -332,8 +335,15 @@ def _typeorm(sources: Sources) -> Tool | None:
         f"{program} schema:sync" if program else entities,
         push_keeps_data=False,
         files=(file,),
-        is_automatic=any(sources.containing(r"\b(?:synchronize|migrationsRun)\s*:\s*true")),
+        is_automatic=any(_always_on(sources, key) for key in ("synchronize", "migrationsRun")),
     )
+
+
+def _always_on(sources: Sources, option: str) -> bool:
+    """Whether the server turns an option on, and has no other settings that turn it off."""
+    files = (path for path in sources.containing(option) if not _FOR_TESTS.search(path))
+    code = "\n".join(sources.code[path] for path in files)
+    return {*re.findall(rf"\b{option}\s*:\s*(true|false)", code)} == {"true"}
 
 
 def _typeorm_program(project: Project, file: str) -> str:

@@ -13,6 +13,7 @@ from ood.detect.core.scripts import COMMAND, expanded, own_files, sequence
 
 _OPTION = re.compile(r" --seed(?!\S)")
 _SQL = re.compile(r"[\w./-]{1,200}\.sql\b")
+_RUNS_ALL = re.compile(r"\.seed\s*\.run\(|\brunSeeders\(")
 _ADDS_ROWS = re.compile(r"(?i)\bINSERT\s+INTO\b|\.(?:insert\w*|create|createMany|bulk\w+|save)\(")
 _ROUTINE = re.compile(
     r"(?i)\b(?:TRIGGER|FUNCTION|PROCEDURE)\b[^$]{0,500}(?:\$\w*\$|BEGIN)[^$]{0,999}INSERT"
@@ -27,6 +28,14 @@ _LOOKS_FIRST = re.compile(
 
 def _only_seeds(text: str) -> bool:
     return "seed" in _OPTION.sub("", text).lower() and "migrat" not in text.lower()
+
+
+def runs_seeds(project: Project, command: str) -> bool:
+    """Whether a command names a seed, or runs a file that has its tool apply them."""
+    line = expanded(project, command)
+    return "seed" in line or any(
+        _RUNS_ALL.search(project.text(path)) for path in own_files(project, line)
+    )
 
 
 def without_seeds(project: Project, command: str) -> str:
@@ -53,6 +62,8 @@ def repeats_rows(sources: Sources, command: str) -> bool:
         project.text(path) for path in (*modules, *_SQL.findall(line)) if "seed" in path.lower()
     ]
     code = "\n".join((line, *modules.values()))
+    if _RUNS_ALL.search(code):
+        return True
     if not keeps_journal(code) and not _LOOKS_FIRST.search(code):
         seeds += [text for text in named_sql(sources, code).values() if not _ROUTINE.search(text)]
     return any(_ADDS_ROWS.search(text) and not _LOOKS_FIRST.search(text) for text in seeds)

@@ -43,7 +43,9 @@ _NO_LOGIN = re.compile(
     r"|`uri` parameter to `openUri\(\)` must be a string"
 )
 """Errors of drivers that were given no login."""
-_OF_DATABASE = re.compile(rf"DB|DATABASE|SQL|PG|POSTGRES|REDIS|MONGO|_UR[IL]|{_NO_LOGIN.pattern}")
+_OF_DATABASE = re.compile(
+    rf"DB|DATABASE|SQL|PG|POSTGRES|REDIS|(?i:mongo)|_UR[IL]|{_NO_LOGIN.pattern}"
+)
 """Text that makes it worth searching the sources for the need of a database."""
 _SQL_URL = re.compile(
     r"(?:postgres(?:ql)?|mysql|mariadb)://(?P<user>[^:@/]*)[^/]*@[^/]*/(?P<name>[^?]*)"
