@@ -36,7 +36,7 @@ _DEFAULTS = (
     re.compile(rf"\b([A-Z][A-Z\d_]*)\s*:\s*\w+(?:\s*\.\w+\([^()]*\)){{1,8}}?\s*\.default\({_TEXT}"),
     re.compile(rf"\b([A-Z][A-Z\d_]*)\s*:\s*str\(\{{[^{{}}]{{0,200}}\bdefault\s*:\s*{_TEXT}"),
     re.compile(
-        rf"""(?:[eE]nv\w{0, 20}|\.get(?:<\w+>)?)\(\s*["']([A-Z][A-Z\d_]*)["']\s*,\s*{_TEXT}"""
+        rf"""(?:[eE]nv\w{{0,20}}|\.get(?:<\w+>)?)\(\s*["']([A-Z][A-Z\d_]*)["']\s*,\s*{_TEXT}"""
     ),
 )
 """A variable with its default: after it, in a destructuring, in a schema, or in a getter's call."""
