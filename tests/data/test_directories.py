@@ -81,6 +81,13 @@ class DirectoryTests(SiteDataCase):
         self.assertIsNone(other.store.document.app("docs").release)
         self.assertEqual(self.file.read_text(), "today")
 
+    def test_directory_that_was_a_symlink_is_named_on_another_machine(self) -> None:
+        (link := self.top / "srv/www").symlink_to(self.cwd)
+        self.add("docs", link, type=STATIC, user=None)
+        self.done(self.sites.save("docs", self.top / "docs"))
+        restored = self.done(self.new_machine().sites.load("docs", self.top / "docs"))
+        self.assertIn(f"{link} led to {self.cwd} by a symlink", " ".join(restored.notes))
+
     def test_uploads_that_come_back_as_roots_with_a_static_site_are_named(self) -> None:
         if os.geteuid() != 0:
             raise SkipTest("needs root")
@@ -97,7 +104,6 @@ class DirectoryTests(SiteDataCase):
         other = self.new_machine()
         occasion = other.sites.occasion("the restore", apps=("files", "blog"))
         self.done(other.sites.load("files", self.top / "files", occasion=occasion))
-        occasion = replace(occasion, done=("files",))
         [gap] = self.done(other.sites.load("blog", self.top / "blog", occasion=occasion)).gaps
         self.assertRegex(gap.hint, f"^chown -R .* {uploads}$")
 

@@ -354,6 +354,12 @@ def _remarks(name: str, app: App, saved: SavedDirectory) -> Iterator[str]:
             "its certificate came from a file, which ood doesn't follow on this machine; once that "
             "is here: ood cert add CERTIFICATE KEY"
         )
+    site = saved.site()
+    if site.real_directory not in {"", os.path.realpath(site.directory)}:
+        yield (
+            f"{site.directory} led to {site.real_directory} by a symlink, but not on this machine; "
+            "a site that writes there no longer changes its files"
+        )
     source = app.source or (app.cwd if app.release else "")
     path = source.removeprefix("file://")
     if path.startswith("/") and not userfiles.exists(path):

@@ -357,11 +357,8 @@ class Restoration:
             target.gaps += (Gap(app=target.name, text=text) for text in unplaced)
         if is_new_here(target.before):
             target.notes += self._saver.secrets.restore(target.name, plan.app, saved.path)
-            inner = (
-                self._tools.claims.spared(target.directory, self._occasion.done)
-                if target.directory
-                else ()
-            )
+        if is_new_here(target.before) and target.directory:
+            inner = self._tools.claims.spared(target.directory, self._occasion.apps)
             target.gaps += unwritable(target.name, plan.app, saved, target.directory, inner)
 
     def _has_to_close(self, target: Target, saved: SavedDirectory, app: App) -> bool:

@@ -78,6 +78,7 @@ class SavedSite(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar size: in bytes.
     :ivar outside: targets of links to other files of the site, which aren't included.
     :ivar directory: the original path of the tree ``cwd``; not in the oldest copies.
+    :ivar real_directory: where that path led, if it has a symlink; otherwise empty.
     :ivar closed: whether a parent of that directory kept other users out.
     :ivar partial: whether only databases were saved.
     :ivar borrowed: the databases that only its variables name, and the apps they are saved with.
@@ -98,6 +99,7 @@ class SavedSite(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     databases: tuple[SavedDatabase, ...] = ()
     outside: tuple[str, ...] = ()
     directory: str = ""
+    real_directory: str = ""
     closed: bool = False
     partial: bool = False
     borrowed: Mapping[str, tuple[str, ...]] = {}

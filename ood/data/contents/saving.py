@@ -242,6 +242,7 @@ class Saver:
             size=sum(copy.size for copy in copies) + dumps,
             outside=tuple(sorted({path for copy in copies for path in copy.outside})),
             directory=trees[CWD] if CWD in present else "",
+            real_directory=_elsewhere(trees[CWD]) if CWD in present else "",
             closed=CWD in present and has_closed_parent(trees[CWD]),
             partial=not trees,
         )
@@ -338,3 +339,9 @@ async def write_dump(
         reason = f"there isn't enough disk space for a dump of the database {login.database}"
         raise NoRoomError(reason, "free some space, then try again", 0)
     return omitted or ()
+
+
+def _elsewhere(path: str) -> str:
+    """Return where a path leads through symlinks; empty if it has none."""
+    real = os.path.realpath(path)
+    return "" if real == os.path.normpath(path) else real
