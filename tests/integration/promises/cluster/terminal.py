@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from subprocess import CompletedProcess
 from typing import Any
 
@@ -20,6 +21,8 @@ ON_ITS_MACHINES = {"deploy", "restart", "restore", "rollback", "start", "stop", 
 """Commands that change something on each machine that runs their site."""
 SITE_DIRECTORIES = ("apps", "copies")
 """Directories of ood's home with one for each app."""
+
+Execute = Callable[[Machine, Sequence[str]], CompletedProcess[str]]
 
 
 class ClusterTerminal(Terminal):
@@ -62,7 +65,7 @@ class ClusterTerminal(Terminal):
     def _execute(self, machine: Machine, arguments: Sequence[str]) -> CompletedProcess[str]:
         if not machine.on:
             return CompletedProcess(arguments, FAILED, "", f"{machine.name} is off")
-        execute = super()._execute
+        execute = partial(self._following, super()._execute)
         site = next(
             (site for site in self._sites.values() if site.shape.apps.keys() & arguments), None
         )
@@ -82,6 +85,18 @@ class ClusterTerminal(Terminal):
                 _assert_named(missed, site, arguments[0], done)
         if site and "--purge" in arguments and done.returncode == DONE:
             self._assert_purged(site)
+        return done
+
+    def _following(
+        self, execute: Execute, machine: Machine, arguments: Sequence[str]
+    ) -> CompletedProcess[str]:
+        """A dump is written where it is ordered, so ood may name a machine to go to."""
+        done = execute(machine, arguments)
+        for other in self._cluster.members if "dump" in arguments else ():
+            if other.on and f"(repeat the command on {other.name})" in " ".join(
+                text_of(done).split()
+            ):
+                return execute(other, arguments)
         return done
 
     def listed_backups(self) -> list[Any]:
