@@ -9,6 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cluster.features.lifecycle.documents import (
     check_apps_choice,
+    check_namesake,
     founding_document,
     standalone_document,
     surviving_document,
@@ -33,6 +34,13 @@ def machines(found: Document) -> dict[str, tuple[str, ...]]:
 
 
 class OwnAppsTests(SynchronousTestCase):
+    def test_blank_machine_cannot_take_the_name_that_a_site_with_data_waits_for(self) -> None:
+        shared = document(blog=App(machines=("two",)), shop=App(machines=("one", "two")))
+        refusal = self.assertRaises(ConflictError, check_namesake, shared, TWO, lambda _: False)
+        self.assertIn("ood restore blog --machine two", refusal.hint)
+        check_namesake(shared, TWO, lambda name: name == "blog")
+        check_namesake(shared, WITNESS, lambda _: False)
+
     def test_user_must_choose_to_keep_or_remove_local_apps(self) -> None:
         """The user must choose to keep or remove local apps; a witness can only remove them."""
         own = document(blog=App(cwd="/srv/blog", port=3001))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
+from shlex import join
 
 import msgspec
 
@@ -39,6 +40,26 @@ def check_apps_choice(document: Document, wanted: str, *, witness: bool = False)
     raise QuestionError(
         f"this machine has apps of its own ({shown}); what happens to them?", "apps", choices
     )
+
+
+def check_namesake(shared: Document, machine: Machine, has_data: Callable[[str], bool]) -> None:
+    """Keep a new machine from running, without their data, the apps of a former one with its name.
+
+    :param has_data: whether this machine has the data directory of an app.
+    :raises ConflictError: there are such apps.
+    """
+    names = [
+        name
+        for name, app in shared.apps.items()
+        if app.machines == (machine.name,) and app.is_program and not has_data(name)
+    ]
+    if names:
+        restore = join(("ood", "restore", *names, "--machine", machine.name))
+        raise ConflictError(
+            f"{', '.join(names)} ran on a former machine named {machine.name}, and would run here "
+            "without the data",
+            f"join under another name (--name NAME), then: {restore}",
+        )
 
 
 def without(document: Document, names: Collection[str]) -> Document:

@@ -34,13 +34,14 @@ from ood.cluster.features.lifecycle.admission import JoinData, remove_vote
 from ood.cluster.features.lifecycle.documents import (
     KEEP,
     check_apps_choice,
+    check_namesake,
     founding_document,
     with_local_apps,
     without,
 )
 from ood.cluster.features.lifecycle.former import NO_FORMER, Former, forget_former, read_former
 from ood.cluster.features.lifecycle.joinfaults import check_source_address, etcd_failure
-from ood.cluster.features.lifecycle.link import Link, change_document, managed_etcd
+from ood.cluster.features.lifecycle.link import Link, change_document, managed_etcd, read_document
 from ood.cluster.features.lifecycle.machine import (
     address_towards,
     machine_address,
@@ -80,6 +81,7 @@ from ood.model.cluster import (
 )
 from ood.model.document import App, Document
 from ood.model.merge import shared_part
+from ood.model.release import data_directory
 from ood.model.schema import parse_document
 from ood.net.listen import port_is_free
 from ood.upgrade.execve import NewVersionError, check_next
@@ -243,12 +245,17 @@ class Founder:
                 if data.peers:
                     check_source_address(machine, source, members)
                 await self._wait_for_etcd(etcd, lambda: self._promote(link, machine))
+                check_namesake((await read_document(link.values))[1], machine, self._has_data)
                 if order.apps == KEEP:
                     await change_document(link.values, partial(self._add_apps, machine, members))
                 return await self._become_member(membership, data.machines)
             except BaseException:
                 await self._withdraw(link, machine, pin, Token.parse(order.token))
                 raise
+
+    def _has_data(self, name: str) -> bool:
+        is_kept = name in self._store.document.apps
+        return is_kept or os.path.isdir(data_directory(str(self._home.apps), name))
 
     def _add_apps(self, machine: Machine, members: list[Machine], shared: Document) -> Document:
         root, former = os.geteuid() == 0, read_former(self._home)
