@@ -296,6 +296,8 @@ class NewMachineTests(RestoreCase):
         old, outer = self.old, self.site("blog")
         inner = self.site("sub", below="blog/api")
         self.site("twin", below="blog/api")
+        (uploads := outer / "uploads").mkdir()
+        old.ood("init", "files", "--static", str(uploads))
         for name in ("blog", "sub"):
             old.ood("config", "-a", name, "-s", "user", "new")
         blog, sub = (old.json("config", "-a", name)["user"] for name in ("blog", "sub"))
@@ -306,7 +308,7 @@ class NewMachineTests(RestoreCase):
         (inner / "state").write_text("new")
         os.mknod(outer / "device", stat.S_IFCHR, os.makedev(1, 3))
         self.assertIn("blog: ", old.run("backup").stderr)
-        for name in ("twin", "sub", "blog"):
+        for name in ("files", "twin", "sub", "blog"):
             old.ood("delete", name, "--purge", "--yes")
         shutil.rmtree(outer)
 
@@ -324,6 +326,7 @@ class NewMachineTests(RestoreCase):
         self.addCleanup(subprocess.run, ["userdel", "--force", users["sub"]], capture_output=True)
         new.ood("restart", "twin")
         self.assertEqual(get(new.http_port, "twin.localhost").body, b"new")
+        self.assertEqual(uploads.owner(), outer.owner())
 
     @unittest.skipIf(len(nodes()) < 2, "there is one Node only")
     def test_site_answers_at_once_on_its_downloaded_node(self) -> None:

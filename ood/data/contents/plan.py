@@ -198,6 +198,18 @@ class Planner:
             app = msgspec.structs.replace(app, release=next(iter(complete), planned.release))
         return msgspec.structs.replace(app, user=planned.user, group=planned.group)
 
+    async def make_owners(self, saved: SavedDirectory, apps: Iterable[str]) -> None:
+        """Create the users of the ``apps`` that come later, if they own files of a saved site."""
+        names = {
+            app: {*candidates(app, data_directory(str(self.apps), app))}
+            for app in apps
+            if app not in self.store.document.apps and app != saved.site().name
+        }
+        for user in saved.site().users.values() if os.geteuid() == 0 else ():
+            owners = [app for app in names if user in names[app]]
+            if len(owners) == 1 and not userfiles.user_exists(user):
+                await self.data.make_user(owners[0])
+
     async def remove_user(self, name: str) -> None:
         """Remove the user that was created for a site, unless another app runs as it."""
         for user in candidates(name, data_directory(str(self.apps), name)):
@@ -354,7 +366,13 @@ def _remarks(name: str, app: App, saved: SavedDirectory) -> Iterator[str]:
             "its certificate came from a file, which ood doesn't follow on this machine; once that "
             "is here: ood cert add CERTIFICATE KEY"
         )
-    site = saved.site()
+    site, tree = saved.site(), saved.tree(CWD)
+    owner = site.users.get(tree.stat().st_uid) if tree.is_dir() and not app.user else None
+    if owner and os.geteuid() == 0 and not userfiles.user_exists(owner):
+        yield (
+            f"its files are root's, because this machine has no user {owner}; if a site writes "
+            f"there: chown -R USER {quote(site.directory or app.cwd)}"
+        )
     if site.real_directory not in {"", os.path.realpath(site.directory)}:
         yield (
             f"{site.directory} led to {site.real_directory} by a symlink, but not on this machine; "

@@ -284,6 +284,7 @@ class Restoration:
         if saved is None or saved.site().partial:
             plan = Planned(app=self._replacer.store.document.app(name), trees={}, records={})
         else:
+            await tools.planner.make_owners(saved, self._occasion.apps)
             plan = await tools.planner.plan(name, saved, target.directory, target.notes)
         if saved is not None:
             plan = replace(plan, app=with_databases_of(plan.app, saved, target.loads))
