@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import count
 from pathlib import Path
 from shlex import quote
 from typing import Protocol
@@ -201,7 +202,7 @@ class Databases(Service):
         return msgspec.structs.replace(login, system_user=site.user)
 
     def stored(self, app: str) -> Sequence[Login]:
-        """Like :meth:`of`, but include databases that another machine has replaced since."""
+        """Like :meth:`of`, but include databases that another machine has just replaced."""
         known = self._known.apps.get(app, {})
         return [known[name] for name in sorted(known)]
 
@@ -341,13 +342,24 @@ class Databases(Service):
         removed = [login for login in self.stored(app) if engine in {None, login.engine}]
         for login in removed:
             await self.engine(login.engine).drop(login)
-            remaining = {k: v for k, v in self._known.apps[app].items() if k != login.engine}
-            others = {name: v for name, v in self._known.apps.items() if name != app}
-            apps = {**others, app: remaining} if remaining else others
-            self._write(msgspec.structs.replace(self._known, apps=apps))
+            self._write(msgspec.structs.replace(self._known, apps=self._without(app, login.engine)))
             # Without a majority, the other machines are notified later.
             with suppress(UnavailableError):
                 await self._announce(app, login.engine)
+
+    def set_aside(self, app: str, engine: str) -> str:
+        """Take a database from a site, and keep it like that of a deleted one; return that name."""
+        taken = {*self._apps(), *self.names(), *self.remote_names()}
+        names = (f"former{number if number > 1 else ''}.{app}" for number in count(1))
+        name = next(name for name in names if name not in taken)
+        apps = {**self._without(app, engine), name: {engine: self._known.apps[app][engine]}}
+        self._write(msgspec.structs.replace(self._known, apps=apps))
+        return name
+
+    def _without(self, app: str, engine: str) -> Mapping[str, Mapping[str, Login]]:
+        remaining = {k: v for k, v in self._known.apps[app].items() if k != engine}
+        others = {name: v for name, v in self._known.apps.items() if name != app}
+        return {**others, app: remaining} if remaining else others
 
     async def renew_password(self, app: str, name: str) -> str:
         """Give a site's own database a new password, also for sites that share it; return that.

@@ -193,6 +193,7 @@ class SharedDatabases(BackgroundService):
             self._record = msgspec.json.decode(self._path.read_bytes(), type=_Record)  # noqa: TID251 - ood's own
         self._known = {_key(name): one for name, one in self._record.databases.items()}
         self._complete = False
+        self._brought = self._stored()
         self._ports: dict[Key, DatabasePort] = {}
         self._errors: dict[Key, str] = {}
         self._forwarded: set[Side] = set()
@@ -259,13 +260,40 @@ class SharedDatabases(BackgroundService):
             self._sharing.run("sharing databases", self._share())
 
     async def _share(self) -> None:
-        databases = self._databases
-        here = {(app, one.engine) for app in databases.names() for one in databases.stored(app)}
+        self._set_aside_replaced()
         with suppress(UnavailableError):  # no majority
-            for key in here | self._known.keys():
+            for key in self._stored().keys() | self._known.keys():
                 found = self._known.get(key)
-                if found is None or found.machine == self._members.me:
+                if found is None or self._is_mine(key, found):
                     await self.announce(*key)
+
+    def _stored(self) -> dict[Key, Login]:
+        databases = self._databases
+        return {
+            (app, one.engine): one for app in databases.names() for one in databases.stored(app)
+        }
+
+    def _is_mine(self, key: Key, found: SharedDatabase) -> bool:
+        """Whether this machine has announced a database, under its present or a former name."""
+        if found.machine in self._members.machines or found.login.external:
+            return found.machine == self._members.me
+        return found.login == self._stored().get(key)
+
+    def _set_aside_replaced(self) -> None:
+        """Keep the databases that were replaced while this machine was out from coming back.
+
+        Only those from before this start: a newer one may be about to be announced.
+        """
+        for key, login in self._brought.items():
+            found = self._known.get(key)
+            if found and not self._is_mine(key, found) and self._stored().get(key) == login:
+                self.log.warn(
+                    "the database of {app} is on {machine}; the one here is kept as that of {name}",
+                    app=key[0],
+                    machine=found.machine,
+                    name=self._databases.set_aside(*key),
+                )
+        self._brought = {}
 
     # -- RemoteDatabases
 

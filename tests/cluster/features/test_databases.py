@@ -7,6 +7,7 @@ import socket
 from types import SimpleNamespace
 from typing import Any, cast
 
+import msgspec
 from msgspec.structs import replace
 from twisted.internet import reactor
 from twisted.internet.defer import gatherResults, maybeDeferred
@@ -165,6 +166,34 @@ class DatabasesTests(ChannelCase):
         self.shared.majority = True
         await self.databases["one"].remove("shop")
         self.assertEqual(self.databases["two"].placeholders("shop"), {})
+
+    async def return_with(self, login: Login, former: Member) -> Databases:
+        """Let a third machine join that has this database for the site."""
+        three = self.make("three")
+        (three.directory / "home").mkdir(parents=True)
+        await Databases(three.directory / "home/databases.json", three.directory, dict).keep(
+            "shop", login
+        )
+        databases = self.connect(three)
+        await former.channel.roster.add(three.machine, three.identity.pin)
+        three.start()
+        return databases
+
+    async def test_database_that_was_replaced_during_an_absence_never_comes_back(self) -> None:
+        one, _ = await self.begin()
+        await self.databases["one"].keep("shop", self.login)
+        stale = replace(self.login, password="older")
+        three = await self.return_with(stale, one)
+        await until(lambda: self.databases["one"].remote("former.shop"))
+        await self.databases["one"].remove("shop")
+        self.assertEqual((three.of("shop"), three.of("former.shop")), ([], [stale]))
+
+    async def test_machine_that_returns_under_another_name_still_has_its_database(self) -> None:
+        one, _ = await self.begin()
+        shared = msgspec.json.encode(feature.SharedDatabase("gone", self.login))
+        await self.shared.put({"databases/shop/lines": shared})
+        three = await self.return_with(self.login, one)
+        await until(lambda: three.of("shop") == [self.login])
 
     async def test_taken_port_is_replaced_by_a_new_one(self) -> None:
         """If the port is taken while ood is down, ood starts and forwards from a new port."""
