@@ -168,6 +168,15 @@ class LoadTests(SiteDataCase):
         self.assertIn("other values for deny, env.KEY;", note)
         self.assertNotIn("secret", note)
 
+    def test_restored_database_gets_its_variables_back_unless_others_lead_to_it(self) -> None:
+        self.machine.make(env={"URL": "{lines.url}"})
+        self.save()
+        for env in ({}, {"DSN": "{lines.url}"}, {"URL": "elsewhere"}):
+            self.machine.make(release=NEW, env=env)
+            self.done(self.machine.sites.load("shop", self.saved))
+            app = self.machine.store.document.app("shop")
+            self.assertEqual(app.env, env or {"URL": "{lines.url}"})
+
     def test_release_from_before_the_project_moved_runs_where_it_did(self) -> None:
         self.save()
         self.machine.make(release=NEW, directory="apps/web")

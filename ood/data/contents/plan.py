@@ -421,11 +421,14 @@ def unrestored_settings(name: str, app: App, saved: SavedDirectory) -> Iterator[
 
 
 def with_databases_of(app: App, saved: SavedDirectory, loads: Loads) -> App:
-    """Return ``app`` with the variables that lead to the databases that it gets only now."""
+    """Return ``app`` with the variables for the databases that it gets only now, or can't find."""
     env, saved_env = dict(app.env), saved.app(saved.site().name).env
-    for load in (load for load in loads.loads if load.is_new):
+    for load in loads.loads:
         placeholder = f"{{{load.engine}."
-        env = {key: value for key, value in saved_env.items() if placeholder in value} | env
+        variables = {key: value for key, value in saved_env.items() if placeholder in value}
+        is_found = variables.keys() & env or any(placeholder in value for value in env.values())
+        if load.is_new or not is_found:
+            env = variables | env
         if load.lost is None:
             continue
         for variable in urls_of(env, load.lost):
