@@ -292,6 +292,8 @@ class SecretTests(SynchronousTestCase):
         for code in (
             JWT + "jwt.sign({ id }, process.env.firma, { expiresIn: '1h' })",
             JWT + "const key = process.env.firma || 'abc'\nconst make = (id) => jwt.sign(id, key)",
+            JWT + "await require('util').promisify(jwt.sign)({ id }, process.env.firma)",
+            JWT + "const sign = promisify(jwt.sign); sign({ id }, process.env.firma)",
             "import { sign } from 'jsonwebtoken'; sign(user, process.env.firma as string)",
             "app.use(require('express-session')({ secret: process.env.firma }))",
             "import session from 'cookie-session'; session({ keys: [process.env.firma] })",

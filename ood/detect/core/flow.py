@@ -296,6 +296,8 @@ class Flow:
         if name in _SAME_TEXT:
             return receiver
         first = self._any(script, arguments[:1])
+        if name == "promisify":
+            return first
         if len(first) == 1 and isinstance(first[0], Text):
             if path in {"require", "import"}:
                 return self._imported(script, first[0].text)
