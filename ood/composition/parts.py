@@ -53,6 +53,7 @@ from ood.control.builds import Builds
 from ood.control.controller import Controller
 from ood.control.firststart import FirstStart
 from ood.control.homepage import ask_page
+from ood.control.handover import Handover
 from ood.control.interruptions import Interruptions
 from ood.control.machines import Apps, AppSource
 from ood.control.origins import on_release
@@ -275,6 +276,8 @@ class Parts:
             confiner=self.confiner,
             logins=self.databases.placeholders,
             found_exclusive=lambda app: self.controller.found_exclusive(app),  # noqa: PLW0108 - made later
+            has_other_owner=self.data.has_other_owner,
+            between_workers=Handover(self.store, self.data).between_workers,
             inherited_workers=InheritedWorkers(self.left.workers, self.left.joining),
             store=self.fdstore,
         )

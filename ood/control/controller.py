@@ -247,6 +247,7 @@ class Controller:
         """Exclude deployments of a site while a block restores it on this machine."""
         async with self.locked(name):
             await self.machines.prepare_restore(name)
+            await self.machines.apply_user(name)
             yield
 
     def commanded_releases(self, name: str) -> Sequence[str]:

@@ -186,6 +186,7 @@ class Deployments:
         gaps: list[Gap] = []
         for app in apps:
             self._machines.check_here(app)
+            await self._machines.apply_user(app)
             gaps += await self._machines.files_elsewhere(app)
         if gaps and not overwrite:
             raise UnsafeError(f"this copy of {gaps[0].app} lacks {gaps[0].text}")
@@ -228,6 +229,7 @@ class Deployments:
         with self._publishing(name, "deploy", "deployment"):
             await self._copies.resumed(name)
             await self._ensure_user(name)
+            await self._machines.apply_user(name)
             app = without_release(self._app(name))
             try:
                 async with self._building(name, progress.note):
@@ -299,6 +301,7 @@ class Deployments:
         names = [record.name for record in self.listed(name)]
         wanted = earlier_release(name, self._app(name), names, release)
         with self._publishing(name, "rollback", "roll-back"):
+            await self._machines.apply_user(name)
             return await to_the_end(self._activate_earlier(name, wanted), final=True)
 
     async def _activate_earlier(self, name: str, release: str | None) -> list[str]:

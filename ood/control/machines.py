@@ -20,6 +20,7 @@ from ood.model.copies import Gap
 from ood.model.document import App, Document
 from ood.model.names import unknown_app
 from ood.model.nodeversions import SYSTEM, NodeChoice
+from ood.model.status import WorkerStatus
 
 T = TypeVar("T")
 
@@ -279,6 +280,8 @@ class Machines:
     async def settled_here(self, name: str, *, again: bool, now: bool) -> None:
         """Like :meth:`settled`, for the workers of this machine."""
         app, wanted = self._apps.find(name), self._store.document.apps.get(name)
+        if wanted is not None and not wanted.running:
+            await app.settled()
         # While a restart is pending, old workers still use the files.
         if wanted is not None and not app.status().pending_restart:
             await self._data.settle(name, wanted)
@@ -292,10 +295,12 @@ class Machines:
         """Like :meth:`restart`, for the workers of this machine."""
         app = self._store.document.app(name) if candidate is None else candidate
         placed = None if candidate is None else self._releases.placed(name, candidate)
-        old_user = await self._data.lend(name, app)
-        converted = False
+        # Old workers keep their files until they have ended; see :mod:`ood.control.handover`.
+        is_deferred = bool(self._with_former_user(name, app))
+        old_user = None if is_deferred else await self._data.lend(name, app)
+        has_new_owner, converted = is_deferred or old_user is not None, False
         try:
-            converted = old_user is None and await self._data.seal(name, app)
+            converted = not has_new_owner and await self._data.seal(name, app)
             await self._apps.find(name).restart(placed)
         except BaseException:
             if old_user is not None:
@@ -303,10 +308,24 @@ class Machines:
             if converted:  # the old workers stay
                 await self._data.seal(name, msgspec.structs.replace(app, confine=not app.confine))
             raise
-        if old_user is not None:
+        if has_new_owner:
             await self._data.settle(name, app)
         if self._caches is not None:  # a sleeping app announces no restart
             await self._caches.clear(name, "")
+
+    def _with_former_user(self, name: str, app: App) -> Sequence[WorkerStatus]:
+        """Return the workers that would lose their files to the user of ``app``."""
+        is_changed = app.has_workers and app.running and self._data.has_other_owner(name, app)
+        return self._apps.find(name).status().workers if is_changed else ()
+
+    async def apply_user(self, name: str) -> None:
+        """Restart an app that has a new user, before work that gives its files to that one.
+
+        :raises WorkerError: it doesn't start as that user.
+        """
+        app = self._store.document.apps.get(name)
+        if app and any(worker.state == "online" for worker in self._with_former_user(name, app)):
+            await self.restart(name)
 
     async def send_signal_here(self, name: str, signal: str) -> None:
         """Like :meth:`send_signal`, for the workers of this machine."""

@@ -207,6 +207,9 @@ class IAppData(Interface):
         Files from a backup belong to users of another machine.
         """
 
+    def has_other_owner(name: str, app: App) -> bool:
+        """Whether the app's files have yet to be given to its user."""
+
     def lend(name: str, app: App) -> Awaitable[int | None]:
         """Make the app's user own the app's files, but keep their group.
 
@@ -243,6 +246,12 @@ class IAppData(Interface):
         :param app: the app with the new release; ``before`` has the current one, if any.
         :param along: more files to copy to the new release.
         """
+
+    def share_again(name: str, app: App, before: App) -> Awaitable[None]:
+        """Add to :meth:`share` what the workers of ``before`` wrote until they ended."""
+
+    def catch_up(name: str, app: App) -> Awaitable[None]:
+        """Like :meth:`gather`, but don't wait for workers, and keep the notes for that."""
 
     def attached(
         name: str, app: App, before: App, release: str, directory: str

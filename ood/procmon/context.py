@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import os
 import random
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from twisted.internet.defer import succeed
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.background import Background
 from ood.events import EventBus
 from ood.interfaces import IEdge
+from ood.model.document import App
 from ood.procmon.crashes.stacks import Stacks
 from ood.procmon.fdstore.store import FdStore
 from ood.procmon.logs import Logs
@@ -37,6 +39,9 @@ class MonitorContext:
     :ivar inherited_workers: workers that the previous service left running.
     :ivar logins: returns the values for placeholders of an app's databases.
     :ivar found_exclusive: called with an app whose workers can't run side by side.
+    :ivar has_other_owner: whether an app's files have yet to go to the user in these settings.
+    :ivar between_workers: called with an app, the settings of a worker that has ended and of the
+        one that is about to take its place, and whether the app has no others.
     :ivar inherited: the service's own environment.
     :ivar guard: path of the guard's entry file, once it is installed.
     :ivar edge: the proxy, once it is set.
@@ -58,6 +63,8 @@ class MonitorContext:
     inherited_workers: InheritedWorkers = field(default_factory=InheritedWorkers)
     logins: Callable[[str], Mapping[str, str]] = lambda _: {}
     found_exclusive: Callable[[str], None] = lambda _: None
+    has_other_owner: Callable[[str, App], bool] = lambda *_: False
+    between_workers: Callable[[str, App, App, bool], Awaitable[None]] = lambda *_: succeed(None)
     inherited: Mapping[str, str] = field(default_factory=lambda: os.environ)
     guard: str = ""
     edge: IEdge | None = None

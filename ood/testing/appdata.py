@@ -45,6 +45,10 @@ class MemoryAppData:
         self.owners[name] = app.user
         return succeed(None)
 
+    def has_other_owner(self, name: str, app: App) -> bool:
+        """Return False: no worker needs files here."""
+        return False
+
     async def lend(self, name: str, app: App) -> int | None:
         """Record the owner."""
         before, self.owners[name] = self.owners.get(name), app.user
@@ -74,6 +78,12 @@ class MemoryAppData:
     ) -> Deferred[None]:
         self.shared[str(app.release)] = (*app.shared, *along)
         return succeed(None)
+
+    async def share_again(self, name: str, app: App, before: App) -> None:
+        """Do nothing: workers write nothing here."""
+
+    async def catch_up(self, name: str, app: App) -> None:
+        """Do nothing: workers write nothing here."""
 
     def attached(
         self, name: str, app: App, before: App, release: str, directory: str

@@ -715,6 +715,7 @@ class SavingTests(SynchronousTestCase):
              "['SIGINT', 'SIGTERM'].forEach((s) => process.once(s, () => save()))", "a"),
             ("async function save() { await fs.writeFile(`${__dirname}/a.json`, x) }"
              "process.on('exit', save)", "a"),
+            ("process.on('exit', () => { writeFileSync('t', x); renameSync('t', 'a.json') })", "a"),
             ("process.on('SIGINT', () => fs.writeFileSync(config.file, x))", ""),
         ):  # fmt: skip
             found = self.saving(code)
@@ -722,6 +723,7 @@ class SavingTests(SynchronousTestCase):
 
     def test_file_that_is_read_once_and_rewritten_is_found(self) -> None:
         self.assertEqual(self.saving("app.post('/', () => fs.writeFile('x.json', x))"), Saving())
+        self.assertEqual(self.saving("app.post('/', () => fs.renameSync(tmp, 'x.json'))"), Saving())
         self.assertIsNone(self.saving("\nfs.writeFileSync('x.json', process.pid)"))
         file = "path.join(__dirname, 'a')"
         for read, expected in (

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import json
+import os
+import shutil
 import socket
 import subprocess
+from getpass import getuser
 from urllib.parse import urlsplit
 from urllib.request import ProxyHandler, Request, build_opener
 
@@ -98,6 +101,55 @@ class PushTests(RepositoryCase):
         self.assertEqual(self.page(), "good")
         self.push(fixed)
         self.assertEqual(self.page(), "fixed")
+
+
+class LastSaveTests(RepositoryCase):
+    """A site counts its visitors in memory, and saves that by a rename as it stops."""
+
+    COUNTER = """const fs = require('fs'), file = 'count.json';
+    let count = fs.existsSync(file) ? JSON.parse(fs.readFileSync(file)) : 0;
+    process.on('SIGTERM', () => {
+      fs.writeFileSync('count.tmp', `${count}`); fs.renameSync('count.tmp', file); process.exit()
+    });
+    require('http').createServer((q, r) => r.end(`${count += q.url == '/add'}`))
+      .listen(process.env.PORT, () => { START });//"""
+
+    def change(self, start: str = "") -> None:
+        program = self.COUNTER.replace("START", start)
+        (self.source / "server.js").write_text(f"{program} {self.added}")
+
+    def assert_keeps_count(self, *command: str, status: int = 0) -> None:
+        get(self.service.http_port, NAME, "/add")
+        self.added += 1
+        done = self.service.run(*command, NAME)
+        self.assertEqual((done.returncode, self.page()), (status, str(self.added)), done)
+
+    def test_next_worker_reads_what_the_last_one_saved_as_it_stopped(self) -> None:
+        self.added = 0
+        self.change()
+        self.service.ood("init", NAME, "--cwd", str(self.source), "--user", self.user())
+        self.service.ood("config", "-a", NAME, "-s", "overlap", "false")
+        self.service.ood("start", NAME)
+        self.assert_keeps_count("restart")
+        self.assert_keeps_count("deploy")
+        self.service.ood("config", "-a", NAME, "-s", "shared", "count.tmp")
+        (self.source / "count.json").unlink()
+        for _ in range(2):
+            self.change()
+            self.assert_keeps_count("update")
+        self.assert_keeps_count("rollback")
+        self.change("count += 1; setTimeout(() => process.kill(process.pid), 300)")
+        self.added += 1
+        self.assert_keeps_count("update", status=1)
+        self.change()
+        for user, command in (("daemon", "restart"), ("nobody", "update")) * (os.geteuid() == 0):
+            self.service.ood("config", "-a", NAME, "-s", "user", user)
+            self.assert_keeps_count(command)
+
+    def user(self) -> str:
+        user = "nobody" if os.geteuid() == 0 else getuser()
+        shutil.chown(self.source, user)
+        return user
 
 
 class OverlapTests(RepositoryCase):

@@ -113,10 +113,12 @@ def _is_joined(first: Tree, first_path: str, second: Tree, second_path: str) -> 
     )
 
 
-def follow_renames(release: ReleaseTree) -> None:
+def follow_renames(release: ReleaseTree, *, has_failed: bool = False) -> None:
     """Move the shared paths whose links the app has renamed to their new names.
 
     Otherwise the next file with the old name would replace them, as when a journal is rotated.
+
+    :param has_failed: whether the release never became current; then the old names stay, too.
     """
     data = release.site.data
     keys = {
@@ -132,13 +134,13 @@ def follow_renames(release: ReleaseTree) -> None:
                 continue
             if tree is data and (path == key or below(path, key)):  # as after an interrupted move
                 continue
-            if data.is_directory(key):
+            if data.is_directory(key) and not has_failed:
                 tree.remove(path)
                 tree.take(data, key, path)
-            elif data.is_real(key):
+            elif data.is_real(key) and not data.is_directory(key):
                 tree.join(data, key, path, replace=True)
                 moved.add(key)
-    for key in moved:
+    for key in () if has_failed else moved:
         data.remove(key)
 
 

@@ -94,6 +94,12 @@ class Gatherer:
             self._follow(name, app, before, last)
         return list(dict.fromkeys(notes))
 
+    async def catch_up(self, name: str, app: App) -> None:
+        await self.pause(name)
+        last = await self._pass(name, app, None, tell=False)
+        if not last.is_final:
+            self._follow(name, app, None, last)
+
     def _follow(self, name: str, app: App, before: App | None, last: _Pass) -> None:
         async def follow(last: _Pass, deadline: float) -> None:
             while not last.is_final:
@@ -167,12 +173,14 @@ def _gather_into(current: ReleaseTree, app: App, commanded: Collection[str]) -> 
     for name, directory in list(pending.releases.items()):
         ended = True
         if name != current.name and site.has(name):
+            replaced = name == pending.replaced
+            if not static:
+                carrying.follow_renames(site.release(name, directory), has_failed=not replaced)
             source = site.release(name, directory)
             running = _processes_in(site, source.tree.path)  # first: they may end during the scan
             lingering += running
             ended = not running and name not in commanded
             source.adopt(current)
-            replaced = name == pending.replaced
             carrying.gather(source, current, replaced=replaced, static=static, ended=ended)
             if replaced and not static:
                 owndirectory.keep_lacking(source, current, app.cwd)

@@ -133,12 +133,18 @@ def changing(release: ReleaseTree, cwd: str) -> list[str]:
 
 
 def catch_up(
-    release: ReleaseTree, cwd: str, since_ns: int | None, copied: Collection[str] = ()
+    release: ReleaseTree,
+    cwd: str,
+    since_ns: int | None,
+    copied: Collection[str] = (),
+    *,
+    started: bool = True,
 ) -> None:
     """Copy the files that the site has written during the deployment, and name other missing ones.
 
     :param since_ns: when the deployment began; None if the site didn't run in ``cwd`` then.
     :param copied: the shared paths that it has copied; new workers may have changed them since.
+    :param started: whether the new workers have started; until then, nothing is named.
     """
     site, is_cache, shipped = release.site, cache_test(release.shipped), release.shipped
     migration = release.migration
@@ -169,12 +175,12 @@ def catch_up(
                 is_open = path in databases or (exists and path.endswith(DATABASES))
                 if is_late and is_free and not is_ahead and not is_open:
                     _copy(source, target)
-                    if exists:
+                    if exists and started:
                         site.tell(f"{READ_EARLIER} {cwd}", path)
                     continue
-            site.tell(
-                f"the release lacks these files, or has other versions; they stay in {cwd}", path
-            )
+            if started:
+                text = f"the release lacks these files, or has other versions; they stay in {cwd}"
+                site.tell(text, path)
 
 
 def keep_lacking(old: ReleaseTree, new: ReleaseTree, cwd: str) -> None:

@@ -3,7 +3,8 @@
 ``apps/APP/data/`` is the app's home, and belongs to its user. Written files get from one release to
 the next in three steps, so that it doesn't matter when a worker writes:
 
-1. :meth:`AppData.share` passes on what is there before the new workers start.
+1. :meth:`AppData.share` passes on what is there before the new workers start; if the old
+   ones have to end first, once more after that.
 2. :meth:`AppData.gather` passes on the rest, until the workers of the other release have ended.
 3. :func:`rescue` sets aside what only a release has, before it is removed.
 """
@@ -32,6 +33,7 @@ from ood.data.appdata.sharing import Sharing, set_aside_abandoned
 from ood.data.appdata.users import SystemUsers, home_of
 from ood.data.core.usernames import PREFIX
 from ood.data.core.written import is_below, outermost
+from ood.deploy.core.releases import began_ns
 from ood.deploy.releases.files import ReleaseFiles
 from ood.errors import ConflictError, ReleaseError, WorkerError
 from ood.interfaces import IAppData
@@ -103,6 +105,11 @@ class AppData(Service):
         changed: bool = await self._sealing[name].run(self._do, lambda: self._seal(name, app))
         return changed
 
+    def has_other_owner(self, name: str, app: App) -> bool:
+        with suppress(OSError, WorkerError):  # a start reports a missing user
+            return os.geteuid() == 0 and self._data(name).lstat().st_uid != find(app.user, None).uid
+        return False
+
     async def lend(self, name: str, app: App) -> int | None:
         if os.geteuid() != 0:
             return None
@@ -137,6 +144,21 @@ class AppData(Service):
     async def share(self, name: str, app: App, before: App | None, along: Iterable[str]) -> None:
         await self._gatherer.pause(name)
         await self._do(lambda: self._share(name, app, before, along))
+
+    async def share_again(self, name: str, app: App, before: App) -> None:
+        def copy_late_files() -> None:
+            with self._opened(name, app) as site:
+                new = site.release(str(app.release), app.directory)
+                copied = [key for key in app.shared if owndirectory.is_copied(site, key)]
+                since_ns = began_ns(new.name)
+                owndirectory.catch_up(new, before.cwd, since_ns, copied, started=False)
+
+        await self.share(name, app, before, ())
+        if before.release is None and before.cwd:
+            await self._do(copy_late_files)
+
+    async def catch_up(self, name: str, app: App) -> None:
+        await self._gatherer.catch_up(name, app)
 
     @asynccontextmanager
     async def attached(

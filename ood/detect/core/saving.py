@@ -30,9 +30,9 @@ _END = re.compile(r"\(\s*(?:[\"'`](?:SIGTERM|SIGINT|SIGHUP|beforeExit|exit)[\"'`
 _BRACKETS = {"(": ")", "{": "}"}
 _READS = re.compile(r"\bread(?:File|Json|JSON)\w*\s*\(|\brequire\s*\(\s*[\"'][^\"']+\.json[\"']")
 _WRITES = re.compile(r"\b(?:write|output)(?:File|Json|JSON)\w*\s*\(\s*([^,\n]{1,200}?)\s*,")
+_ARGUMENT = r"((?:[^(),\n]|\([^()\n]{0,200}\)){1,200}?)\s*[,)]"
 _LOADS = re.compile(
-    r"^(?:(?:const|let|var|try|if)\b|\w+ ?=).{0,200}?\bread(?:File|Json|JSON)\w*\(\s*"
-    r"((?:[^(),\n]|\([^()\n]{0,200}\)){1,200}?)\s*[,)]",
+    r"^(?:(?:const|let|var|try|if)\b|\w+ ?=).{0,200}?\bread(?:File|Json|JSON)\w*\(\s*" + _ARGUMENT,
     re.MULTILINE,
 )
 """A file that a module reads as it is loaded, unless the line defines a function."""
@@ -67,7 +67,7 @@ def saving_of(project: Project, script: str) -> Saving | None:
     if not any(map(_READS.search, texts)):
         return None
     written = [one for text in texts for one in _written_at_end(text)]
-    files = (_file(where, text) for where, text in written)
+    files = (_file(_final(where, text), text) for where, text in written)
     is_saving = written or any(map(_rewrites, texts))
     return Saving(tuple(dict.fromkeys(filter(None, files)))) if is_saving else None
 
@@ -76,7 +76,10 @@ def _rewrites(text: str) -> bool:
     """Whether a module reads a file once, and writes the same one later; a PID file isn't such."""
     loads = (load for load in _LOADS.finditer(text) if not _FUNCTION.search(load[0]))
     for load in islice(loads, LOADS_MAX):
-        call = rf"\b(?:write|output)(?:File|Json|JSON)\w*\(\s*{re.escape(load[1])}\s*,"
+        call = (
+            rf"\b(?:write|output)(?:File|Json|JSON)\w*\(\s*{re.escape(load[1])}\s*,"
+            rf"|\brename(?:Sync)?\(\s*[^\n]{{1,200}}?,\s*{re.escape(load[1])}\s*[,)]"
+        )
         for write in islice(re.finditer(call, text), LOADS_MAX):
             before = text[text.rfind("\n", 0, write.start()) + 1 : write.start()]
             if before[:1].isspace() or _FUNCTION.search(before):
@@ -95,6 +98,13 @@ def _written_at_end(text: str) -> list[tuple[str, str]]:
         for one in (body, *called):
             found.update(dict.fromkeys(_WRITES.findall(one)))
     return [(where, text) for where in found]
+
+
+def _final(where: str, text: str) -> str:
+    """Return the path expression to which a written file is renamed, or else its own."""
+    call = rf"\b(?:rename|move)(?:Sync)?\(\s*{re.escape(where)}\s*,\s*{_ARGUMENT}"
+    renamed = re.search(call, text)
+    return where if renamed is None else renamed[1]
 
 
 def _function(text: str, name: str) -> str:

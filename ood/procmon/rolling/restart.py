@@ -140,7 +140,7 @@ class Restart:
         on_replaced: Callable[[Slot], None],
     ) -> None:
         """Replace several workers at once, if there are resources; skip those that fail."""
-        if len(targets) < 2 or not all(map(self._app.overlaps, targets.values())):
+        if len(targets) < 2 or not all(map(self._overlaps, targets.values())):
             return
         limits = self._headroom()
         if limits.extra < 2:
@@ -212,7 +212,7 @@ class Restart:
         """
         app = self._app
         await self._until(lambda: self._has_headroom(ONE_MORE))
-        if not app.overlaps(target):
+        if not self._overlaps(target):
             await self._stop_first(slot, target, probation)
             return
         new = Replacement(self._launcher, slot.instance, target)
@@ -237,6 +237,11 @@ class Restart:
             raise
         app.log("this worked, so future restarts will do the same (overlap false)")
         app.context.found_exclusive(app.name)
+
+    def _overlaps(self, target: App) -> bool:
+        """Whether a worker may start before the old one has ended, which needs its files."""
+        app = self._app
+        return app.overlaps(target) and not app.context.has_other_owner(app.name, target)
 
     async def _is_in_the_way(
         self, slot: Slot, new: Replacement, probation: float, error: OodError
@@ -294,15 +299,17 @@ class Restart:
         If the new one dies within ``probation`` seconds, the previous settings are restored.
         """
         app, before = self._app, slot.proven or target
+        ending = self._settings_of(slot) if slot.worker is None else slot.worker.settings
         with app.pool.queue_timeout(self._stop_seconds() + start_seconds(target)):
             self._report_progress(f"stopping the old worker {slot.instance}")
             await self._empty(slot, drain=True)
             try:
+                await self._hand_over(ending, target)
                 fresh = await self._start(Replacement(self._launcher, slot.instance, target), 0)
             except BaseException:
                 if self._has_slot(slot):
                     await self._empty(slot, drain=False)
-                    await self._fill(slot)
+                    await self._fill(slot, target)
                 raise
         if not self._put(slot, fresh):
             return
@@ -313,7 +320,7 @@ class Restart:
             if needs_new_workers(before, target):
                 await self._empty(slot, drain=False)
                 slot.proven = before
-                await self._fill(slot)
+                await self._fill(slot, target)
             if error is not None:
                 raise error
 
@@ -364,9 +371,18 @@ class Restart:
             self._stop_seconds(),
         )
 
-    async def _fill(self, slot: Slot) -> None:
+    async def _hand_over(self, ended: App, following: App) -> None:
+        app = self._app
+        await app.context.between_workers(app.name, ended, following, len(self._slots) == 1)
+
+    async def _fill(self, slot: Slot, failed: App) -> None:
         """Start a worker with the slot's previous settings; wait until it responds or dies."""
-        slot.fill()
+        try:
+            await self._hand_over(failed, slot.settings())
+        except OodError as error:
+            self._app.log(error.message)
+        finally:
+            slot.fill()
         seconds = start_seconds(slot.settings())
         await self._until(lambda: slot.is_online or slot.worker is None, seconds)
 
