@@ -99,6 +99,15 @@ class LexerTests(SynchronousTestCase):
         digest(Outline().follow(Lexer(lambda _: next(pieces, b""))), zoned=True)
         self.assertLess(tracemalloc.get_traced_memory()[1], 12 * len(rows))
 
+    def test_inherited_columns_may_change_their_order_but_not_their_values(self) -> None:
+        def sums(columns: bytes, row: bytes) -> dict[str, str]:
+            table = b"CREATE TABLE public.t (\n b integer\n)\nINHERITS (public.p);\n"
+            pieces = iter([table + b"COPY public.t (%s) FROM stdin;\n%s\n\\.\n" % (columns, row)])
+            return digest(Outline().follow(Lexer(lambda _: next(pieces, b""))), zoned=True)
+
+        self.assertEqual(sums(b'b, "c, d"', b"1\t2"), sums(b'"c, d", b', b"2\t1"))
+        self.assertNotEqual(sums(b'b, "c, d"', b"1\t2"), sums(b'"c, d", b', b"1\t2"))
+
 
 class StatementTests(SynchronousTestCase):
     def test_kind_depends_on_keywords_and_not_on_names(self) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from hashlib import blake2b
 
 from ood.data.core.postgreslexer import Rows, Statement
@@ -18,6 +18,7 @@ _MOMENT = re.compile(rb"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(\.\d+)?[+-]\d\d(:\d\d)*")
 _NAMED = re.compile(
     rb'(?:CREATE|ALTER) ((?:[A-Z]+ )+)((?:"[^"]*"|[^\s"(])+)(?:\s+ADD CONSTRAINT (\S+))?'
 )
+_COLUMN = re.compile(rb'(?:"[^"]*")+|[^\s,"]+')
 _SEQUENCE = re.compile(rb"SELECT pg_catalog\.setval\('(.*)', (.*)\)", re.DOTALL)
 _OPEN, _WRITE = b"SELECT pg_catalog.lo_open(", b"SELECT pg_catalog.lowrite("
 
@@ -35,6 +36,8 @@ def digest(items: Iterable[tuple[Statement, Kind] | Rows], *, zoned: bool) -> di
     """
     sums: Counter[str] = Counter()
     table, partial, large_object = "", bytearray(), b""
+    children: set[str] = set()
+    columns: list[bytes] = []
     for item in items:
         if isinstance(item, Rows):
             complete, newline, rest = item.data.rpartition(b"\n")
@@ -42,13 +45,19 @@ def digest(items: Iterable[tuple[Statement, Kind] | Rows], *, zoned: bool) -> di
                 rows = bytes(partial) + complete
                 partial.clear()
                 rows = rows if zoned else _MOMENT.sub(b"", rows)
-                sums[table] += sum(map(_hash, rows.split(b"\n")))
+                lines = rows.split(b"\n")
+                if columns:
+                    lines = [_by_name(columns, line) for line in lines]
+                sums[table] += sum(map(_hash, lines))
             partial += rest
             continue
         statement, kind = item
         text = statement.text
         if kind is Kind.ROWS:
-            table = f"the rows of {_readable(text[5:].partition(b' (')[0])}"
+            relation, _, listed = text[5:].partition(b" (")
+            table = f"the rows of {_readable(relation)}"
+            is_child = f"the table {_readable(relation)}" in children
+            columns = _COLUMN.findall(listed.rpartition(b")")[0]) if is_child else []
         elif text.startswith((_OPEN, _WRITE)):
             previous = large_object if text.startswith(_WRITE) else b""
             large_object = blake2b(previous + text).digest()
@@ -57,7 +66,14 @@ def digest(items: Iterable[tuple[Statement, Kind] | Rows], *, zoned: bool) -> di
             sums[f"the value of the sequence {_readable(sequence[1])}"] += _hash(sequence[2])
         elif name := _defined(statement, kind):
             sums[name] = 1
+            if b"\nINHERITS (" in text:
+                children.add(name)
     return {name: f"{total:x}" for name, total in sums.items()}
+
+
+def _by_name(columns: Sequence[bytes], row: bytes) -> bytes:
+    """Order the values of a table that inherits: a load puts its parent's columns first."""
+    return b"\t".join(value for _, value in sorted(zip(columns, row.split(b"\t"), strict=False)))
 
 
 def _defined(statement: Statement, kind: Kind) -> str:
