@@ -294,6 +294,22 @@ class CodeWinsTests(HandoverCase):
         self.switch(2)
         self.assert_has("public/app.js", "public/3.png", "public/4.png", "public/uploads/4.png")
 
+    def test_uploads_arrive_while_a_release_begins_to_ship_files_in_their_directory(self) -> None:
+        def upload(old: Path, new: Path) -> None:
+            put(old, "pics/b.png", "pics/thumbs/b.png", "pics/c.png")
+            put(new, "pics/c.png", text="newer")
+            (old / "pics/gone.png").unlink()
+
+        put(self.update(), "pics/a.png", "pics/gone.png")
+        self.update()
+        self.update("pics/default.png", workers=upload)
+        self.assertRegex(self.notes, "^unused.*: pics/c.png$")
+        for _ in range(2):
+            self.assert_has("pics/a.png", "pics/b.png", "pics/thumbs/b.png")
+            self.assert_has("pics/c.png", text="newer")
+            self.assert_lacks("pics/gone.png")
+            self.update("pics/default.png")
+
     def test_static_release_does_not_publish_a_programs_data(self) -> None:
         before = replace(self.app, release=self.update().name)
         put(self.current, "customers.json")

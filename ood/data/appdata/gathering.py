@@ -182,6 +182,8 @@ def _gather_into(current: ReleaseTree, app: App, commanded: Collection[str]) -> 
             ended = not running and name not in commanded
             source.adopt(current)
             carrying.gather(source, current, replaced=replaced, static=static, ended=ended)
+            if not static:
+                sharing.link_entries(source, current)
             if replaced and not static:
                 owndirectory.keep_lacking(source, current, app.cwd)
         if ended:

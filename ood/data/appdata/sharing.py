@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import posixpath
 from collections.abc import Collection, Iterable, Iterator
+from contextlib import suppress
 
 from ood.data.appdata.carrying import ABANDONED, CODE_WINS, CONFLICT, PLANTED, carry, forget_deleted
 from ood.data.appdata.records import KeptPaths
@@ -51,6 +52,49 @@ def leave(release: ReleaseTree) -> None:
         if is_left and not release.is_settled(path) and release.tree.version(path) is not None:
             release.set_aside(path, NOT_IN_CWD)
     release.save()
+
+
+def link_entries(source: ReleaseTree, target: ReleaseTree) -> None:
+    """Pass on the changes in directories that ``source`` links as a whole, and ``target`` doesn't.
+
+    Its workers write straight into the data directory, so their release shows none of it.
+    """
+    data, linked = source.site.data, target.handover.linked
+    for directory in filter(data.is_directory, {*source.links.values()}):
+        for top in target.places(directory):
+            if target.resolve(top)[0] is data or not target.tree.is_directory(top):
+                continue
+            for place, key in _links_among_shipped(target, top, directory):
+                if place not in linked and target.tree.status(place) is None:
+                    with suppress(FileExistsError):  # a new worker was faster
+                        target.tree.symlink(place, target.tree.relative(place, data.path / key))
+                        linked[place] = data.version(key)
+                elif target.tree.is_real(place) and place not in {*linked, *target.shipped}:
+                    source.site.tell(f"unused in {data.path}, {CONFLICT}", key)
+            for place in [place for place in linked if below(place, top)]:
+                if (gone := target.linked_key(place)) and data.status(gone) is None:
+                    target.tree.remove(place)
+                    del linked[place]
+
+
+def _links_among_shipped(new: ReleaseTree, place: str, key: str) -> Iterator[tuple[str, str]]:
+    """Yield the places and keys of the links for a found path, which hide no file of a release."""
+    site, data, shipped = new.site, new.site.data, new.shipped
+    if place in new.held and new.tree.is_directory(place) and data.is_directory(key):
+        names = data.names(key)
+        for name in names:
+            if database_of(name, names) is None:
+                yield from _links_among_shipped(new, f"{place}/{name}", f"{key}/{name}")
+    elif site.as_linked(place, key) in new.closed:
+        site.tell(f"unused in {data.path}, {PLANTED}", key)
+    elif new.linked_key(place) is None and (
+        place in new.held
+        or is_below(place, shipped)
+        or (place in shipped and belongs_to_release(place, shipped[place]))
+    ):
+        site.tell(f"unused in {data.path}, {CODE_WINS}", key)
+    else:
+        yield place, key
 
 
 class Sharing:
@@ -202,7 +246,7 @@ class Sharing:
         key, places = path.rstrip("/"), self._new.places(path.rstrip("/"))
         if key in self._found:
             for place in places if self._data.status(key) is not None else ():
-                yield from self._links_among_shipped(place, key)
+                yield from _links_among_shipped(self._new, place, key)
             return
         if self._data.status(key) is None:
             seed = next(filter(self._new.tree.is_real, places), None)
@@ -214,24 +258,6 @@ class Sharing:
             elif path != key or "." not in posixpath.basename(key).lstrip("."):
                 self._data.make_directory(key)  # the app creates a file itself, through the link
         yield from ((place, key) for place in places)
-
-    def _links_among_shipped(self, place: str, key: str) -> Iterator[tuple[str, str]]:
-        new, shipped = self._new, self._new.shipped
-        if place in new.held and new.tree.is_directory(place) and self._data.is_directory(key):
-            names = self._data.names(key)
-            for name in names:
-                if database_of(name, names) is None:
-                    yield from self._links_among_shipped(f"{place}/{name}", f"{key}/{name}")
-        elif self._site.as_linked(place, key) in new.closed:
-            self._site.tell(f"unused in {self._data.path}, {PLANTED}", key)
-        elif new.linked_key(place) is None and (
-            place in new.held
-            or is_below(place, shipped)
-            or (place in shipped and belongs_to_release(place, shipped[place]))
-        ):
-            self._site.tell(f"unused in {self._data.path}, {CODE_WINS}", key)
-        else:
-            yield place, key
 
     def _link(self, links: dict[str, str]) -> None:
         new = self._new
