@@ -48,6 +48,11 @@ async def make(context: BackupContext, progress: Progress) -> None:
     """
     if context.place == OFF:
         raise BackupError("backups are off", "to create some: ood backup --to PLACE")
+    if context.is_out():
+        raise BackupError(
+            "this machine was removed from its cluster, and has no sites to save",
+            "to get back those that it had, with their data: sudo ood cluster leave --force",
+        )
     record, now = context.record, context.wall().replace(microsecond=0)
     if record.record.tried is not None and now <= record.record.tried < now + 60 * SECOND:
         now = record.record.tried + SECOND  # each backup has a name of its own
@@ -164,7 +169,8 @@ class _Backup:
         apps = document.apps
         ordered = sorted(sites, key=lambda name: (name in apps and bool(apps[name].routes), name))
         async with self._context.temporary("settings") as directory:
-            self._note_gaps("", directory, await self._context.data.save_service_files(directory))
+            gaps = await self._context.data.save_service_files(directory)
+            self._note_gaps("", directory, (*gaps, *self._context.stranded_databases()))
             rest = to_plain(msgspec.structs.replace(document, apps={}))
             (directory / SETTINGS_FILE).write_bytes(msgspec.json.encode(rest))
             if users.exists():

@@ -92,6 +92,8 @@ class BackupContext:
     :ivar check_here: raises an error if a site has to be restored on another machine.
     :ivar elsewhere: returns the other machines that have a site's databases, by engine.
     :ivar files_elsewhere: returns a site's files on other machines.
+    :ivar hosted: returns the engines of a site's databases on this machine.
+    :ivar is_out: returns whether this machine was removed from its cluster.
     :ivar member: this machine's name in its cluster; empty if it is standalone.
     :ivar stopping: set when ood stops.
     :ivar users_changed: called after the web page's users were restored.
@@ -111,6 +113,8 @@ class BackupContext:
     check_here: Callable[[str], None]
     elsewhere: Callable[[str], Mapping[str, str]]
     files_elsewhere: Callable[[str], Awaitable[Sequence[Gap]]]
+    hosted: Callable[[str], Sequence[str]]
+    is_out: Callable[[], bool]
     wall: Callable[[], datetime]
     locked: SiteLock
     unanswering: Callable[[Sequence[str]], Awaitable[Mapping[str, str]]]
@@ -150,6 +154,21 @@ class BackupContext:
         site = msgspec.json.decode((directory / SITE_FILE).read_bytes(), type=_Links)  # noqa: TID251 - ood's own record
         links = (Gap(app=snapshot.site, text=f"it has a link to {path}") for path in site.outside)
         return (*await self.data.gaps(snapshot.site), *links)
+
+    def stranded_databases(self) -> list[Gap]:
+        """Return this machine's databases whose sites don't run here, which no backup has."""
+        return [
+            Gap(
+                app=name,
+                text=f"its database in {TITLES.get(engine, engine)}, because it doesn't run on "
+                f"{self.member}, where that is",
+                hint=f"add {self.member} to its setting machines, or save a dump yourself: "
+                f"ood database dump {quote(name)} FILE",
+            )
+            for name, app in self.apps.items()
+            if not self.runs_here(app)
+            for engine in self.hosted(name)
+        ]
 
     def note_databases_elsewhere(self, site: str, directory: Path) -> None:
         if machines := self.elsewhere(site):

@@ -61,6 +61,8 @@ class Backups(TaskService):
     :param check_here: raises an error if a site has to be restored on another machine.
     :param elsewhere: returns the other machines that have a site's databases, by engine.
     :param files_elsewhere: returns a site's files on other machines.
+    :param hosted: returns the engines of a site's databases on this machine.
+    :param is_out: returns whether this machine was removed from its cluster.
     :param member: this machine's name in its cluster; empty if it is standalone.
     :param actions: the history, for the nightly work; the API records the rest.
     :param users_changed: called after the web page's users were restored.
@@ -85,6 +87,8 @@ class Backups(TaskService):
         check_here: Callable[[str], None] = lambda _: None,
         elsewhere: Callable[[str], Mapping[str, str]] = lambda _: {},
         files_elsewhere: Callable[[str], Awaitable[Sequence[Gap]]] = lambda _: succeed(()),
+        hosted: Callable[[str], Sequence[str]] = lambda _: (),
+        is_out: Callable[[], bool] = lambda: False,
         member: str = "",
         wall: Callable[[], datetime] = wall_time,
         locked: SiteLock = nullcontext,
@@ -108,6 +112,8 @@ class Backups(TaskService):
             check_here=check_here,
             elsewhere=elsewhere,
             files_elsewhere=files_elsewhere,
+            hosted=hosted,
+            is_out=is_out,
             member=member,
             wall=wall,
             locked=locked,

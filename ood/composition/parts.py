@@ -52,8 +52,8 @@ from ood.composition.notify import Masking, evidence
 from ood.control.builds import Builds
 from ood.control.controller import Controller
 from ood.control.firststart import FirstStart
-from ood.control.homepage import ask_page
 from ood.control.handover import Handover
+from ood.control.homepage import ask_page
 from ood.control.interruptions import Interruptions
 from ood.control.machines import Apps, AppSource
 from ood.control.origins import on_release
@@ -468,6 +468,8 @@ class Parts:
                 remote.login.engine: remote.machine for remote in self.databases.remote(name)
             },
             files_elsewhere=self.controller.machines.files_elsewhere,
+            hosted=lambda name: [login.engine for login in self.databases.of(name)],
+            is_out=lambda: self.effective.is_out,
             member=self.cluster.machine_name if self.cluster else "",
             locked=self.controller.restoring,
             users_changed=lambda: self.api.users.read(),  # noqa: PLW0108 - made later

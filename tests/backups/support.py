@@ -154,7 +154,7 @@ class Machine:
         (place / "recovery.key").write_text(KEY)
         self.store = FileStore(self.home, deferToThread)
         self.sites = Sites(directory / "sites", self.store)
-        self.now = NIGHT
+        self.now, self.is_out = NIGHT, False
         self.deployments = Deployments()
         self.events = EventBus()
         self.steps: list[Step] = []
@@ -174,6 +174,9 @@ class Machine:
             in_thread=deferToThread,
             wall=lambda: self.now,
             locked=self.deployments.locked,
+            runs_here=lambda app: not app.machines,
+            hosted=lambda _: ["postgres"],
+            is_out=lambda: self.is_out,
         )
         self.backups.startService()
 

@@ -13,6 +13,7 @@ import unittest
 from datetime import timedelta
 from pathlib import Path
 
+from msgspec.structs import replace
 from twisted.internet import reactor
 from twisted.internet.task import deferLater
 from twisted.internet.threads import deferToThread
@@ -381,6 +382,19 @@ class BackupTests(BackupCase):
         await here.make(days=1)
         self.assertEqual(here.backups.status().gaps, ())
         self.assertEqual((await here.restore("shop", at="20260304-0030")).gaps, (gap,))
+
+    async def test_data_that_a_machine_of_a_cluster_skips_is_not_called_saved(self) -> None:
+        here = self.machine()
+        await here.sites.add("shop", SHOP)
+        away = replace(here.store.document.app("shop"), machines=("other",))
+        await here.store.update(lambda document: document.with_app("shop", away))
+        await here.make()
+        (gap,) = here.backups.status().gaps
+        self.assertEqual((gap.app, "PostgreSQL" in gap.text), ("shop", True))
+        here.is_out = True
+        with self.assertRaises(BackupError) as refusal:
+            await here.make(days=1)
+        self.assertIn("leave --force", refusal.exception.hint)
 
     async def test_check_goes_on_after_a_damaged_site(self) -> None:
         here = self.machine()
