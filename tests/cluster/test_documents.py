@@ -11,6 +11,7 @@ from ood.cluster.features.lifecycle.documents import (
     check_apps_choice,
     check_namesake,
     founding_document,
+    removed_document,
     standalone_document,
     surviving_document,
     with_local_apps,
@@ -101,6 +102,11 @@ class OwnAppsTests(SynchronousTestCase):
         self.assertEqual(machines(standalone_document(shared, WITNESS)), {})
         left = {"everywhere": (), "here": ("one",), "only": ("one",)}
         self.assertEqual(machines(without_machine(shared, "two")), left)
+
+    def test_removed_machine_does_not_repeat_the_work_of_the_cluster(self) -> None:
+        apps = {kind: App(type=kind, running=True) for kind in ("node", "worker", "job")}
+        left = removed_document(document(**apps), ONE).apps
+        self.assertEqual([name for name, app in left.items() if app.running], ["node"])
 
 
 class SurvivorTests(SynchronousTestCase):

@@ -90,6 +90,7 @@ async def leave(session: CommandContext, *, force: bool) -> None:
         floating = await _floating(session) if force else []
         elsewhere = await _apps_elsewhere(session) if force else set()
         hosted = await sites_with_database(session, "")
+        was_removed = await _is_removed(session)
         path = f"/cluster/leave?force={str(force).lower()}"
         answer = await session.client.ask("POST", path)
         await _wait_for_restart(session, answer, lambda status: status is None)
@@ -98,7 +99,12 @@ async def leave(session: CommandContext, *, force: bool) -> None:
     if session.output.json:
         session.output.value({"left": True, **({"stopped": stopped} if stopped else {})})
     else:
-        session.output.say("This machine has left the cluster; its sites keep running.")
+        session.output.sentence(
+            "This machine is standalone, and runs its sites with the data that they had. Jobs and "
+            "apps of type worker stay stopped until you start them."
+            if was_removed
+            else "This machine has left the cluster; its sites keep running."
+        )
         _show_floating(session, floating, "machines of the old cluster may still have it")
         if hosted:
             session.output.sentence(
@@ -109,6 +115,12 @@ async def leave(session: CommandContext, *, force: bool) -> None:
                 f"{', '.join(stopped)}: stopped here, because the data is on other machines. They "
                 "continue there when those join a new cluster with --apps keep."
             )
+
+
+async def _is_removed(session: CommandContext) -> bool:
+    with suppress(ApiError):
+        return bool((await session.client.ask("GET", "/cluster")).get("removed"))
+    return False
 
 
 async def sites_with_database(session: CommandContext, machine: str) -> list[str]:

@@ -11,8 +11,10 @@ import os
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from ipaddress import ip_address
+from itertools import chain
 from shlex import quote
 from typing import Any
+from zlib import crc32
 
 import msgspec
 from twisted.internet.defer import Deferred, DeferredList
@@ -334,11 +336,16 @@ class SharedDatabases(BackgroundService):
     # -- this machine's sites
 
     def _port(self, key: Key) -> int:
-        """Return the stable port through which sites reach a database."""
+        """Return the stable port through which sites reach a database.
+
+        It follows from the name, because workers keep it when their machine joins a new cluster.
+        """
         name = "/".join(key)
         if name not in self._record.ports:
             taken = {*self._record.ports.values()}
-            port = next(one for one in PORTS if one not in taken and port_is_free(one))
+            first = crc32(name.encode()) % len(PORTS)
+            ports = chain(PORTS[first:], PORTS[:first])
+            port = next(one for one in ports if one not in taken and port_is_free(one))
             self._save({**self._record.ports, name: port})
         return self._record.ports[name]
 

@@ -195,6 +195,20 @@ class DatabasesTests(ChannelCase):
         three = await self.return_with(self.login, one)
         await until(lambda: three.of("shop") == [self.login])
 
+    async def test_database_has_the_same_port_in_a_new_cluster(self) -> None:
+        _, two = await self.begin()
+        for app in ("wiki", "shop"):
+            await self.databases["one"].keep(app, replace(self.login, database=app))
+        port = self.port()
+        await two.stop()
+        await self.databases["one"].remove("wiki")
+        (two.directory / "home/cluster/databases.json").unlink()
+        two = self.make("two", two.machine, two.identity.key)
+        self.databases["two"] = self.connect(two)
+        two.start()
+        await until(lambda: self.databases["two"].remote("shop"))
+        self.assertEqual(self.port(), port)
+
     async def test_taken_port_is_replaced_by_a_new_one(self) -> None:
         """If the port is taken while ood is down, ood starts and forwards from a new port."""
         _, two = await self.begin()

@@ -19,6 +19,7 @@ from ood.cluster.etcd.messages import after_prefix
 from ood.cluster.features.channel import Channel
 from ood.cluster.features.lifecycle.admission import remove_vote
 from ood.cluster.features.lifecycle.documents import (
+    removed_document,
     standalone_document,
     surviving_document,
     without_machine,
@@ -195,7 +196,9 @@ class Admin:
                 "no majority of the machines can be reached, and they would still count this one",
                 "if they are gone for good: ood cluster leave --force",
             )
-        document = standalone_document(self._store.document, machine)
+        document = (removed_document if removed else standalone_document)(
+            self._store.document, machine
+        )
         if not (has_quorum or removed):
             document, former = surviving_document(self._store.document, machine)
             await deferToThread(write_former, self._home, former)
@@ -206,8 +209,12 @@ class Admin:
             )
             try:
                 await self._remove_member(machine)
-            except OodError:
+            except OodError as error:
                 self.leaving = False
+                error.hint = (
+                    "try again in a minute; if another machine is gone for good, remove that "
+                    "first: ood cluster"
+                )
                 raise
         return await become_standalone(
             self._home, machine.name, document, close=self._close, renew=self._renew

@@ -10,7 +10,7 @@ import msgspec
 from ood.cluster.features.lifecycle.former import NO_FORMER, Former
 from ood.control.checks import single_machine_reason
 from ood.errors import Choice, ConflictError, Fault, InvalidError, QuestionError
-from ood.model.apptypes import PROXY
+from ood.model.apptypes import PROXY, SITES
 from ood.model.cluster import Machine, runs_on
 from ood.model.conflicts import check_change
 from ood.model.document import FIRST_APP_PORT, App, Document, free_port
@@ -178,6 +178,19 @@ def standalone_document(document: Document, machine: Machine) -> Document:
     """Return the document for a machine that leaves its cluster, keeping the apps that it runs."""
     others = [name for name, app in document.apps.items() if not runs_on(app, machine)]
     return pinned_to(without(document, others), machine)
+
+
+def removed_document(document: Document, machine: Machine) -> Document:
+    """Like :func:`standalone_document`, but what needs no visitor stays stopped.
+
+    The cluster may be running it on another machine by now.
+    """
+    own = standalone_document(document, machine)
+    apps = {
+        name: app if app.type in SITES else msgspec.structs.replace(app, running=False)
+        for name, app in own.apps.items()
+    }
+    return msgspec.structs.replace(own, apps=apps)
 
 
 def surviving_document(document: Document, machine: Machine) -> tuple[Document, Former]:
