@@ -39,7 +39,7 @@ from ood.control.notifications import add_target, remove_target
 from ood.control.parts import Parts, changed
 from ood.control.progress import DeploymentProgress
 from ood.control.pushes import push_hook
-from ood.control.readiness import unreadiness, unusable_databases
+from ood.control.readiness import empty_databases, unreadiness, unusable_databases
 from ood.control.securityupdates import SecurityUpdates
 from ood.control.statuses import AppStatuses
 from ood.control.symptoms import failing_inserts, logged_faults
@@ -125,6 +125,8 @@ class Controller:
         if not lacking:
             lacking += await logged_faults(self._parts, status.name) if reads_log else ()
             lacking += await failing_inserts(self._parts, status.name)
+        if reads_log and not lacking and not warnings:
+            lacking += await empty_databases(self._parts, status.name)
         return structs.replace(status, trouble=(*status.trouble, *lacking, *warnings))
 
     async def _start(self, name: str, warnings: list[str] | None = None) -> None:

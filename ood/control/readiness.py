@@ -118,6 +118,16 @@ async def unusable_databases(parts: Parts, name: str) -> list[str]:
     return found
 
 
+async def empty_databases(parts: Parts, name: str) -> list[str]:
+    """Warn of a database without tables: a package of the site may need some that ood can't see."""
+    if parts.databases is None or await has_tables(parts.databases, name):
+        return []
+    return [
+        "its database has no tables so far. Unless the site creates them when it needs them, its "
+        "README may name a command for that; see: ood help run"
+    ]
+
+
 def _site(placed: App) -> SiteDatabases:
     return SiteDatabases(Project(Directory(Path(placed.cwd))))  # its .env may be a link
 

@@ -43,12 +43,25 @@ class WarningTests(SynchronousTestCase):
         for path, code, is_erasing in (
             ("bin/www", "// db.sync()\ndb.sync({ force: true })", True),
             ("src/app.module.ts", "forRoot({\n dropSchema: true })", True),
+            ("app.js", "\nconst erase = true\ndb.sync({ force: erase })", True),
+            ("app.js", "\nconst erase = true\nif (erase) { await User.deleteMany({}) }", True),
+            ("app.js", "\nconst erase = false\ndb.sync({ force: erase })", False),
             ("app.js", "\n// db.sync({ force: true })", False),
             ("app.js", "if (env === 'test')\n db.sync({ force: true })", False),
             ("seed.js", "\ndb.sync({ force: true })", False),
         ):
             warnings = "".join(pitfalls.erasing_start(Sources(project({path: code})), "shop"))
             self.assertEqual(f"({path}, line 2)" in warnings, is_erasing, code)
+
+    def test_better_auth_without_an_orm_needs_its_own_command(self) -> None:
+        for database, is_lacking in (("new Pool()", True), ("mongodbAdapter(db)", False)):
+            site = project({"auth.js": f"betterAuth({{ database: {database} }})"})
+            self.assertEqual(lacks_schema(site), is_lacking)
+            self.assertEqual("auth migrate" in pitfalls.no_schema(Sources(site), "a"), is_lacking)
+
+    def test_knex_is_not_run_without_a_directory_for_migrations(self) -> None:
+        for settings, expected in (("", ""), ("directory: here", "knex migrate:latest")):
+            self.assertEqual(command(project({"knexfile.js": settings}, "knex")), expected)
 
     def test_table_for_sessions_is_created_if_nothing_else_does(self) -> None:
         store = "require('connect-pg-simple')(session)"
@@ -150,7 +163,10 @@ class WarningTests(SynchronousTestCase):
         self.assertIn("remove the option ssl", str(refused_tls(plain, "mariadb", error)))
 
     def test_settings_only_for_development_are_migrated_and_offered(self) -> None:
-        files = {"db.js": "knex(require('./knexfile')[process.env.NODE_ENV])"}
+        files = {
+            "db.js": "knex(require('./knexfile')[process.env.NODE_ENV])",
+            "migrations/1.js": "",
+        }
         for other, is_lacking in (("/* production: {} */", True), ("production: {}", False)):
             settings = f"module.exports = {{ development: {{}}, {other} }}"
             site = project({**files, "knexfile.js": settings}, "knex")

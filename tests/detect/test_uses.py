@@ -299,6 +299,7 @@ class SecretTests(SynchronousTestCase):
             "import session from 'cookie-session'; session({ keys: [process.env.firma] })",
             "app.use(require('cookie-parser')(process.env.firma))",
             "app.keys = [process.env.firma]",
+            "const Jwt = require('@hapi/jwt'); Jwt.token.generate(user, process.env.firma)",
             "this.tokens.signAsync(user, { secret: process.env.firma, expiresIn: '1d' })",
             """import { SignJWT } from 'jose'
             const key = new TextEncoder().encode(process.env.firma)
@@ -357,6 +358,15 @@ class SecretTests(SynchronousTestCase):
             self.assertEqual(found(env), [], env)
         database = MYSQL + "mysql.createPool({ password: process.env.PASSWORD })"
         self.assertEqual(found("PASSWORD=root", database), [])
+
+    def test_placeholder_of_unknown_use_is_doubtful(self):
+        names = ("EDITOR_PASSWORD", "ADMIN_SENHA", "ADMIN_PASSWORD", "MAIL_PASS", "UNREAD_PASS")
+        code = "".join(f"use(process.env.{name});" for name in names[:3])
+        files = {
+            ".env": "".join(f"{name}=change_me\n" for name in names),
+            "app.js": code + "send({ pass: process.env.MAIL_PASS })",
+        }
+        self.assertEqual(site(files).doubtful_passwords(), [*names[:2]])
 
 
 class OtherServicesTests(SynchronousTestCase):

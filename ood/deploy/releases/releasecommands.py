@@ -20,6 +20,7 @@ from ood.detect.core.migrations import (
     SchemaStep,
     find_step,
     fixed_client_user,
+    has_auth_tables,
     lacks_schema,
     release_commands,
     schema_step,
@@ -30,7 +31,7 @@ from ood.detect.core.migrations import (
     step_for_file,
 )
 from ood.detect.core.passwords import file_variables
-from ood.detect.core.pitfalls import VARIABLES_SHOWN, erasing_command
+from ood.detect.core.pitfalls import VARIABLES_SHOWN, creating_auth_tables, erasing_command
 from ood.detect.core.plan import Plan, Server
 from ood.detect.core.project import Files, Project
 from ood.detect.core.schematools import Sources, new_migrations
@@ -140,6 +141,9 @@ class ReleaseCommands:
         is_set_up = not (tables.record.failure or tables.record.lacks_schema or is_left_to_start)
         if tables.engine == "postgres" and tables.may_be_empty and is_set_up:
             await self._add_sessions(plan, project, shared)
+        if tables.engine and tables.is_new and is_set_up and has_auth_tables(Sources(project)):
+            advice = creating_auth_tables(self._steps.context.env["OOD_APP"])
+            tables.notes.append(f"Better Auth needs tables of its own. {advice}")
 
     async def _add_sessions(self, plan: Plan, project: Project, shared: Sequence[str]) -> None:
         """This comes last, because other steps may refuse a database that has a table."""

@@ -21,7 +21,12 @@ from ood.detect.core.connections import (
 )
 from ood.detect.core.examples import missing_settings
 from ood.detect.core.flow import Text
-from ood.detect.core.passwords import file_variables, guessable_passwords, is_guessable
+from ood.detect.core.passwords import (
+    doubtful_passwords,
+    file_variables,
+    guessable_passwords,
+    is_guessable,
+)
 from ood.detect.core.plan import Question
 from ood.detect.core.project import PACKAGE, Project, texts
 from ood.detect.core.sitecode import SiteCode, is_settable
@@ -320,6 +325,12 @@ class SiteDatabases:
     def guessable_passwords(self) -> list[str]:
         found = guessable_passwords(self.project, self._code, self.own_variables)
         return [name for name in found if is_settable(name) and name not in self._signing]
+
+    def doubtful_passwords(self) -> list[str]:
+        """Return the other placeholders, which may be the site's own passwords, too."""
+        known = {*self.own_variables, *self._signing, *self.guessable_passwords()}
+        found = doubtful_passwords(self.project, self._code, {*known, *self.guessable_secrets()})
+        return list(filter(is_settable, found))
 
     @cached_property
     def _signing(self) -> list[str]:

@@ -208,13 +208,19 @@ def schema_step(
 def lacks_schema(project: Project) -> bool:
     """Whether a site without a step needs tables, and its server has no sure way to create them."""
     sources = Sources(project)
-    if not (tools_of(sources) or any(sources.containing(_SAVES))):
+    if not (tools_of(sources) or any(sources.containing(_SAVES)) or has_auth_tables(sources)):
         return False
     return not any(
         CREATES.search(unguarded(sources.code[path]))
         for path in sources.containing(CREATES)
         if not sources.is_script(path)
     )
+
+
+def has_auth_tables(sources: Sources) -> bool:
+    """Whether Better Auth uses a database directly, so that no ORM of the site has its tables."""
+    settings = sources.containing(r"\bbetterAuth\(", r"\bdatabase\s*[:,]")
+    return any("Adapter(" not in sources.code[path] for path in settings)
 
 
 def setup_for_file(project: Project) -> str:

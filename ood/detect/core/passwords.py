@@ -84,16 +84,39 @@ def guessable_passwords(
 
     :param databases: the site's database variables.
     """
-    values = default_values(code) | _in_other_files(project, code) | file_variables(project)
-    weak = [name for name, value in values.items() if is_guessable(value)]
-    weak = [name for name in weak if _is_credential(name, values[name])]
+    weak = _weak_credentials(project, code)
     if not weak:
         return
     compared = {left or right for text in code for left, right in _COMPARED.findall(text)}
-    others = {*databases, *(name for text in code for name in _FOR_MAIL.findall(text))}
+    others = _of_services(code, databases)
     for name in weak:
         if name in compared or (_OWN.fullmatch(name) and name not in others):
             yield name
+
+
+def doubtful_passwords(
+    project: Project, code: Sequence[str], databases: Collection[str]
+) -> list[str]:
+    """Return the placeholders that the code reads, unless they are known to be for a service.
+
+    Those that :func:`guessable_passwords` lacks may let somebody in, or be needed elsewhere.
+    """
+    weak = _weak_credentials(project, code)
+    others = _of_services(code, databases) if weak else ()
+    return [name for name in weak if name not in others and any(name in text for text in code)]
+
+
+def _weak_credentials(project: Project, code: Sequence[str]) -> list[str]:
+    values = default_values(code) | _in_other_files(project, code) | file_variables(project)
+    return [
+        name
+        for name, value in values.items()
+        if is_guessable(value) and _is_credential(name, value)
+    ]
+
+
+def _of_services(code: Sequence[str], databases: Collection[str]) -> set[str]:
+    return {*databases, *(name for text in code for name in _FOR_MAIL.findall(text))}
 
 
 def _is_credential(name: str, value: str) -> bool:

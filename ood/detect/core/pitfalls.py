@@ -12,7 +12,7 @@ from typing import NamedTuple
 from ood.detect.core.databases import SiteDatabases
 from ood.detect.core.erasing import erases, has_emptying_seeds, recreating
 from ood.detect.core.guards import CREATES, guarded_line
-from ood.detect.core.migrations import setup_for_file
+from ood.detect.core.migrations import has_auth_tables, setup_for_file
 from ood.detect.core.schematools import (
     Sources,
     is_for_development,
@@ -28,11 +28,18 @@ VARIABLES_SHOWN = 40
 """Names that fit into a note; no other command lists the rest."""
 STEPS_MAX = 20
 """Commands to examine before the one that starts the server; real ones have a few."""
+SWITCHES_MAX = 20
+"""Constants to look up in a file; each takes a search through its text."""
 COMMAND_LENGTH_MAX = 120
 """Characters of a command to show."""
 
 _RUNS_SEEDS = re.compile(r"\bseed:run\b|\bdb[: ]seed\b")
 _ERASES = re.compile(r"(?:\.sync\(\s*\{[^{}]{0,100}\b(force)|\b(dropSchema))\s*:\s*true\b")
+_SWITCHED = re.compile(
+    r"\.sync\(\s*\{[^{}]{0,100}\bforce\s*:\s*(\w+)\s*[,}]|\.sync\(\s*\{\s*(force)\s*[,}]"
+    r"|\bif\s*\(\s*(\w+)\s*\)[^;]{0,200}\.(?:deleteMany\(\s*(?:\{\s*\})?\s*|dropDatabase\()\)"
+)
+"""Code that erases a database if a constant says so."""
 _SEEDS = re.compile(r"\.seed\s*\.run\(")
 _IN_MEMORY = re.compile(
     r"""(?:\b(?:filename|storage|database|dbName|url)["']?\s*:|\b(?:Database(?:Sync)?|Sequelize)\()"""
@@ -97,6 +104,14 @@ def _dropping(sources: Sources) -> Iterator[_Loss]:
     for path, match in _in_server(sources, _ERASES):
         option, line = match[match.lastindex or 0], line_of(match, match.lastindex or 0)
         yield _Loss("deletes all its data", path, line, f"change {option}: true to {option}: false")
+    for path in server_files(sources, _SWITCHED):
+        for use in islice(_SWITCHED.finditer(sources.code[path]), SWITCHES_MAX):
+            name = use[use.lastindex or 0]
+            if value := re.search(
+                rf"\b(?:const|let|var)\s+{name}\b[^=\n]{{0,20}}=\s*true\b", use.string
+            ):
+                remedy = f"change {name} to false"
+                yield _Loss("deletes all its data", path, line_of(value), remedy)
     for path, match in recreating(sources):
         remedy = "remove DROP TABLE, and use CREATE TABLE IF NOT EXISTS"
         yield _Loss("drops its tables", path, line_of(match), remedy)
@@ -154,11 +169,17 @@ def no_schema(sources: Sources, app: str, client: str = "") -> str:
                 f"{line}). In its sources, make it create missing tables in production, too, then: "
                 f"ood update {quote(app)}"
             )
+    if has_auth_tables(sources):
+        return f"warning: it needs the tables of Better Auth. {creating_auth_tables(app)}"
     client = client or f"ood database shell {quote(app)}"
     return (
         "warning: it needs tables, and ood found nothing in its sources that creates them. Get "
         f"their SQL from its developer, and apply it: {client} < FILE"
     )
+
+
+def creating_auth_tables(app: str) -> str:
+    return f"To create them: ood run {quote(app)} -- npx --yes auth migrate --yes"
 
 
 def empty_sqlite(sources: Sources, app: str, file: str) -> str:

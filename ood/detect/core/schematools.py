@@ -190,11 +190,22 @@ def _knex(sources: Sources) -> Tool | None:
     return Tool(
         "knex",
         r"knex\b[^&;]*migrate:latest|\.migrate\s*\.latest\(",
-        any(sources.named(_MIGRATION)) or bool(file and not option),
+        any(sources.named(_MIGRATION)) or bool(file and not option and _has_place(sources, file)),
         f"knex migrate:latest{option}" if file else "",
         files=(file,),
         settings=file,
         is_conventional=file.endswith("js") and not option,
+    )
+
+
+def _has_place(sources: Sources, knexfile: str) -> bool:
+    """Whether knex has a directory for migrations; without one, its command fails."""
+    project = sources.project
+    named = re.findall(r"""\bdirectory["']?\s*:\s*([^\n]{1,200})""", project.text(knexfile))
+    plain = [re.match(r"""["']([\w./-]+)["']""", value) for value in named]
+    return not all(plain) or any(
+        project.has_directory(path) or path.startswith(("dist/", "build/"))
+        for path in ("migrations", *(posixpath.normpath(found[1]) for found in plain if found))
     )
 
 

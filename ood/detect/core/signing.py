@@ -14,6 +14,7 @@ _POSITIONS: Mapping[Imported, int] = {
     Imported("jsonwebtoken", "sign"): 1,
     Imported("jwt-simple", "encode"): 1,
     Imported("hono/jwt", "sign"): 1,
+    Imported("@hapi/jwt", "generate"): 1,
     Imported("jose", "sign"): 0,
     Imported("cookie-parser"): 0,
     Imported("cookie-signature", "sign"): 1,
