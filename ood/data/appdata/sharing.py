@@ -62,9 +62,10 @@ def link_entries(source: ReleaseTree, target: ReleaseTree) -> None:
     data, linked = source.site.data, target.handover.linked
     for directory in filter(data.is_directory, {*source.links.values()}):
         for top in target.places(directory):
-            if target.resolve(top)[0] is data or not target.tree.is_directory(top):
+            if target.resolve(top)[0] is data:
                 continue
-            for place, key in _links_among_shipped(target, top, directory):
+            links = _links_among_shipped(target, top, directory, in_use=True)
+            for place, key in links if data.names(directory) else ():
                 if place not in linked and target.tree.status(place) is None:
                     with suppress(FileExistsError):  # a new worker was faster
                         target.tree.symlink(place, target.tree.relative(place, data.path / key))
@@ -77,14 +78,21 @@ def link_entries(source: ReleaseTree, target: ReleaseTree) -> None:
                     del linked[place]
 
 
-def _links_among_shipped(new: ReleaseTree, place: str, key: str) -> Iterator[tuple[str, str]]:
-    """Yield the places and keys of the links for a found path, which hide no file of a release."""
+def _links_among_shipped(
+    new: ReleaseTree, place: str, key: str, *, in_use: bool = False
+) -> Iterator[tuple[str, str]]:
+    """Yield the places and keys of the links for a found path, which hide no file of a release.
+
+    :param in_use: whether workers run in it, so that no directory can make way for a link.
+    """
     site, data, shipped = new.site, new.site.data, new.shipped
-    if place in new.held and new.tree.is_directory(place) and data.is_directory(key):
+    if (in_use or place in new.held) and new.tree.is_directory(place) and data.is_directory(key):
         names = data.names(key)
         for name in names:
             if database_of(name, names) is None:
-                yield from _links_among_shipped(new, f"{place}/{name}", f"{key}/{name}")
+                yield from _links_among_shipped(
+                    new, f"{place}/{name}", f"{key}/{name}", in_use=in_use
+                )
     elif site.as_linked(place, key) in new.closed:
         site.tell(f"unused in {data.path}, {PLANTED}", key)
     elif new.linked_key(place) is None and (
