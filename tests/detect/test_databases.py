@@ -157,7 +157,7 @@ class MigrationTests(SynchronousTestCase):
         """The tool's production command or a script migrates."""
         scripts = {"migrate": "prisma migrate dev", "db:migrate": "sequelize-cli db:migrate"}
         prisma = {"prisma/migrations/1/migration.sql": ""}
-        knex = {"knexfile.js": ""}
+        knex = {"knexfile.js": "", "migrations/1_a.js": ""}
         kysely, steps = ["kysely", "kysely-ctl"], {"migrations/1_a.js": ""}
         for expected, used, files, named in (
             ("prisma migrate deploy", ["prisma"], prisma, scripts),
@@ -186,6 +186,7 @@ class MigrationTests(SynchronousTestCase):
     def test_start_script_migrates_only_if_it_is_run(self):
         scripts = {"prestart": "knex migrate:latest", "start": "node .", "prod": "cd a; node ."}
         files = {"knexfile.js": "", "a.sh": "# migrate first\nnode .", "b.sh": "exec npm start"}
+        files["migrations/1_a.js"] = ""
         site = Project(Tree({"package.json": package("knex", scripts=scripts), **files}))
         for start in (("npm", "start"), ("sh", "b.sh")):
             self.assertTrue(start_migrates(site, *start), start)

@@ -118,6 +118,7 @@ class DataTests(SynchronousTestCase):
         ):
             own = package("knex", driver, scripts={"start": "node index.js"})
             files = {"package.json": own, "index.js": code, "knexfile.js": ""}
+            files["migrations/1_a.js"] = ""
             found = with_migration(Tree(files), served(files)[1])
             self.assertEqual(found.serving.command(), wanted)
 
