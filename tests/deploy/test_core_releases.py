@@ -13,32 +13,37 @@ from ood.deploy.core.releases import ArchiveSource, DirectorySource, GitSource, 
 from ood.errors import OodError
 
 moments = st.datetimes(datetime(2000, 1, 1), datetime(2099, 1, 1))
-chances = st.integers(0, 1 << 40)
 
 
 class NameTests(SynchronousTestCase):
     """Names sort by time, and are never paths."""
 
-    @given(st.lists(st.tuples(moments, chances)))
+    @given(st.lists(moments))
     def test_later_release_has_a_greater_name_even_if_the_clock_goes_back(self, made):
         names = []
-        for moment, chance in made:
-            names.append(releases.release_id(moment, chance, names))
+        for moment in made:
+            names.append(releases.release_id(moment, names))
         self.assertTrue(all(map(releases.is_release_id, names)))
         self.assertEqual(names, sorted(set(names)))
 
     def test_suffix_is_incremented_within_a_second(self):
         """Within a second the suffix is incremented, and overflows into the seconds."""
-        moment = datetime(2026, 12, 31, 23, 59, 59, tzinfo=timezone.utc)
-        one = releases.release_id(moment, 0xFFFE, ())
-        two = releases.release_id(moment, 3, (one,))
-        three = releases.release_id(moment, 4, (one, two))
+        moment = datetime(2026, 12, 31, 23, 59, 59, 999_970, tzinfo=timezone.utc)
+        one = releases.release_id(moment, ())
+        two = releases.release_id(moment, (one,))
+        three = releases.release_id(moment, (one, two))
         self.assertEqual((two, three), ("20261231-235959-ffff", "20270101-000000-0000"))
+
+    def test_name_tells_the_beginning_to_the_millisecond(self):
+        """Otherwise a file from the second before counts as written during the deployment."""
+        moment = datetime(2026, 1, 2, 3, 4, 5, 750_000, tzinfo=timezone.utc)
+        began = releases.began_ns(releases.release_id(moment, ()))
+        self.assertEqual(began // 10**6, moment.timestamp() * 1000)
 
     def test_path_traversals_and_near_misses_are_not_release_ids(self):
         """Path traversals and near misses are not valid release ids."""
-        name = releases.release_id(datetime(2026, 1, 2, 3, 4, 5, tzinfo=timezone.utc), 0x1A2B, ())
-        self.assertEqual(name, "20260102-030405-1a2b")
+        name = releases.release_id(datetime(2026, 1, 2, 3, 4, 5, 500_000, tzinfo=timezone.utc), ())
+        self.assertEqual(name, "20260102-030405-8000")
         for text in (
             "..",
             "",
@@ -50,7 +55,7 @@ class NameTests(SynchronousTestCase):
         ):
             self.assertFalse(releases.is_release_id(text), text)
 
-    @given(st.sets(st.builds(releases.release_id, moments, chances, st.just(()))), st.data())
+    @given(st.sets(st.builds(releases.release_id, moments, st.just(()))), st.data())
     def test_current_and_newest_releases_are_kept(self, names, data):
         """Five releases are kept: the current one, however old, and the newest others."""
         current = data.draw(st.sampled_from(sorted(names))) if names else None

@@ -36,15 +36,14 @@ _SHORT_COMMIT = re.compile(r"[0-9a-fA-F]{4,39}")
 _REF = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/@+-]{0,199}")
 
 
-def release_id(moment: datetime, nonce: int, names: Collection[str]) -> str:
+def release_id(moment: datetime, names: Collection[str]) -> str:
     """Return the name for a release made at ``moment``.
 
-    Names sort by age, even for releases of the same second, or if the clock was set back.
+    The suffix is the fraction of the second. Names sort by age, even if the clock was set back.
 
-    :param nonce: a random number, which makes names of different machines distinct.
     :param names: existing names.
     """
-    made = f"{moment:{_MOMENT}}-{nonce & _LAST:04x}"
+    made = f"{moment:{_MOMENT}}-{moment.microsecond * (_LAST + 1) // 10**6:04x}"
     newest = next(iter(newest_first(names)), "")
     return made if made > newest else _after(newest)
 
@@ -59,8 +58,9 @@ def _after(name: str) -> str:
 
 def began_ns(name: str) -> int:
     """Return the time at which the build of a release began, in ns since the epoch."""
-    moment = datetime.strptime(name.rpartition("-")[0], _MOMENT).replace(tzinfo=timezone.utc)
-    return int(moment.timestamp()) * 10**9
+    stem, _, fraction = name.rpartition("-")
+    moment = datetime.strptime(stem, _MOMENT).replace(tzinfo=timezone.utc)
+    return int(moment.timestamp()) * 10**9 + int(fraction, 16) * 10**9 // (_LAST + 1)
 
 
 def is_release_id(text: str) -> bool:

@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import os
-import random
 from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -129,7 +128,6 @@ class ReleaseStore(TaskService):
         nodes: NodeVersions | None = None,
         confiner: Confiner | None = None,
         inherited: Mapping[str, str] | None = None,
-        rng: random.Random | None = None,
         in_thread: InThread = maybeDeferred,
         run: str = "",
         databases: IDatabases | None = None,
@@ -148,7 +146,6 @@ class ReleaseStore(TaskService):
         self._confiner = confiner or Confiner(apps, inherited=self._inherited)
         self._in_thread = in_thread
         self._run = run
-        self._rng = rng or random.Random()  # noqa: S311 - tells names apart
         self._unfinished = UnfinishedBuilds(apps, self._runner, in_thread)
         self._timer = Periodic(clock, TIDY_SECONDS, self._tidy)
 
@@ -240,9 +237,8 @@ class ReleaseStore(TaskService):
         account = find(app.user, app.group)
         successor = Successor(name, app, order, self._files)
         source = successor.source(account)
-        nonce = self._rng.getrandbits(16)
         names = {*self._local(name), *(record.name for record in self.listed(name, None))}
-        release = releases.release_id(wall_time(), nonce, names)
+        release = releases.release_id(wall_time(), names)
         context = await self._build_context(name, app, account, release)
         seals = app.confine and can_seal(account)
         reuse = Reuse(
