@@ -739,6 +739,17 @@ class SavingTests(SynchronousTestCase):
                 found = saving_of(Project(Tree({"index.js": code})), "index.js")
                 self.assertEqual(found, expected, code)
 
+    def test_file_that_is_read_for_each_request_and_replaced_is_found(self) -> None:
+        load = "function load() {\n  return JSON.parse(fs.readFileSync(F))\n}\n"
+        for code, expected in (
+            ("fs.writeFileSync(F + '.tmp', x); fs.renameSync(F + '.tmp', F)", Saving()),
+            ("const write = require('write-file-atomic')", Saving()),
+            ("fs.writeFileSync(tmp, x); fs.renameSync(tmp, photo)", None),
+            ("fs.renameSync(upload.path, F)", None),
+        ):
+            found = saving_of(Project(Tree({"index.js": load + code})), "index.js")
+            self.assertEqual(found, expected, code)
+
     def test_package_that_keeps_its_data_in_memory_is_found(self) -> None:
         self.assertEqual(saving_of(Project(Tree({"package.json": package("lowdb")})), ""), Saving())
 

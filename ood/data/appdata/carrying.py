@@ -20,7 +20,7 @@ PLANTED = (
 CONFLICT = "because the current release has other files there"
 DELETED = "because the site has deleted them"
 STATIC = "because a static site publishes only the files of its release"
-ABANDONED = "because the site's data was restored since they were written"
+ABANDONED = "because the site's data has changed since they were written"
 REMOVED = "because only this removed release had them"
 REPLACED = "because only this release had them before it was restored"
 

@@ -36,6 +36,8 @@ _LOADS = re.compile(
     re.MULTILINE,
 )
 """A file that a module reads as it is loaded, unless the line defines a function."""
+_READ_FILES = re.compile(r"\bread(?:File|Json|JSON)\w*\(\s*" + _ARGUMENT)
+_ATOMIC = re.compile(r"""["'](?:write-file-atomic|write-json-file|atomically|steno)["']""")
 _FUNCTION = re.compile(r"=>|\bfunction\b")
 _NAMES = re.compile(r"\b([A-Za-z_$][\w$]*)\s*(?=[(),])")
 _PATH = re.compile(
@@ -68,7 +70,7 @@ def saving_of(project: Project, script: str) -> Saving | None:
         return None
     written = [one for text in texts for one in _written_at_end(text)]
     files = (_file(_final(where, text), text) for where, text in written)
-    is_saving = written or any(map(_rewrites, texts))
+    is_saving = written or any(map(_rewrites, texts)) or any(map(_replaces, texts))
     return Saving(tuple(dict.fromkeys(filter(None, files)))) if is_saving else None
 
 
@@ -85,6 +87,17 @@ def _rewrites(text: str) -> bool:
             if before[:1].isspace() or _FUNCTION.search(before):
                 return True
     return False
+
+
+def _replaces(text: str) -> bool:
+    """Whether a module renames a new version over a file that it reads.
+
+    That cuts the file's link to the next release, so two workers would each have their own.
+    """
+    read = {found[1] for found in islice(_READ_FILES.finditer(text), LOADS_MAX)}
+    written = islice((found[1] for found in _WRITES.finditer(text)), LOADS_MAX)
+    replaced = {final for where in written if (final := _final(where, text)) != where}
+    return not read.isdisjoint(replaced) or bool(read and _ATOMIC.search(text))
 
 
 def _written_at_end(text: str) -> list[tuple[str, str]]:
