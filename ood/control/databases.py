@@ -161,11 +161,13 @@ class DatabaseAdmin:
         commands, (_, step) = release_commands(project), find_step(project, "", added.engine)
         if not commands and start_migrates(project, site.interpreter, site.script or ""):
             return added
-        if not (commands or step or added.external) and lacks_schema(project):
+        is_lacking = not (commands or step or added.external) and lacks_schema(project)
+        if site.release is not None:  # its build also records that the tables are missing
+            is_needed = bool(commands or step or is_lacking)
+            return msgspec.structs.replace(added, needs_release=is_needed)
+        if is_lacking:
             warning = no_schema(Sources(project), added.app)
             return msgspec.structs.replace(added, notes=(*added.notes, warning))
-        if site.release is not None:
-            return msgspec.structs.replace(added, needs_release=bool(commands or step))
         if step is None or step.title or step.effect is Effect.UNKNOWN:
             return added
         command = step.command

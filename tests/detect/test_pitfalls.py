@@ -57,7 +57,12 @@ class WarningTests(SynchronousTestCase):
         for database, is_lacking in (("new Pool()", True), ("mongodbAdapter(db)", False)):
             site = project({"auth.js": f"betterAuth({{ database: {database} }})"})
             self.assertEqual(lacks_schema(site), is_lacking)
-            self.assertEqual("auth migrate" in pitfalls.no_schema(Sources(site), "a"), is_lacking)
+            self.assertEqual("--package auth" in pitfalls.no_schema(Sources(site), "a"), is_lacking)
+
+    def test_empty_sqlite_file_gets_the_command_of_the_projects_tool(self) -> None:
+        site = project({"drizzle.config.ts": "x"}, "drizzle-kit")
+        advice = pitfalls.empty_sqlite(Sources(site), "a", "site.db")
+        self.assertIn("ood run a -- drizzle-kit push", advice)
 
     def test_knex_is_not_run_without_a_directory_for_migrations(self) -> None:
         for settings, expected in (("", ""), ("directory: here", "knex migrate:latest")):

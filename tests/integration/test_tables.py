@@ -128,7 +128,7 @@ class TablesTests(SiteCase):
         self.init(plain_site(**{"db:setup": CREATE}), "--database", "none")
         self.ood("start", HOST)
         self.write({"version": "2"})
-        output = self.ood("database", "add", HOST, "postgres", status=3)
+        output = self.ood("database", "add", HOST, "postgres")
         self.assertIn("has changed", output)
         self.follow(output, "create the tables")
         self.assertEqual(self.users("ada"), ["ada"])
@@ -286,7 +286,8 @@ class TablesTests(SiteCase):
         self.assertIn("created 1 table", self.ood("update", HOST))
 
     def test_site_without_any_schema_is_not_ready_until_it_has_tables(self) -> None:
-        output = self.init(plain_site(), "--database", "postgres")
+        self.init(plain_site())
+        output = self.ood("database", "add", HOST, "postgres")
         self.assertIn("nothing in its sources that creates them", output)
         self.assertIn("ood database shell", self.ood("start", HOST, status=3))
         self.ood("run", HOST, "--", "sh", "-c", CREATE)

@@ -17,6 +17,7 @@ from ood.detect.core.databases import SiteDatabases, advice
 from ood.detect.core.databasetls import refused_tls
 from ood.detect.core.erasing import has_own_login
 from ood.detect.core.migrations import (
+    Effect,
     SchemaStep,
     find_step,
     fixed_client_user,
@@ -167,9 +168,11 @@ class ReleaseCommands:
                 await self._fill_file(plan, project, shared)
             self._warn_of_unapplied(project)
             return
+        is_new_file = self._steps.context.is_first and FILE in self._databases.env.values()
         if not step.title and has_own_login(owner, step.command):
             tables.bypass()
-        if not await tables.admit(step):
+            is_new_file = False
+        if not (is_new_file and step.effect is not Effect.UNKNOWN) and not await tables.admit(step):
             self.keeps_tools = tables.decline(step, _for_user(plan, owner, step.command))
             self._warn_of_unapplied(owner)
             return

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from ood.detect.core.databases import SiteDatabases
 from ood.detect.core.erasing import erases, has_emptying_seeds, recreating
 from ood.detect.core.guards import CREATES, guarded_line
-from ood.detect.core.migrations import has_auth_tables, setup_for_file
+from ood.detect.core.migrations import has_auth_tables, schema_step, setup_for_file
 from ood.detect.core.schematools import (
     Sources,
     is_for_development,
@@ -179,14 +179,18 @@ def no_schema(sources: Sources, app: str, client: str = "") -> str:
 
 
 def creating_auth_tables(app: str) -> str:
-    return f"To create them: ood run {quote(app)} -- npx --yes auth migrate --yes"
+    """A confined site can't execute what npx has downloaded, so Node has to read it."""
+    line = quote("node $(command -v auth) migrate --yes")
+    run = f"ood run {quote(app)} -- npx --yes --package auth -c {line}"
+    return f"To create them: {run} && ood restart {quote(app)}"
 
 
 def empty_sqlite(sources: Sources, app: str, file: str) -> str:
     """Say how the SQLite ``file`` of a site whose server creates no tables gets them."""
     run, lead = f"ood run {quote(app)} --", f"its database {file} has no tables"
     client = f"{run} {join(('python3', '-c', _SQLITE_CLIENT, file))}"
-    if command := setup_for_file(sources.project):
+    step = schema_step(sources.project)
+    if command := step.command if step else setup_for_file(sources.project):
         return f"{lead}. To create them: {run} {command}"
     if paths := sql_files(sources):
         return f"{lead}. To create them: {client} {join(paths)}"

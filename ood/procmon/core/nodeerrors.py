@@ -45,7 +45,7 @@ _WITHOUT_TLS = (
 )
 _SET_UP_TABLES = (
     "its README may name a command that creates or migrates the tables; to run one: ood run {app} "
-    "-- COMMAND. To apply a file with SQL: ood database shell {app} < FILE"
+    "-- COMMAND. To apply a file with SQL, unless it uses SQLite: ood database shell {app} < FILE"
 )
 
 NO_TABLE = "no-tables"
