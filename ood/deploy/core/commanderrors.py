@@ -73,8 +73,9 @@ _REASONS = (
      r"|Couldn't connect to server|Connection timed out|ETIMEDOUT|ESOCKETTIMEDOUT"
      r"|Network is unreachable",
      "the server can't be reached", "check the network connection, and the firewall's rules"),
-    (r"does not appear to be a git repository|[Rr]epository .* not found"
-     r"|is this a git repository",
+    (r"does not appear to be a git repository", "the git repository doesn't exist",
+     "check the URL; one in a directory has to be on each machine that builds the site"),
+    (r"[Rr]epository .* not found|is this a git repository",
      "the git repository doesn't exist", "check the URL"),
     (r"npm (error|ERR!) code (E404|ETARGET)|ERR_PNPM_(FETCH_404|NO_MATCHING_VERSION)"
      r"|Couldn't find (any versions for|package) ",
