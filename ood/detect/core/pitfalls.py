@@ -180,8 +180,8 @@ def no_schema(sources: Sources, app: str, client: str = "") -> str:
 
 def creating_auth_tables(app: str) -> str:
     """A confined site can't execute what npx has downloaded, so Node has to read it."""
-    line = quote("node $(command -v auth) migrate --yes")
-    run = f"ood run {quote(app)} -- npx --yes --package auth -c {line}"
+    line = "node $(command -v auth) migrate --yes"
+    run = f"ood run {quote(app)} -- npx --yes --package auth -c {quote(line)}"
     return f"To create them: {run} && ood restart {quote(app)}"
 
 
