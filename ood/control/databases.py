@@ -162,7 +162,8 @@ class DatabaseAdmin:
         if not commands and start_migrates(project, site.interpreter, site.script or ""):
             return added
         is_lacking = not (commands or step or added.external) and lacks_schema(project)
-        if site.release is not None:  # its build also records that the tables are missing
+        # A build records that the tables are missing, which is no reason to replace a running site.
+        if site.release is not None and not (is_lacking and site.running):
             is_needed = bool(commands or step or is_lacking)
             return msgspec.structs.replace(added, needs_release=is_needed)
         if is_lacking:

@@ -128,7 +128,7 @@ class TablesTests(SiteCase):
         self.init(plain_site(**{"db:setup": CREATE}), "--database", "none")
         self.ood("start", HOST)
         self.write({"version": "2"})
-        output = self.ood("database", "add", HOST, "postgres")
+        output = self.ood("database", "add", HOST, "postgres", status=3)
         self.assertIn("has changed", output)
         self.follow(output, "create the tables")
         self.assertEqual(self.users("ada"), ["ada"])
