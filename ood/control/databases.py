@@ -163,12 +163,12 @@ class DatabaseAdmin:
             return added
         is_lacking = not (commands or step or added.external) and lacks_schema(project)
         # A build records that the tables are missing, which is no reason to replace a running site.
-        if site.release is not None and not (is_lacking and site.running):
-            is_needed = bool(commands or step or is_lacking)
-            return msgspec.structs.replace(added, needs_release=is_needed)
-        if is_lacking:
+        if is_lacking and (site.running or site.release is None):
             warning = no_schema(Sources(project), added.app)
             return msgspec.structs.replace(added, notes=(*added.notes, warning))
+        if site.release is not None:
+            is_needed = bool(commands or step or is_lacking)
+            return msgspec.structs.replace(added, needs_release=is_needed)
         if step is None or step.title or step.effect is Effect.UNKNOWN:
             return added
         command = step.command
