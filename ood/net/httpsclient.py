@@ -190,6 +190,8 @@ class HttpsConnections:
     def _track(self, host: str, connection: Any, is_open: bool) -> None:
         if is_open:
             self._hosts[connection] = host
+            if self._closing:  # it was being opened, and may be a stream that never ends
+                connection.transport.abortConnection()
             return
         del self._hosts[connection]
         if not self._hosts:

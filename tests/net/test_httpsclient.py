@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import socket
+
 from twisted.internet.defer import Deferred
 from twisted.internet.error import ConnectionLost
-from twisted.internet.testing import StringTransport
+from twisted.internet.ssl import optionsForClientTLS
+from twisted.internet.testing import MemoryReactorClock, StringTransport
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 from twisted.web.client import ResponseDone
 
-from ood.net.httpsclient import escape_url
+from ood.net.httpsclient import HttpsConnections, escape_url
 from ood.net.responses import TooLongError, receive_body, whole_body
 
 
@@ -36,6 +39,38 @@ class UrlTests(SynchronousTestCase):
             ("https://köln.example/a b", "https://xn--kln-sna.example/a%20b"),
         ):
             self.assertEqual(escape_url(url), escaped)
+
+
+class ClosingTests(SynchronousTestCase):
+    def test_connection_that_opens_meanwhile_is_aborted_too(self) -> None:
+        reactor, transports = MemoryReactorClock(), []
+
+        class Endpoint:
+            def connect(self, factory) -> Deferred:
+                transport = StringTransport()
+                transport.getHandle, transport.setTcpNoDelay = lambda: handle, lambda _: None
+                transports.append((transport, factory.buildProtocol(None)))
+                return Deferred()
+
+        handle = socket.socket()
+        self.addCleanup(handle.close)
+        connections = HttpsConnections(
+            reactor,
+            lambda host, _: (Endpoint(), optionsForClientTLS(host)),
+            kept=1,
+            kept_seconds=1,
+        )
+        for _ in range(2):
+            connections.request("GET", "https://etcd.example/watch", {})
+        (first, open_one), (second, opening) = transports
+        open_one.makeConnection(first)
+        closed = Deferred.fromCoroutine(connections.close())
+        opening.makeConnection(second)
+        for transport, connection in transports:
+            self.assertTrue(transport.disconnected)
+            self.assertNoResult(closed)
+            connection.connectionLost(Failure(ConnectionLost()))
+        self.successResultOf(closed)
 
 
 class BodyTests(SynchronousTestCase):
