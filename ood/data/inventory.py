@@ -17,7 +17,15 @@ from pathlib import Path
 from shlex import quote
 
 from ood.common import userfiles
-from ood.data.core.gaps import is_system_path, is_within, path_in, references, uses
+from ood.data.core.gaps import (
+    diverted,
+    is_system_path,
+    is_within,
+    path_in,
+    references,
+    uses,
+    with_addresses,
+)
 from ood.data.logins import includes
 from ood.detect.core.connections import MONGODB
 from ood.detect.core.databases import SQL, TITLES, SiteDatabases
@@ -187,6 +195,14 @@ def used_paths(apps: Path, name: str, app: App) -> set[str]:
     return {os.path.realpath(path) for path in (*named, *links) if os.path.exists(path)}
 
 
+def outside_data(apps: Path, name: str, app: App) -> list[str]:
+    """Return what a program uses outside its directories, which ood never copies; blocks."""
+    trees = (str(apps / name), *site_trees(apps, name, app).values())
+    own = [os.path.realpath(path) for path in trees]
+    used = (path for path in used_paths(apps, name, app) if _may_be_data(path))
+    return sorted(path for path in used if not any(is_within(path, tree) for tree in own))
+
+
 def _links(top: str) -> Iterator[str]:
     """Yield the links among a directory's uppermost entries."""
     directories, left = deque([top]), LINK_SEARCH_ENTRIES_MAX
@@ -288,12 +304,20 @@ def _database_gaps(
 
     :param others: those of other apps, which count only if a variable leads to them.
     """
-    logins, found = list(known), list(references(env))
+    logins, site = list(known), SiteDatabases(Project(Directory(Path(cwd))))
+    found = list(references(with_addresses(env, logins)))
     unknown = {
-        reference[1:]: reference
+        reference.name or reference[1:]: reference
         for reference in reversed(found)
         if not any(map(reference.may_be, logins)) and not any(map(reference.identifies, others))
     }
+    saved = {login.database for login in (*logins, *others)}
+    for login in logins:
+        with suppress(BrokenPackageError):
+            unknown |= {
+                reference.name: reference
+                for reference in diverted(env, site.variables(login.engine), login, saved)
+            }
     taken = {login.engine for login in logins}
     gaps = [
         _database_gap(name, reference.engine, f"the variable {reference.variable} leads to", taken)

@@ -85,6 +85,30 @@ class GapTests(SiteDataCase):
         ):
             self.assertEqual(self.gaps(LOGIN, redis, env=env), [], env)
 
+    def test_variables_that_divert_a_site_from_oods_database_are_named(self) -> None:
+        self.write("package.json", '{"dependencies": {"pg": "8"}}')
+        self.write(
+            "db.js",
+            'const { Pool } = require("pg");\n'
+            "new Pool({ host: process.env.SERVIDOR, database: process.env.BANCO });\n"
+            "new Pool({ connectionString: process.env.DATABASE_URL });\n",
+        )
+        self.write(".env", "POSTGRES_DB=only_for_compose\nPOSTGRES_USER=compose\n")
+        server = "{postgres.host}:{postgres.port}"
+        own = {"PGHOST": "{postgres.host}", "PGDATABASE": "{postgres.database}"}
+        for variable, value in (
+            ("BANCO", "NAME"),
+            ("PGDATABASE", "NAME"),
+            ("REPORTS_URL", f"postgres://reader:secret@{server}/NAME"),
+            ("DATABASE_URL", "socket://reader:secret@/run/postgresql?db=NAME"),
+            ("DATABASE_URL", "user=reader dbname=NAME"),
+        ):
+            (gap,) = self.gaps(LOGIN, env={**own, variable: value.replace("NAME", "other")})
+            self.assertIn(f"the variable {variable} leads to", gap)
+            for name in (LOGIN.database, "{postgres.database}"):
+                env = {**own, variable: value.replace("NAME", name)}
+                self.assertEqual(self.gaps(LOGIN, env=env), [], env)
+
     def test_database_without_a_name_is_not_taken_for_another_sites_or_for_redis(self) -> None:
         app, redis = self.machine.store.document.app("shop"), replace(LOGIN, engine="redis")
         for env, count in (

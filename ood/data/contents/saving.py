@@ -67,6 +67,16 @@ def _refuse_files(error: OodError) -> Gap:
     raise error
 
 
+def _login_in(placeholders: Mapping[str, str], engine: str) -> Login:
+    """Return where a site reaches a database on another machine."""
+    host, port, database = (
+        placeholders.get(f"{{{engine}.{key}}}", "") for key in ("host", "port", "database")
+    )
+    return Login(
+        engine=engine, host=host, port=int(port or 0), database=database, user="", password=""
+    )
+
+
 @dataclass(frozen=True)
 class Saver:
     """:ivar apps: directory with all apps' files.
@@ -90,10 +100,7 @@ class Saver:
         ]
         saved = [*own, *(login for other, login in others if site in {other, apps[other].part_of})]
         elsewhere = {*databases.engines(name)} - {login.engine for login in own}
-        saved += [
-            Login(engine=engine, host="", port=0, database="", user="", password="")
-            for engine in elsewhere
-        ]
+        saved += [_login_in(databases.placeholders(name), engine) for engine in elsewhere]
         found: Inventory = await self.in_thread(
             partial(take_inventory, others=others), self.apps, name, app, own, saved
         )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 from urllib.parse import unquote
 
@@ -45,6 +45,8 @@ _URL = re.compile(
 _HOST = re.compile(
     rf"((?:.*_)?({'|'.join(WORDS)})_?(?:_CONNECTION__)?)(?:HOST|HOSTNAME|SERVER)", re.I
 )
+_NAME_IN_OPTIONS = re.compile(r"(?:^|[?&; ])(?:db|dbname|database) ?= ?'?([^&;' ]+)", re.I)
+"""The database in a URL's query, or in a list of keywords such as ``host=db dbname=shop``."""
 _PATH = re.compile(
     r"(?:--[\w-]+=)?(?:(?:file|sqlite3?):(?://)?)?"
     r"(/[^?\0\n]*|(?:\./)?\.\./(?=[./]*[^./?])[^?\0\n]*)(?:\?.*)?"
@@ -117,6 +119,35 @@ def content_options(url: str) -> str:
     return kept and f"?{kept}"
 
 
+def with_addresses(env: Mapping[str, str], logins: Sequence[Login]) -> dict[str, str]:
+    """Return variables with hosts and ports filled in, from the first login of each engine."""
+    found = dict(env)
+    for login in logins:
+        for key, text in (("host", login.host), ("port", str(login.port))):
+            placeholder = f"{{{login.engine}.{key}}}"
+            found = {name: value.replace(placeholder, text) for name, value in found.items()}
+    return found
+
+
+def diverted(
+    env: Mapping[str, str], given: Mapping[str, str], login: Login, saved: Collection[str]
+) -> Iterator[Reference]:
+    """Yield the variables from which a site takes its database, unless they name a saved one.
+
+    :param given: what ood would set them to, with placeholders.
+    :param saved: names of databases.
+    """
+    if login.engine == "redis" or (login.engine == "mongodb" and not login.external):
+        return  # a dump has all databases of the server
+    for variable, placeholder in given.items():
+        value = env.get(variable, "")
+        name = value if placeholder.endswith(".database}") else ""
+        if placeholder.endswith(".url}") and (found := _NAME_IN_OPTIONS.search(value)):
+            name = unquote(found[1])
+        if name and name not in saved and {"{", "$"}.isdisjoint(name):
+            yield Reference(variable, login.engine, login.host, "", login.port, name)
+
+
 def references(env: Mapping[str, str]) -> Iterator[Reference]:
     """Yield the variables that name a database themselves, instead of by a placeholder."""
     for variable, value in env.items():
@@ -124,7 +155,7 @@ def references(env: Mapping[str, str]) -> Iterator[Reference]:
         if url is not None and url[1].lower() in SCHEMES and "{" not in url[2]:
             engine, host = SCHEMES[url[1].lower()], url[2].strip("[]").lower()
             port = PORTS.get(engine, 0) if url[3] is None else int(url[3] or 0)
-            yield Reference(variable, engine, host, unquote(url[4]), port)
+            yield Reference(variable, engine, host, "" if "{" in url[4] else unquote(url[4]), port)
         elif named is not None and value and "{" not in value:
             host = "" if value.startswith("/") else value.lower()  # a socket
             name = _beside(env, named[1], "DATABASE", "NAME", "DB")
