@@ -26,6 +26,7 @@ from ood.model.logins import Login
 from ood.net.connect import LOOPBACK
 from ood.store.file import FileStore
 from tests.cluster.support import ChannelCase, Member, until
+from tests.support.ports import free_ports
 
 SIZE = 8 << 20
 """Larger than all socket buffers along the path."""
@@ -196,6 +197,7 @@ class DatabasesTests(ChannelCase):
         await until(lambda: three.of("shop") == [self.login])
 
     async def test_database_has_the_same_port_in_a_new_cluster(self) -> None:
+        self.patch(feature, "PORTS", free_ports(50))  # other test processes have these names, too
         _, two = await self.begin()
         for app in ("wiki", "shop"):
             await self.databases["one"].keep(app, replace(self.login, database=app))
