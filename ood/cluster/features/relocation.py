@@ -10,6 +10,7 @@ import os
 import stat
 from collections.abc import Sequence
 from contextlib import suppress
+from pathlib import Path
 from shlex import quote
 
 import msgspec
@@ -24,6 +25,7 @@ from ood.cluster.membership.members import while_answering
 from ood.common import userfiles
 from ood.common.background import BackgroundService
 from ood.common.clock import Periodic
+from ood.data.inventory import outside_data
 from ood.errors import Fault, InvalidError, OodError, UnsafeError
 from ood.model.apptypes import PROXY
 from ood.model.cluster import runs_on
@@ -101,22 +103,15 @@ class Relocation(BackgroundService):
             what = f"{name} has data on {machine} ({', '.join(paths)})" if paths else ""
             what = what or f"{name} may have data on {machine}, which can't tell now"
             if added and not overwrite:
-                raise self._refusal(
-                    name, what, ", ".join(added), machine, is_moving=machine not in new
-                )
+                error = UnsafeError(f"{what}, and would run on {', '.join(added)} without it")
+                if machine not in new:
+                    error.hint = self._how_to_move(name, machine, paths or ())
+                raise error
             back = f"ood config -a {quote(name)} -s machines {quote(','.join(old))} --overwrite"
             warnings.append(f"{what}; that stays there, and is not copied. To go back: {back}")
         return warnings
 
-    def _refusal(
-        self, name: str, what: str, added: str, machine: str, *, is_moving: bool
-    ) -> UnsafeError:
-        error = UnsafeError(f"{what}, and would run on {added} without it")
-        if is_moving:
-            error.hint = self._how_to_move(name, machine)
-        return error
-
-    def _how_to_move(self, name: str, machine: str) -> str:
+    def _how_to_move(self, name: str, machine: str, paths: Sequence[str]) -> str:
         """Return the steps that bring a site's data from ``machine`` to another one.
 
         A restore creates no database that a member has, and refuses a backup that lacks one.
@@ -140,7 +135,10 @@ class Relocation(BackgroundService):
                 f"wait for {machine}, or if it is gone: ood cluster remove {quote(machine)}",
                 *steps,
             ]
-        return f"to move it with its data: {'; '.join((*steps, restore))}"
+        steps.append(restore)
+        if outside := ", ".join(path for path in paths if path.startswith("/")):
+            steps.append(f"copy {outside} yourself, and all else that ood backup says it lacks")
+        return f"to move it with its data: {'; '.join(steps)}"
 
     def _database_hosts(self, name: str) -> dict[str, str]:
         """Return the machines that have a site's databases, by engine."""
@@ -210,7 +208,9 @@ class Relocation(BackgroundService):
         """Return some paths of what an app has written on this machine."""
         kept: list[str] = await deferToThread(_filled, data_directory(str(self._apps), name))
         is_done = kept or app.release is None
-        found = kept if is_done else (await self._data.written(name, app)).shared
+        found = kept if is_done else [*(await self._data.written(name, app)).shared]
+        if app.is_program:
+            found = [*await deferToThread(_filled_outside, self._apps, name, app), *found]
         return [ascii(path)[1:-1] for path in found[:PATHS_MAX]]  # the site has chosen the names
 
     def _search_again(self) -> None:
@@ -276,6 +276,12 @@ def _filled(directory: str) -> list[str]:
         return []
     except OSError:
         return [directory]
+
+
+def _filled_outside(apps: Path, name: str, app: App) -> list[str]:
+    """Return the paths outside an app's directories that it uses, unless they are empty."""
+    paths = outside_data(apps, name, app)
+    return [path for path in paths if not userfiles.is_directory(path) or _filled(path)]
 
 
 def _has_files(name: str, parent: int) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from getpass import getuser
 from typing import Any
 
+from ood.data.core import gaps
 from ood.errors import ConflictError, InvalidError, UnavailableError, UnsafeError
 from ood.model.written import Written
 from tests.cluster.support import until
@@ -74,6 +75,19 @@ class PlacementTests(AppsCase):
         self.assertIn("shop has data on a (notes.db)", error.message)
         (warning,) = (await self.move(two, overwrite=True))["warnings"]
         self.assertIn("ood config -a shop -s machines a --overwrite", warning)
+
+    async def test_files_outside_its_directories_are_left_only_on_request(self) -> None:
+        one, _ = await self.pinned()
+        self.patch(gaps, "SYSTEM_DIRECTORIES", ())
+        uploads = self.site.with_name("uploads").resolve()
+        uploads.mkdir()
+        await one.controller.configure("shop", {"allowWrite": [str(uploads)]})
+        await self.move(one)
+        await one.controller.configure("shop", {"machines": ["a"]})
+        (uploads / "1.png").write_text("")
+        error = await self.fails(UnsafeError, self.move(one))
+        self.assertIn(f"shop has data on a ({uploads})", error.message)
+        self.assertIn(f"copy {uploads} yourself", error.hint)
 
     async def test_files_that_a_restore_would_not_reach_are_named(self) -> None:
         one, two = await self.begin("a", "b")
