@@ -8,6 +8,10 @@ import sys
 from pathlib import Path
 from unittest import mock
 
+from twisted.internet.defer import succeed
+
+from ood.cli import asking
+from ood.cli.cluster import forming
 from ood.errors import Choice, OodError, QuestionError
 from ood.model.cluster import NO_ETCD
 from ood.testing.addresses import MemoryAddresses
@@ -125,6 +129,18 @@ class FormingTests(CliCase):
         self.assertEqual(result.status, 0, result.err)
         self.assertIn("sites keep running", result.out)
         self.assertNotIn("cluster address", result.out)
+
+    def test_leave_asks_before_it_takes_the_database_of_a_site_that_stays(self) -> None:
+        self.cluster.machines = (HERE, OTHER)
+        questions = []
+        self.patch(forming, "is_interactive", lambda _: True)
+        self.patch(asking, "is_interactive", lambda _: True)
+        self.patch(asking, "confirm", questions.append)
+        self.patch(forming, "sites_with_database", lambda *_: succeed(["pinned", "shop"]))
+        self.patch(forming, "_apps_elsewhere", lambda *_, **__: succeed({"shop", "wiki"}))
+        self.assertNotEqual(self.ood("cluster", "leave").status, 0)
+        self.assertRegex(questions[0], "^shop would keep running")
+        self.assertEqual(self.cluster.machines, (HERE, OTHER))
 
     def test_leave_by_force(self) -> None:
         """``leave --force`` prints the command to set up the floating address again."""

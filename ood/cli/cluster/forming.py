@@ -9,7 +9,7 @@ from shlex import quote
 from typing import Any
 
 from ood.cli.access import ApiError
-from ood.cli.asking import ask_question
+from ood.cli.asking import ask_question, is_interactive, require_confirmation
 from ood.cli.session import CommandContext
 from ood.errors import OodError, UnavailableError
 from ood.model.addresses import FLOATING
@@ -86,10 +86,12 @@ async def invite(session: CommandContext) -> None:
 
 
 async def leave(session: CommandContext, *, force: bool) -> None:
+    hosted = await sites_with_database(session, "")
+    if hosted and not force and is_interactive(session.output):
+        await _confirm_taking_databases(session, hosted)
     with session.waiting("leaving the cluster"):
         floating = await _floating(session) if force else []
         elsewhere = await _apps_elsewhere(session) if force else set()
-        hosted = await sites_with_database(session, "")
         was_removed = await _is_removed(session)
         path = f"/cluster/leave?force={str(force).lower()}"
         answer = await session.client.ask("POST", path)
@@ -132,14 +134,21 @@ async def sites_with_database(session: CommandContext, machine: str) -> list[str
     return []
 
 
-async def _apps_elsewhere(session: CommandContext) -> set[str]:
-    """Return the names of the apps that run only on other machines."""
+async def _confirm_taking_databases(session: CommandContext, hosted: Sequence[str]) -> None:
+    if staying := sorted({*hosted} & await _apps_elsewhere(session, only=False)):
+        lost = f"{', '.join(staying)} would keep running on other machines without the database."
+        require_confirmation(session.output, f"{lost} Leave anyway?", "ood cluster leave")
+
+
+async def _apps_elsewhere(session: CommandContext, *, only: bool = True) -> set[str]:
+    """Return the names of the apps that run on other machines, with ``only`` not also here."""
     status = await session.client.ask("GET", "/apps")
     here = {machine["name"] for machine in status.get("machines", ()) if machine["here"]}
     return {
         app["name"]
         for app in status["apps"]
-        if here and here.isdisjoint(machine["name"] for machine in app.get("machines", ()))
+        for machines in [{machine["name"] for machine in app.get("machines", ())}]
+        if here and (here.isdisjoint(machines) if only else machines - here)
     }
 
 

@@ -27,7 +27,7 @@ from ood.common.background import BackgroundService
 from ood.common.clock import Periodic
 from ood.data.inventory import outside_data
 from ood.errors import Fault, InvalidError, OodError, UnsafeError
-from ood.model.apptypes import PROXY
+from ood.model.apptypes import LASTING, PROXY
 from ood.model.cluster import runs_on
 from ood.model.document import App
 from ood.model.release import data_directory
@@ -84,6 +84,14 @@ class Relocation(BackgroundService):
         if before.type == PROXY or old == new:
             return []
         warnings = self._database_warnings(name, new)
+        here = {self._members.me, *self._members.answering}
+        warnings += [
+            f"if {machine} is only cut off, {name} keeps running there, too, until it is back; "
+            "if that does harm, switch it off"
+            for machine in old
+            if added and before.running and before.type in LASTING
+            if machine in self._members.machines and machine not in {*new, *here}
+        ]
         if added and after.release is None:
             for machine in () if overwrite else added:
                 if await self._lacks_directory(machine, after.cwd):
