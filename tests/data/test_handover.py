@@ -723,6 +723,19 @@ class OwnDirectoryTests(HandoverCase):
         self.update("pages/a.md")
         self.assertRegex(self.notes, f"stay in {self.cwd}: pages/a.md, pages/b.md$")
 
+    def test_writes_since_a_return_to_cwd_are_named_as_missing(self) -> None:
+        put(self.cwd, "var/app.db", "unchanged.json")
+        self.app = replace(self.app, shared=("var", "unchanged.json"))
+        self.update()
+        self.assertNotIn("without what it has written", self.notes)
+        before, self.app = self.app, replace(self.app, release=None)
+        self.successResultOf(self.keeper.gather("shop", self.app, before))
+        later = (self.data / "var/app.db").stat().st_mtime + 1
+        put(self.cwd, "var/app.db-wal")
+        os.utime(self.cwd / "var/app.db-wal", (later, later))
+        self.update()
+        self.assertRegex(self.notes, f"(?m)without what it has written.* {self.cwd}: var$")
+
     def deploy_from(self, source: Path, *files: str, commit: Commit | None = None) -> None:
         number = self.build(*files)
         for file in self.path(number).rglob("built.*"):  # the others came with the source

@@ -42,6 +42,10 @@ READ_EARLIER = (
     "the site changed these after its new workers may have read them; restart it if it keeps them "
     "in memory. The old workers' versions also stay in"
 )
+DIVERGED = (
+    "the site gets these as its earlier releases left them, without what it has written to them "
+    "since. That stays in"
+)
 COPIED = ".ood-copied"
 """Directory in the data directory with a mark for each shared path that is only a copy from
 ``cwd``. It is there so that every backup, copy and move has the marks that fit its files.
@@ -55,6 +59,10 @@ def copy_shared(new: ReleaseTree, cwd: str, shared: Iterable[str]) -> None:
         if key in new.migration.keys:  # the copy is ahead
             continue
         if not is_copied(site, key) and site.data.status(key) is not None:
+            with acting_as(site.account.identity):
+                is_ahead = _last_change(Path(cwd, key)) > _last_change(site.data.path / key)
+            if is_ahead:
+                site.tell(f"{DIVERGED} {cwd}", key)
             continue
         with acting_as(site.account.identity):
             exists = os.path.exists(Path(cwd, key))
@@ -66,6 +74,15 @@ def copy_shared(new: ReleaseTree, cwd: str, shared: Iterable[str]) -> None:
             source, target = Path(cwd, key), site.data.path / key
             for end in ("",) if source.is_dir() else (*SQLITE_SIDECARS, ""):
                 _mirror(Path(os.path.realpath(source) + end), Path(f"{target}{end}"))
+
+
+def _last_change(path: Path) -> int:
+    """Return when a file, its database's log, or a file below it was last written; 0 if never."""
+    times = [status.st_mtime_ns for _, status in _files(str(path))]
+    for file in (path, Path(f"{path}-wal")):
+        with suppress(OSError):
+            times += [file.stat().st_mtime_ns] if file.is_file() and file.stat().st_size else []
+    return max(times, default=0)
 
 
 def is_copied(site: SiteFiles, key: str) -> bool:
