@@ -46,11 +46,25 @@ class ChoiceTests(SynchronousTestCase):
                 "typeorm": f"{typeorm} migration:run",
                 "mikro-orm-push": "mikro-orm schema:update --run --safe",
                 "mikro-orm": "mikro-orm migration:up",
+                "mikro-orm-modules": "mikro-orm migration:up",
                 "kysely": "node migrator.js",
                 "kysely-ctl": "kysely migrate:latest",
                 "sql-file-mariadb": "shop.sql",
             },
         )
+
+    def test_migrations_are_known_by_their_content_in_any_directory(self) -> None:
+        code = "module.exports = { async up(query) { await query.addColumn('Users', 'name') } }"
+        files = {**orms.ORMS["sequelize-models-mariadb"], ".sequelizerc": "{}"}
+        script = {"db:migrate": "sequelize db:migrate"}
+        for path, wanted in (
+            ("db/migrate/20240202-name.js", "npm run db:migrate"),
+            ("db/seeders/20240202-name.js", "the models of sequelize"),
+            ("db/helpers.js", "the models of sequelize"),
+        ):
+            self.assertEqual(chosen({**files, path: code}, **script), wanted)
+        kysely = {"package.json": package("kysely", "kysely-ctl"), "changes/001_users.ts": code}
+        self.assertEqual(chosen(kysely), "kysely migrate:latest")
 
     def test_script_is_found_by_what_it_runs(self) -> None:
         scripts = {
@@ -161,6 +175,10 @@ class ChoiceTests(SynchronousTestCase):
         self.assertIs(step_of(files).effect, Effect.UNKNOWN)
         sqlite = package("@mikro-orm/cli", "@mikro-orm/sqlite")
         self.assertIs(step_of({**files, "package.json": sqlite}).effect, Effect.ADAPTS)
+
+    def test_mikro_orm_loads_the_build_of_typescript_modules(self) -> None:
+        files = {**orms.MIKRO_ORM_MODULES, "dist/mikro-orm.config.js": "export default {}"}
+        self.assertRegex(chosen(files), "^env MIKRO_ORM_CLI_USE_TS_NODE=false .* migration:up$")
 
     def test_script_that_seeds_is_not_a_setup(self) -> None:
         files = {"package.json": package("pg")}

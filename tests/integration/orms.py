@@ -167,6 +167,36 @@ MIKRO_ORM_MIGRATIONS = {
     "migrations/Migration1.js": "exports.Migration1 = class extends"
     f" require('@mikro-orm/migrations').Migration {{ up() {{ this.addSql('{TABLE}') }} }}"
 }
+MIKRO_ORM_MODULES = {
+    "package.json": {
+        **_package(
+            "@mikro-orm/core@6.6.17 @mikro-orm/postgresql@6.6.17 @mikro-orm/migrations@6.6.17",
+            "@mikro-orm/cli@6.6.17 typescript@5.6 ts-node@10",
+            build="tsc",
+            start="node server.cjs",
+        ),
+        "type": "module",
+    },
+    "tsconfig.json": {
+        "compilerOptions": {"module": "nodenext", "outDir": "dist", "noCheck": True},
+        "include": ["src"],
+    },
+    "src/users.ts": "import { EntitySchema } from '@mikro-orm/core';"
+    "const properties = { id: { type: 'number', primary: true }, name: { type: 'string' } };"
+    "export const users = new EntitySchema({ name: 'users', properties });",
+    "src/mikro-orm.config.ts": "import { defineConfig } from '@mikro-orm/postgresql';"
+    "import { Migrator } from '@mikro-orm/migrations'; import { users } from './users.js';"
+    f"export default defineConfig({{ clientUrl: {URL}, extensions: [Migrator], entities: [users],"
+    " migrations: { path: 'dist/changes', pathTs: 'src/changes' } });",
+    "src/changes/Migration1.ts": "import { Migration } from '@mikro-orm/migrations';"
+    f"export class Migration1 extends Migration {{ up() {{ this.addSql('{TABLE}') }} }}",
+    "server.cjs": server(
+        "const ready = import('./dist/mikro-orm.config.js')"
+        ".then((all) => require('@mikro-orm/core').MikroORM.init(all.default));"
+        "const add = async (name) => (await ready).em.fork().insert('users', { name });"
+        "const all = async () => (await ready).em.fork().findAll('users');"
+    ),
+}
 KYSELY = {
     "package.json": _package("kysely@0.28 pg@8"),
     "db.js": "const { Kysely, PostgresDialect } = require('kysely');"
@@ -222,6 +252,7 @@ ORMS: Mapping[str, Mapping[str, Any]] = {
     "typeorm": {**TYPEORM, **TYPEORM_SOURCE, **TYPEORM_MIGRATIONS},
     "mikro-orm-push": MIKRO_ORM,
     "mikro-orm": {**MIKRO_ORM, **MIKRO_ORM_MIGRATIONS},
+    "mikro-orm-modules": MIKRO_ORM_MODULES,
     "kysely": {**KYSELY, **KYSELY_MIGRATOR},
     "kysely-ctl": {**KYSELY, **KYSELY_CTL},
     "sql-file-mariadb": SQL_FILE,

@@ -85,8 +85,11 @@ class SiteVariableTests(SynchronousTestCase):
     def test_password_of_a_running_site_is_only_warned_of(self) -> None:
         server = LISTEN % "(_, out) => out.end(String(process.env.ADMIN_PASSWORD))"
         self.init({"server.js": server})
-        self.write({".env": "ADMIN_PASSWORD=admin\n"})
-        self.assertIn("anybody could guess the value of ADMIN_PASSWORD", self.said("update", NAME))
+        signing = "require('jsonwebtoken').sign({}, process.env.FRASE)"
+        self.write({".env": "ADMIN_PASSWORD=admin\nFRASE=mi frase\n", "token.js": signing})
+        said = self.said("update", NAME)
+        for name in ("ADMIN_PASSWORD", "FRASE"):
+            self.assertIn(f"anybody could guess the value of {name}", said)
         self.assertNotIn("ADMIN_PASSWORD", self.service.ood("config", "-a", NAME))
 
     def test_release_command_gets_the_variables_of_the_site(self) -> None:

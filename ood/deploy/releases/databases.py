@@ -147,7 +147,7 @@ async def provide_variables(
     ]
     notes += [
         _guessable(own_name, name, in_file=name in overridden)
-        for name in (*weak, *site.doubtful_passwords())
+        for name in dict.fromkeys((*weak, *site.doubtful_passwords(), *site.short_secrets()))
         if name in overridden or name not in {*env, *app.env}
     ]
     notes += [_lost_secret(own_name, name) for name in sorted(doubtful - kept.keys())]

@@ -150,6 +150,8 @@ _MONGODB_URL = re.compile(r"\b([A-Z]\w{1,60})[\"']?[ \t]*[=:][ \t]*[\"']?mongodb
 """A MongoDB variable in an example file or a container definition."""
 _WEB_URL = re.compile(r"""\b([A-Z]\w{1,60})["'\] ]{0,3}(?:[=:]|\|\||\?\?)[\s"'`]{0,20}https?://""")
 """A variable whose value or default shows that it is for a web service, like ``MOVIE_DB_URL``."""
+SECRET_LENGTH_MIN = 16
+"""Characters. Any visitor has a signed token, against which shorter secrets can be tried."""
 LIFETIME = "1d"
 """For a site that can't sign a token without one, and whose examples name none."""
 
@@ -331,6 +333,12 @@ class SiteDatabases:
         known = {*self.own_variables, *self._signing, *self.guessable_passwords()}
         found = doubtful_passwords(self.project, self._code, {*known, *self.guessable_secrets()})
         return list(filter(is_settable, found))
+
+    def short_secrets(self) -> list[str]:
+        """Return the signing secrets that aren't placeholders, but can be found by trying."""
+        own = file_variables(self.project)
+        short = (name for name in self._signing if 0 < len(own.get(name, "")) < SECRET_LENGTH_MIN)
+        return [name for name in short if not is_guessable(own[name]) and "$" not in own[name]]
 
     @cached_property
     def _signing(self) -> list[str]:

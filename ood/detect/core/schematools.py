@@ -27,6 +27,11 @@ _NO_SOURCES = re.compile(
 )
 _CODE = re.compile(r"\.[cm]?[jt]s\Z")
 _MIGRATION = re.compile(r"(?:^|/)[^/]*migrations?/.*\.(?:[cm]?[jt]s|sql)\Z", re.IGNORECASE)
+_NUMBERED = re.compile(r"(?i)\A(?!.*(?:seed|fixture))(?:.*/)?(?:migration|v)?[_-]?\d[^/]*\Z")
+_GOES_UP = re.compile(r"""\bup["']?\s*[(:=]""")
+_ALTERS = re.compile(
+    r"(?i)\b(?:create|alter|add|drop|remove|rename|change) ?(?:table|column|index)"
+)
 _NUMBERED_SQL = re.compile(r"(?i)(?:^|/)v?\d(?![^/]*(?:seed|down|undo))[^/]*\.sql\Z")
 _APPLIES = re.compile(r"(?i)migrat|umzug")
 _COMMENT = re.compile(r"^[ \t]*(?://|/?\*).*", re.MULTILINE)
@@ -43,6 +48,8 @@ CONDITION_CHARACTERS_MAX = 300
 
 DRIZZLE_JOURNALS = tuple(f"{'*/' * depth}meta/_journal.json" for depth in (1, 2, 3))
 MIKRO_ORM_SQLITE = ("@mikro-orm/sqlite", "@mikro-orm/better-sqlite", "@mikro-orm/libsql")
+MIKRO_ORM_COMPILED = "MIKRO_ORM_CLI_USE_TS_NODE=false MIKRO_ORM_CLI_PREFER_TS=false"
+"""Makes versions 6 and 7 use the build: they can't load ES modules in TypeScript by themselves."""
 TYPEORM_ENTITIES = (
     "const { DataSource } = require('typeorm'), url = process.env.OOD_DATABASE_URL;"
     "new DataSource({ type: url.startsWith('postgres') ? 'postgres' : 'mysql', url,"
@@ -113,6 +120,12 @@ class Sources:
         for path, text in self.code.items():
             if all(re.search(pattern, text) for pattern in patterns):
                 yield path
+
+    @cached_property
+    def migrations(self) -> tuple[str, ...]:
+        """The files that are migrations by their directory, or else by their content."""
+        shaped = filter(_NUMBERED.match, self.containing(_GOES_UP, _ALTERS))
+        return tuple(dict.fromkeys((*self.named(_MIGRATION), *shaped)))
 
     @cached_property
     def _imported(self) -> frozenset[str]:
@@ -190,7 +203,7 @@ def _knex(sources: Sources) -> Tool | None:
     return Tool(
         "knex",
         r"knex\b[^&;]*migrate:latest|\.migrate\s*\.latest\(",
-        any(sources.named(_MIGRATION)) or bool(file and not option and _has_place(sources, file)),
+        bool(sources.migrations) or bool(file and not option and _has_place(sources, file)),
         f"knex migrate:latest{option}" if file else "",
         files=(file,),
         settings=file,
@@ -257,7 +270,7 @@ def _sequelize(sources: Sources) -> Tool | None:
         return None
     program = "sequelize-cli" if project.uses("sequelize-cli") else "npx --yes sequelize-cli@6"
     command = f"{program} db:migrate"
-    migration = next(sources.named(_MIGRATION), "")
+    migration = next(iter(sources.migrations), "")
     named = sources.named(r"(?:^|/)config/(?:config|database)\.(?:json|c?js)\Z")
     suitable = (path for path in named if "/config." in path or _SECTION.search(project.text(path)))
     settings = next(suitable, "")
@@ -296,10 +309,10 @@ def _sync_of_files(sources: Sources) -> str:
 def new_migrations(project: Project, current: Project) -> list[str]:
     """Return the migrations that ``current`` lacks, unless the server applies them itself."""
     sources = Sources(project)
-    servers = (path for path in server_files(sources, _APPLIES) if not _MIGRATION.search(path))
+    servers = (path for path in server_files(sources, _APPLIES) if path not in sources.migrations)
     if any(not sources.is_script(path) for path in servers):
         return []
-    found = sorted({*sources.named(_MIGRATION), *sources.named(_NUMBERED_SQL)})
+    found = sorted({*sources.migrations, *sources.named(_NUMBERED_SQL)})
     return [path for path in found if not current.has(path)]
 
 
@@ -341,7 +354,7 @@ def _typeorm(sources: Sources) -> Tool | None:
     return Tool(
         "typeorm",
         r"\bmigration:run\b|\.runMigrations\(",
-        any(sources.named(_MIGRATION)) or any(sources.containing(r"\bMigrationInterface\b")),
+        bool(sources.migrations) or any(sources.containing(r"\bMigrationInterface\b")),
         program and f"{program} migration:run",
         f"{program} schema:sync" if program else entities,
         push_keeps_data=False,
@@ -385,17 +398,21 @@ def _mikro_orm(sources: Sources) -> Tool | None:
     project = sources.project
     if not project.uses("@mikro-orm/core", "@mikro-orm/cli"):
         return None
-    has_program = project.uses("@mikro-orm/cli")
+    files = tuple(sources.named(r"mikro-orm\.config\."))
+    program = "mikro-orm" if project.uses("@mikro-orm/cli") else ""
+    is_compiled = any(file.endswith("ts") and _compiled(project, file) for file in files)
+    if program and is_compiled and project.package.get("type") == "module":
+        program = f"env {MIKRO_ORM_COMPILED} {program}"
     automatic = r"\.(?:updateSchema\(|schema\.update\()|[mM]igrator(?:\(\))?\.up\("
     return Tool(
         "mikro-orm",
         r"\bmigration:up\b|[mM]igrator(?:\(\))?\.up\(",
-        any(sources.named(_MIGRATION)),
-        "mikro-orm migration:up" if has_program else "",
-        "mikro-orm schema:update --run --safe" if has_program else "",
+        bool(sources.migrations),
+        program and f"{program} migration:up",
+        program and f"{program} schema:update --run --safe",
         # Even --safe changes the types of columns, for which a server cuts or rounds the values.
         push_keeps_data=project.uses(*MIKRO_ORM_SQLITE),
-        files=tuple(sources.named(r"mikro-orm\.config\.")),
+        files=files,
         is_automatic=not all(map(sources.is_script, sources.containing(automatic))),
     )
 
@@ -411,7 +428,7 @@ def _kysely(sources: Sources) -> Tool | None:
     return Tool(
         "kysely",
         r"kysely migrate[: ]latest|\.migrateToLatest\(",
-        bool(file) or any(sources.named(_MIGRATION)),
+        bool(file or sources.migrations),
         "kysely migrate:latest" if has_program else command,
     )
 
