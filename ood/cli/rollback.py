@@ -20,7 +20,7 @@ from ood.cli.session import CommandContext
 from ood.cli.text import age, decimal_size, local_time
 from ood.common.clock import wall_time
 from ood.errors import NotFoundError, UnsafeError
-from ood.model.copies import FAILED, REPLACED, UNSTARTED
+from ood.model.copies import FAILED, REPLACED, UNSTARTED, UPDATE
 from ood.model.copies import rollback_command as command_for
 from ood.model.release import OWN_DIRECTORY
 
@@ -145,10 +145,15 @@ def _confirmed(
             "An earlier failed update, which had no copy, may have changed that data. A backup may "
             "have the data from before it: ood backup list"
         )
-    if failed := _failed_before(copies, copy):
+    if failed := _failed_before(app, copies, copy, until={UPDATE, REPLACED}):
         output.remark(
             f"The failed update of {_moment(failed)} may have changed that data. For the data "
             f"from before it: {command_for(app, failed['name'])}"
+        )
+    elif copy["kind"] == FAILED and (failed := _failed_before(app, copies, copy, until={UPDATE})):
+        output.remark(
+            f"The update of {_moment(failed)} had failed, too. Unless the data was repaired after "
+            f"that, go back to before it: {command_for(app, failed['name'])}"
         )
     if copy["previous"] and (failed := _failed_since(copies, copy)):
         output.remark(
@@ -166,12 +171,19 @@ def _confirmed(
     return False
 
 
-def _failed_before(copies: Sequence[Copy], copy: Copy) -> Copy | None:
-    """Return the copy of the first failed migration that an update's copy directly follows."""
+def _failed_before(app: str, copies: Sequence[Copy], copy: Copy, until: set[str]) -> Copy | None:
+    """Return the copy of the first failed migration that an update's copy follows.
+
+    :param until: the kinds of commands that end the search, if they had all of the site's data.
+    """
+
+    def ends(other: Copy) -> bool:
+        return other["kind"] in until and not other["partial"] and app in (other["apps"] or [app])
+
     if copy["kind"] == REPLACED:
         return None
     older = copies[copies.index(copy) + 1 :]
-    series = takewhile(lambda other: other["kind"] in {FAILED, UNSTARTED}, older)
+    series = takewhile(lambda other: not ends(other), older)
     return next((other for other in reversed([*series]) if other["kind"] == FAILED), None)
 
 
@@ -208,7 +220,8 @@ def _chosen(app: str, copies: Sequence[Copy], release: str | None, name: str | N
         wanted = "" if release == OWN_DIRECTORY else release
         found = [copy for copy in copies if copy["release"] == wanted and not copy["partial"]]
         # After failed updates, the default is the one of these that they haven't damaged.
-        failures = takewhile(lambda copy: copy["kind"] in {FAILED, UNSTARTED}, found)
+        own = (copy for copy in found if app in (copy["apps"] or [app]))
+        failures = takewhile(lambda copy: copy["kind"] in {FAILED, UNSTARTED}, own)
         found, what = [copy for copy in failures if copy["previous"]] or found, f"of {release}"
     else:
         found, what = [copy for copy in copies if copy["previous"]], "from before the last update"

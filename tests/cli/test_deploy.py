@@ -119,6 +119,16 @@ class DeployTests(CliCase):
             "may have changed", self.ood("rollback", "shop.example", "--copy", "3").err
         )
 
+    def test_rollback_names_an_earlier_failure_that_a_restore_may_not_have_undone(self) -> None:
+        copy = partial(KeptCopy, time="2026-01-02T03:04:05Z", release="R1", size=1, kind="failed")
+        self.controller.kept = [
+            copy(name="retry", previous=True),
+            copy(name="restore", kind="replaced"),
+            copy(name="good"),
+        ]
+        told = self.ood("rollback", "shop.example", "--data").err
+        self.assertRegex(told, r"(?s)had failed, too.*ood rollback shop.example --copy good")
+
     def test_rollback_names_the_copy_from_before_a_later_release_that_did_not_start(self) -> None:
         copy = partial(KeptCopy, time="2026-01-02T03:04:05Z", release="R1", size=1)
         self.controller.kept = [

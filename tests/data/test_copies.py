@@ -58,6 +58,24 @@ class RetentionTests(SynchronousTestCase):
     def test_updates_never_push_out_replaced_data(self) -> None:
         self.assertIn("0", retained(history(REPLACED, *[UPDATE] * 20), disk_is_full=True))
 
+    def test_command_on_other_data_does_not_end_a_series_of_failures(self) -> None:
+        def copy(name: str, kind: str, *apps: str, partial: bool = False) -> KeptCopy:
+            return KeptCopy(
+                name=name, time="", release="", size=1, kind=kind, apps=apps, partial=partial
+            )
+
+        for between in (
+            copy("load", REPLACED, "shop", partial=True),
+            copy("restore", REPLACED, "api"),
+            copy("update", UPDATE, "api"),
+        ):
+            retry, good = copy("retry", FAILED, "shop", "api"), copy("good", FAILED, "shop", "api")
+            self.assertIs(before_last_update([retry, between, good]), good)
+
+    def test_retries_after_an_undo_never_push_out_the_copy_from_before_the_damage(self) -> None:
+        copies = history(FAILED, REPLACED, REPLACED, *[FAILED] * 20)
+        self.assertLessEqual({"0", "3"}, retained(copies, disk_is_full=True))
+
     def test_rollback_ends_a_series_of_failures(self) -> None:
         self.assertEqual(before_last_update(history(FAILED, REPLACED, FAILED, FAILED)).name, "2")
 

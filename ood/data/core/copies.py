@@ -5,7 +5,7 @@ All functions take the copies newest first.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from itertools import takewhile
 
 from ood.model.copies import FAILED, REPLACED, UNSTARTED, UPDATE, KeptCopy
@@ -14,8 +14,21 @@ KEPT = {UPDATE: 5, FAILED: 3, UNSTARTED: 2, REPLACED: 10}
 """Newest copies to keep of each kind, so that one kind never pushes out another. Updates keep as
 many as there are releases. A copy of replaced data is the only one of the newest writes.
 """
+SERIES_KEPT = 3
+"""Number of series of failed migrations whose first copy is kept. What has ended a series, such as
+a restore or an undo, may have left the damage in place.
+"""
 DAYS_KEPT = 3
 """Number of days with replacements whose first copy is kept, however many followed it."""
+
+
+def _series(copies: Iterable[KeptCopy], copy: KeptCopy) -> list[KeptCopy]:
+    """Return the failed updates of the app of ``copy``, until a command has settled all its data.
+
+    One that has changed only a database, or only a part, may have left the damage as it was.
+    """
+    whole = (one for one in copies if not one.partial and set(copy.apps[:1]) <= set(one.apps))
+    return list(takewhile(lambda one: one.kind in {FAILED, UNSTARTED}, whole))
 
 
 def before_failures(copies: Sequence[KeptCopy], copy: KeptCopy) -> KeptCopy:
@@ -26,10 +39,8 @@ def before_failures(copies: Sequence[KeptCopy], copy: KeptCopy) -> KeptCopy:
     """
     if copy.kind not in {FAILED, UNSTARTED}:
         return copy
-    older = copies[copies.index(copy) :]
-    series = takewhile(lambda other: other.kind in {FAILED, UNSTARTED}, older)
-    covering = (other for other in series if set(copy.apps[:1]) <= set(other.apps))
-    return [other for other in covering if other.kind in {FAILED, copy.kind}][-1]
+    series = _series(copies[copies.index(copy) + 1 :], copy)
+    return next((other for other in reversed(series) if other.kind in {FAILED, copy.kind}), copy)
 
 
 def fuller_retry(copies: Sequence[KeptCopy], copy: KeptCopy) -> KeptCopy | None:
@@ -37,8 +48,9 @@ def fuller_retry(copies: Sequence[KeptCopy], copy: KeptCopy) -> KeptCopy | None:
 
     An attempt that fails because a database is down has no dump of it, and hasn't changed it.
     """
-    newer = reversed(copies[: copies.index(copy) + 1])
-    series = takewhile(lambda other: other.kind in {FAILED, UNSTARTED}, newer)
+    if copy.kind not in {FAILED, UNSTARTED}:
+        return None
+    series = _series(reversed(copies[: copies.index(copy)]), copy)
     covering = (other for other in series if set(copy.apps) <= set(other.apps))
     return next((other for other in covering if len(other.gaps) < len(copy.gaps)), None)
 
@@ -65,6 +77,9 @@ def retained(copies: Sequence[KeptCopy], *, disk_is_full: bool = False) -> set[s
         newest = [copy for copy in copies if copy.kind == kind]
         kept += newest[: 1 if disk_is_full and kind != REPLACED else count]
     kept += [before_failures(copies, copy) for copy in kept]
+    firsts = (before_failures(copies, copy).name for copy in copies if copy.kind == FAILED)
+    recent = [*dict.fromkeys(firsts)][:SERIES_KEPT]
+    kept += [copy for copy in copies if copy.name in recent]
     lacking = kept
     while lacking := [found for copy in lacking if (found := fuller_retry(copies, copy))]:
         kept += lacking
