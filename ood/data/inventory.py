@@ -54,6 +54,9 @@ WORKSPACE_PACKAGES_MAX = 50
 
 _ENV_FILE = re.compile(r"""(?:^|[\s="'])((?:[\w./-]*[/\w])?\.env(?:\.[\w.-]+)?)(?=$|[\s"'])""")
 """A file of variables in a command, as after ``--env-file`` or ``dotenv -e``."""
+_NOT_FOR_PRODUCTION = re.compile(r"test|dev|example|sample|staging")
+_LISTED_PATH = re.compile(r"""(?:^|[,;="'] ?)(/[^,;&"']+)""")
+"""A path in a list, in JSON or in a connection string."""
 _WORD = re.compile(r"""[^\s=;&|<>"'()]+""")
 _LOADS_FROM_ABOVE = r"""\.\.(?:/|["'], *["'])\.env["'`]"""
 STARTED_BY_SHELL = ("npm", "sh", "bash", "dash")
@@ -150,6 +153,7 @@ def take_inventory(
 def _named_paths(running: App, env: Mapping[str, str]) -> dict[str, str]:
     """Return the paths in a program's variables, settings and command, with where they are."""
     words = [(f"the variable {variable}", value) for variable, value in env.items()]
+    words += [(where, path) for where, value in words for path in _LISTED_PATH.findall(value)]
     words += ((f"argument {number}", word) for number, word in enumerate(running.args, 1))
     words.append(("the setting script", running.script or ""))
     for key, entries in (("allowWrite", running.allow_write), ("allowRead", running.allow_read)):
@@ -229,6 +233,8 @@ def variables(apps: Path, name: str, app: App) -> dict[str, str]:
     commands = [*running.node_args, *running.args, *_outer_env_file(project)]
     with suppress(BrokenPackageError):
         commands += (project.scripts.get(key, "") for key in ("start", *running.args))
+    in_code = _ENV_FILE.findall(project.text(running.script or ""))
+    commands += (file for file in in_code if not _NOT_FOR_PRODUCTION.search(file))
     in_files = {
         variable: value.partition(" #")[0].strip().strip("\"'")
         for file in (*ENV_FILES, *_ENV_FILE.findall(" ".join(commands)))

@@ -215,6 +215,18 @@ class GapTests(SiteDataCase):
             self.assertIn(f"STORE names {self.top}/uploads,", gap)
         self.assertEqual(self.gaps(env={"A": "../app", "B": "../", "C": "../none"}, **own), [])
 
+    def test_paths_among_other_text_and_in_a_file_that_the_script_loads_are_named(self) -> None:
+        self.patch(gaps_module, "SYSTEM_DIRECTORIES", ())
+        self.machine.write(self.top / "disk/1.png", "")
+        disk = self.top / "disk"
+        for value in (f"/nowhere,{disk}", f'{{"up": "{disk}"}}', f"Data Source={disk};Mode=rw"):
+            (gap,) = self.gaps(env={"STORE": value})
+            self.assertIn(f"STORE names {disk},", gap)
+        self.write("start.js", 'process.loadEnvFile("./config/config.env")')
+        self.write("config/config.env", f"UPLOADS={disk}")
+        (gap,) = self.gaps(script="start.js")
+        self.assertIn("UPLOADS", gap)
+
     def test_target_of_a_link_is_named_by_each_backup(self) -> None:
         self.machine.write(self.top / "disk/1.png", "")
         (self.machine.apps / "shop/data/uploads").symlink_to(self.top / "disk")
