@@ -224,6 +224,11 @@ class Deployments:
             if not app.is_program:
                 return None
             self._machines.check_here(name)  # it may have been moved during the build
+            for gap in await self._machines.files_elsewhere(name):
+                progress.note(
+                    "warning: the release command runs only on this machine, and doesn't reach "
+                    f"{gap.text} ({gap.hint})"
+                )
             return partial(self._with_data, name, progress.note)
 
         with self._publishing(name, "deploy", "deployment"):

@@ -142,6 +142,15 @@ class FormingTests(CliCase):
         self.assertRegex(questions[0], "^shop would keep running")
         self.assertEqual(self.cluster.machines, (HERE, OTHER))
 
+    def test_leave_names_the_running_sites_whose_database_stays_behind(self) -> None:
+        self.cluster.machines = (HERE, OTHER)
+        self.ood("start", "shop.example")
+        elsewhere = {"shop.example": "server2", "wiki": "server2"}
+        self.patch(forming, "_databases_elsewhere", lambda _: succeed(elsewhere))
+        told = self.ood("cluster", "leave", "--force").out
+        self.assertIn("shop.example runs without its database, which is on server2", told)
+        self.assertNotIn("wiki", told)
+
     def test_leave_by_force(self) -> None:
         """``leave --force`` prints the command to set up the floating address again."""
         self.cluster.machines = (HERE, OTHER)

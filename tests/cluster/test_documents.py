@@ -15,6 +15,8 @@ from ood.cluster.features.lifecycle.documents import (
     standalone_document,
     surviving_document,
     with_local_apps,
+    without,
+    without_deleted,
     without_machine,
 )
 from ood.errors import ConflictError, InvalidError, QuestionError
@@ -135,6 +137,11 @@ class SurvivorTests(SynchronousTestCase):
         renamed = replace(TWO, name="new")
         both = with_local_apps(self.founded, self.own, renamed, root=True, former=self.former)
         self.assertEqual(both.apps["second"].machines, ("new",))
+
+    def test_app_that_the_new_cluster_has_deleted_does_not_come_back(self) -> None:
+        shared = without(self.founded, ("first", "lost"))
+        left = without_deleted(self.own, shared, self.former, {"one"})
+        self.assertEqual(left.apps.keys(), {"everywhere", "second", "lost"})
 
     def test_app_that_has_run_on_both_sides_is_a_conflict(self) -> None:
         moved = self.founded.with_app("second", App(port=3003, machines=("one",), running=True))

@@ -92,11 +92,13 @@ async def leave(session: CommandContext, *, force: bool) -> None:
     with session.waiting("leaving the cluster"):
         floating = await _floating(session) if force else []
         elsewhere = await _apps_elsewhere(session) if force else set()
+        lacking = await _databases_elsewhere(session)
         was_removed = await _is_removed(session)
         path = f"/cluster/leave?force={str(force).lower()}"
         answer = await session.client.ask("POST", path)
         await _wait_for_restart(session, answer, lambda status: status is None)
-    apps = (await session.client.ask("GET", "/apps"))["apps"] if elsewhere else ()
+    apps = (await session.client.ask("GET", "/apps"))["apps"] if elsewhere or lacking else ()
+    running = {app["name"] for app in apps if app["running"]}
     stopped = [app["name"] for app in apps if app["name"] in elsewhere]
     if session.output.json:
         session.output.value({"left": True, **({"stopped": stopped} if stopped else {})})
@@ -111,6 +113,11 @@ async def leave(session: CommandContext, *, force: bool) -> None:
         if hosted:
             session.output.sentence(
                 f"{', '.join(hosted)}: the database is here, and other machines no longer reach it."
+            )
+        for app, machine in (found for found in lacking.items() if found[0] in running):
+            session.output.sentence(
+                f"{app} runs without its database, which is on {machine}. Form a cluster with that "
+                f"machine again, or: ood restore {quote(app)} --machine {quote(machine)}"
             )
         if stopped:
             session.output.sentence(
@@ -132,6 +139,16 @@ async def sites_with_database(session: CommandContext, machine: str) -> list[str
         own = (one for one in found if not one["external"] and one["machine"] == machine)
         return sorted({one["app"] for one in own})
     return []
+
+
+async def _databases_elsewhere(session: CommandContext) -> dict[str, str]:
+    """Return the other machines that have databases of ood's, by site."""
+    with suppress(ApiError):
+        found = (await session.client.ask("GET", "/databases"))["databases"]
+        return {
+            one["app"]: one["machine"] for one in found if one["machine"] and not one["external"]
+        }
+    return {}
 
 
 async def _confirm_taking_databases(session: CommandContext, hosted: Sequence[str]) -> None:

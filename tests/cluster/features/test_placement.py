@@ -7,6 +7,7 @@ from typing import Any
 
 from ood.data.core import gaps
 from ood.errors import ConflictError, InvalidError, UnavailableError, UnsafeError
+from ood.model.release import Order
 from ood.model.written import Written
 from tests.cluster.support import until
 from tests.support.appmachines import AppMachine, AppsCase
@@ -97,6 +98,14 @@ class PlacementTests(AppsCase):
         two.data.wrote = Written(shared=("notes.db",))
         (gap,) = await one.controller.machines.files_elsewhere("shop")
         self.assertIn("its files on b (notes.db)", gap.text)
+
+    async def test_release_command_names_the_files_that_it_does_not_reach(self) -> None:
+        one, two = await self.begin("a", "b")
+        await self.shop(one)
+        two.data.wrote, steps = Written(shared=("notes.db",)), []
+        (self.site / "Procfile").write_text("release: true\n")
+        await one.controller.deploy("shop", Order(), steps.append)
+        self.assertIn("doesn't reach its files on b (notes.db)", str(steps).replace("\\'", "'"))
 
     async def test_failed_machine_without_a_report_may_have_data(self) -> None:
         one, two = await self.pinned()

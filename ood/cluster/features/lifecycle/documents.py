@@ -127,6 +127,15 @@ def _absent(document: Document, former: Former) -> dict[str, App]:
     return {name: app for name, app in apps if name in former.elsewhere and not app.running}
 
 
+def without_deleted(
+    local: Document, shared: Document, former: Former, members: Collection[str]
+) -> Document:
+    """Drop the apps that were waiting for machines which have joined, and no longer have them."""
+    absent = _absent(local, former).items()
+    back = (name for name, app in absent if app.machines and {*app.machines} <= {*members})
+    return without(local, [name for name in back if name not in shared.apps])
+
+
 def pinned_to(document: Document, machine: Machine) -> Document:
     """Adapt a document's app placement to a new cluster or a standalone machine.
 

@@ -38,6 +38,7 @@ from ood.cluster.features.lifecycle.documents import (
     founding_document,
     with_local_apps,
     without,
+    without_deleted,
 )
 from ood.cluster.features.lifecycle.former import NO_FORMER, Former, forget_former, read_former
 from ood.cluster.features.lifecycle.joinfaults import check_source_address, etcd_failure
@@ -259,7 +260,9 @@ class Founder:
 
     def _add_apps(self, machine: Machine, members: list[Machine], shared: Document) -> Document:
         root, former = os.geteuid() == 0, read_former(self._home)
-        new = with_local_apps(shared, self._store.document, machine, root=root, former=former)
+        others = {member.name for member in members} - {machine.name}
+        local = without_deleted(self._store.document, shared, former, others)
+        new = with_local_apps(shared, local, machine, root=root, former=former)
         check_readable(members, shared, new)
         return new
 
