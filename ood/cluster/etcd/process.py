@@ -57,6 +57,8 @@ MAINTENANCE_SECONDS = 60.0
 """Interval between log rotation checks and certificate updates."""
 OLDEST = (3, 4)
 """The first version with learners."""
+DATA_PATH = f"/proc/self/cwd/{DATA}"
+"""etcd 3.5 resolves a relative path through the parent directories, which its user can't enter."""
 VERSION_SECONDS = 20.0
 """Timeout for querying etcd's version, allowing for a busy machine."""
 _VERSION = re.compile(r"(\d+)\.(\d+)")
@@ -92,7 +94,6 @@ class Options:
         }
         return {
             "name": self.name,
-            "data-dir": DATA,
             "listen-client-urls": ",".join(clients),
             "advertise-client-urls": url(self.address, self.clients_port),
             "listen-peer-urls": self.peer_url,
@@ -276,7 +277,7 @@ class EtcdProcess(Service):
     def _spawn(self, files: EtcdFiles) -> RunningProcess:
         program = find_program()
         first = {} if files.has_data else self._first_configuration()
-        files.configure({**self._options.configuration(), **first})
+        files.configure({**self._options.configuration(), **first, "data-dir": DATA_PATH})
         files.refresh_authorities()
         log = files.open_log()
         try:
