@@ -7,6 +7,7 @@ import signal
 import subprocess
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import psutil
 from twisted.internet import reactor
@@ -24,9 +25,10 @@ from ood.cluster.etcd.external import (
 from ood.cluster.etcd.files import EtcdFiles
 from ood.cluster.etcd.gateway import Credentials, NoAnswerError, RefusedError, url
 from ood.cluster.etcd.space import NO_SPACE, SpaceWatcher
+from ood.cluster.features.lifecycle.joinfaults import etcd_failure
 from ood.cluster.membership.identity import Identity
 from ood.errors import StoreError, UnavailableError
-from tests.support.etcd import ADDRESS, MISSING, Etcds, clock, patiently, run, until
+from tests.support.etcd import ADDRESS, MISSING, Etcd, Etcds, clock, patiently, run, until
 from tests.support.gate import Gate
 from tests.support.ports import free_ports
 
@@ -248,3 +250,27 @@ class SpaceTests(EtcdCase):
         await values.change({"x": b"2"})
         await external.check()
         self.assertEqual(external.problem, "")
+
+
+class NewerVersionTests(TestCase):
+    """``OOD_TEST_NEWER_ETCD`` is a directory with an etcd of a later minor version."""
+
+    newer = os.environ.get("OOD_TEST_NEWER_ETCD", "")
+    skip = MISSING or (None if newer else "OOD_TEST_NEWER_ETCD isn't set")
+    timeout = 240
+
+    async def test_newer_etcd_starts_and_an_older_one_is_refused_by_its_version(self) -> None:
+        closed = Path(self.mktemp()).absolute()
+        closed.mkdir(mode=0o700)  # as the cluster's directory is to etcd's user
+        with mock.patch.dict(os.environ, PATH=f"{self.newer}:{os.environ['PATH']}"):
+            etcds = await Etcds.start(closed / "etcds", "one")
+        self.addCleanup(lambda: run(etcds.close()))
+        one, client = etcds.members["one"], etcds.client()
+        two = Etcd(closed / "two", "two", one.identity.shared_authority())
+        await patiently(lambda: client.add_learner(two.options.peer_url))
+        older = two.new_process(one=one.options.peer_url, two=two.options.peer_url)
+        older.startService()
+        self.addCleanup(older.stopService)
+        await until(lambda: older.problem)
+        self.assertIn("admits no older one", etcd_failure(older.problem).message)
+        self.flushLoggedErrors()
