@@ -129,7 +129,7 @@ class Installation:
         choose: Callable[[Directory], Plan],
         builds: Callable[[Plan], Sequence[Build]],
         *,
-        migrating: Callable[[], AbstractAsyncContextManager[None]],
+        migrating: Callable[[Project, Sequence[str]], AbstractAsyncContextManager[None]],
     ) -> None:
         self._migrating = migrating
         self._steps = steps
@@ -185,8 +185,8 @@ class Installation:
         return plan
 
     def _guarded(self, directory: str, scripts: Sequence[str]) -> AbstractAsyncContextManager[None]:
-        changes = may_migrate(Project(self.files, directory), scripts)
-        return self._migrating() if changes else nullcontext()
+        project = Project(self.files, directory)
+        return self._migrating(project, scripts) if may_migrate(project, scripts) else nullcontext()
 
     async def _provide_packages(self, plan: Plan, command: tuple[str, ...], step: str) -> None:
         """Reuse the packages of an earlier build, or install them and keep them for later ones."""

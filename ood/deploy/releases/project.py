@@ -107,7 +107,7 @@ class ProjectBuild:
         self._settled = _is_settled(app, order)
         self._answers = _answers(app, order)
         self._api = ApiAddress.read(self._answers[API]) if API in self._answers else None
-        guard = nullcontext if commands is None else commands.in_build
+        guard = (lambda *_: nullcontext()) if commands is None else commands.in_build
         self._installation = Installation(
             steps, runtime, files, self._plan, self._builds, migrating=guard
         )

@@ -4,7 +4,13 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, contextmanager, nullcontext
+from contextlib import (
+    AbstractAsyncContextManager,
+    asynccontextmanager,
+    contextmanager,
+    nullcontext,
+    suppress,
+)
 from shlex import join, quote
 
 from ood.common.rights import check_rights
@@ -32,9 +38,14 @@ from ood.detect.core.migrations import (
     step_for_file,
 )
 from ood.detect.core.passwords import file_variables
-from ood.detect.core.pitfalls import VARIABLES_SHOWN, creating_auth_tables, erasing_command
+from ood.detect.core.pitfalls import (
+    VARIABLES_SHOWN,
+    creating_auth_tables,
+    empties_tables,
+    erasing_command,
+)
 from ood.detect.core.plan import Plan, Server
-from ood.detect.core.project import Files, Project
+from ood.detect.core.project import BrokenPackageError, Files, Project
 from ood.detect.core.schematools import Sources, new_migrations
 from ood.detect.core.scripts import expanded, needs_tools, start_command
 from ood.detect.core.sqlschema import Schema
@@ -93,12 +104,17 @@ class ReleaseCommands:
         return find_step(project, plan.base, tables.engine, trusts_server=tables.trusts_server)
 
     @asynccontextmanager
-    async def in_build(self) -> AsyncIterator[None]:
-        """Copy the site's data before a build or install script that may change it."""
+    async def in_build(self, project: Project, scripts: Sequence[str]) -> AsyncIterator[None]:
+        """Copy the site's data before build or install scripts that may change it."""
         if self._steps.before_migration is not None:
             await self._steps.before_migration()
         async with self._tables.watched("a script of its build", is_push=False):
             yield
+        sources = Sources(project)
+        with suppress(BrokenPackageError):
+            for script in (script for script in scripts if script in project.scripts):
+                if empties_tables(sources, f"npm run {quote(script)}"):
+                    self._tables.warn_of_erasing(script)
 
     async def run(
         self,

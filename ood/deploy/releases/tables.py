@@ -193,15 +193,25 @@ class SiteTables:
             self.notes.append(f"warning: {loss} {', '.join(places[:TABLES_SHOWN])}{others}")
             self.record = structs.replace(self.record, has_losses=True)
 
+    def warn_of_erasing(self, script: str) -> None:
+        """A seed may put back as many rows as it has removed, so that counting shows no loss."""
+        self.notes.append(
+            f"warning: its script {script} drops or empties tables, and runs at each update; "
+            "remove that step from its sources"
+        )
+        if not self.is_new:
+            self.record = structs.replace(self.record, has_losses=True)
+
     def give_up(self, command: str, output: Sequence[str], *, is_changed: bool) -> None:
         """Deal with a push that has ended well, but hasn't made the tables match the schema.
 
         :param is_changed: whether the schema differs from that of the current release.
         :raises ReleaseError: the new release would run on the old tables.
         """
+        shell = f" (ood database shell {quote(self._name)})" if self.engine else ""
         error = ReleaseError(
             f"{command} has not applied the schema: it has failed, or would drop data",
-            f"change the tables by hand (ood database shell {quote(self._name)}), then update "
+            f"change the tables by hand{shell}, then update "
             "again. Only that can rename a table or column. To accept another loss, use this "
             "line in a Procfile for one update: release: drizzle-kit push --force",
             tuple(output),

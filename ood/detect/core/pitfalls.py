@@ -20,7 +20,7 @@ from ood.detect.core.schematools import (
     tools_of,
     unconditional,
 )
-from ood.detect.core.scripts import COMMAND, own_files, sequence
+from ood.detect.core.scripts import COMMAND, expanded, own_files, sequence
 from ood.detect.core.sqlschema import sql_files, sqlite_schema
 from ood.detect.core.variables import unset_variables
 
@@ -77,6 +77,12 @@ def erasing_start(sources: Sources, app: str) -> Iterator[str]:
             )
 
 
+def empties_tables(sources: Sources, command: str) -> bool:
+    """Whether a command drops or empties tables each time, by itself or through a tool's seeds."""
+    runs_seeds = _RUNS_SEEDS.search(expanded(sources.project, command)) is not None
+    return erases(sources, command) or (runs_seeds and has_emptying_seeds(sources))
+
+
 def erasing_command(sources: Sources, app: str, start: str) -> Iterator[str]:
     """Yield a warning if the shell command that starts a site drops or empties its tables."""
     project = sources.project
@@ -86,7 +92,7 @@ def erasing_command(sources: Sources, app: str, start: str) -> Iterator[str]:
         if not any(".listen(" in project.text(path) for path in own_files(project, step))
     ]
     for step in dict.fromkeys((*steps, " && ".join(steps))):
-        if erases(sources, step) or (_RUNS_SEEDS.search(step) and has_emptying_seeds(sources)):
+        if empties_tables(sources, step):
             yield (
                 f"warning: its start command drops or empties tables each time it runs "
                 f"({step[:COMMAND_LENGTH_MAX]}); in its sources, remove that from the command, "
