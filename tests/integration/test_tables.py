@@ -164,15 +164,18 @@ class TablesTests(SiteCase):
         self.follow(output.replace("--copy", "--yes --copy"), "earlier data back")
         self.assertEqual(self.users(), ["demo", "ada"])
 
-    def test_build_that_replaces_as_many_rows_as_it_drops_is_named_too(self) -> None:
+    def test_command_that_replaces_as_many_rows_as_it_drops_is_named_too(self) -> None:
         self.init(plain_site(**{"db:setup": CREATE}), "--database", "postgres")
         self.ood("start", HOST)
         self.users("ada")
-        self.write(plain_site(build=SEED.replace("INSERT", "TRUNCATE users; INSERT")))
+        seed = SEED.replace("INSERT", "TRUNCATE users; INSERT")
+        self.write(plain_site(build=seed))
         output = self.update()
         self.assertIn("its script build drops or empties tables", output)
         self.follow(output.replace("--copy", "--yes --copy"), "earlier data back")
         self.assertEqual(self.users(), ["ada"])
+        self.write({**plain_site(), "Procfile": f"release: {seed}\n"})
+        self.assertRegex(self.update(), "(?s)its release command drops.*earlier data back")
 
     def test_install_script_that_migrates_and_fails_can_be_undone(self) -> None:
         self.init(plain_site(**{"db:setup": CREATE}), "--database", "postgres")

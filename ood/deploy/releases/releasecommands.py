@@ -114,7 +114,7 @@ class ReleaseCommands:
         with suppress(BrokenPackageError):
             for script in (script for script in scripts if script in project.scripts):
                 if empties_tables(sources, f"npm run {quote(script)}"):
-                    self._tables.warn_of_erasing(script)
+                    self._tables.warn_of_erasing(f"its script {script}")
 
     async def run(
         self,
@@ -141,6 +141,8 @@ class ReleaseCommands:
             )
         if commands := release_commands(project):
             await self._run(plan, project, {command: command for command in commands}, shared)
+            if any(empties_tables(Sources(project), command) for command in commands):
+                tables.warn_of_erasing("its release command")
             is_judged = is_left_to_start or tables.record.failure
             if tables.engine and tables.may_be_empty and not is_judged:
                 if replaced := find_step(project, plan.base, tables.engine)[1]:

@@ -193,10 +193,10 @@ class SiteTables:
             self.notes.append(f"warning: {loss} {', '.join(places[:TABLES_SHOWN])}{others}")
             self.record = structs.replace(self.record, has_losses=True)
 
-    def warn_of_erasing(self, script: str) -> None:
+    def warn_of_erasing(self, actor: str) -> None:
         """A seed may put back as many rows as it has removed, so that counting shows no loss."""
         self.notes.append(
-            f"warning: its script {script} drops or empties tables, and runs at each update; "
+            f"warning: {actor} drops or empties tables, and runs at each update; "
             "remove that step from its sources"
         )
         if not self.is_new:
