@@ -43,7 +43,7 @@ from ood.control.readiness import empty_databases, unreadiness, unusable_databas
 from ood.control.securityupdates import SecurityUpdates
 from ood.control.statuses import AppStatuses
 from ood.control.symptoms import failing_inserts, logged_faults
-from ood.errors import ConflictError, OodError
+from ood.errors import ConflictError, OodError, WorkerError
 from ood.interfaces import IController, ILogs, Notified
 from ood.model.apptypes import NODE, PROXY
 from ood.model.audit import AuditReport
@@ -112,7 +112,12 @@ class Controller:
     @deferred
     async def start(self, name: str) -> AppStatus:
         warnings: list[str] = []
-        status = await self._with_parts(name, "start", partial(self._start, warnings=warnings))
+        try:
+            status = await self._with_parts(name, "start", partial(self._start, warnings=warnings))
+        except WorkerError as error:
+            if causes := await unreadiness(self._parts, name):
+                error.hint = "; ".join(filter(None, (f"{NOT_READY}: {causes[0]}", error.hint)))
+            raise
         warnings += await unusable_databases(self._parts, name)
         return await self._with_readiness(status, *warnings, reads_log=True)
 

@@ -195,7 +195,9 @@ class DatabaseAdmin:
         try:
             project = Project(Directory(Path(placed.cwd)))
             site: SiteDatabases = await self._in_thread(SiteDatabases.examined, project)
-            warnings = login_warnings(site, name, login.engine, str(login.port))
+            warnings = login_warnings(
+                site, name, login.engine, str(login.port), placed.env.values()
+            )
             variables = site.variables(login.engine)
             in_files = (key for key, text in file_variables(project).items() if text)
             hidden = [key for key in in_files if key in variables and key not in placed.env]

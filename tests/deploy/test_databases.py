@@ -12,6 +12,7 @@ from ood.common.clock import MonotonicClock
 from ood.data.appdata.store import rescue
 from ood.data.clients import DatabaseError
 from ood.deploy.releases.store import ReleaseStore
+from ood.errors import ReleaseError
 from ood.model.logins import Login
 from ood.model.release import Release
 from tests.deploy.test_releases import ReleasesCase, run
@@ -44,7 +45,7 @@ class OneServer:
         return []
 
     def placeholders(self, app: str) -> dict[str, str]:
-        return {}
+        return {"{postgres.url}": f"postgres:///{app}"} if self.logins else {}
 
     async def provide(self, app: str, engine: str) -> Login:
         self.logins = [Login(engine=engine, host="", port=1, database=app, user=app, password="")]
@@ -150,6 +151,29 @@ class ProvidingTests(ReleasesCase):
             record = await self.deployed(after)
             self.assertNotIn("env", record.found)
             self.assertIn("it reads the secret", " ".join(record.notes))
+
+    @run
+    async def test_users_variable_for_a_new_database_reaches_the_first_release_command(
+        self,
+    ) -> None:
+        self.app = structs.replace(self.app, env={"LAGER": "{postgres.url}?a={port}"})
+        check = "release: case $LAGER in postgres:///app?a=3001) ;; *) exit 1;; esac"
+        record = await self.release({"Procfile": check}, "postgres")
+        self.assertNotRegex(" ".join(record.notes), "no variable|not set")
+
+    @run
+    async def test_failed_release_command_shows_the_placeholders_if_none_is_read(self) -> None:
+        write_sources(self.site, {"Procfile": "release: false"})
+        self.app = structs.replace(self.app, cwd="")
+        order = {"source": str(self.site), "answers": {"database": "postgres"}}
+        error = await self.refused(ReleaseError, **order)
+        self.assertIn("ood found no variable from which it reads", error.message)
+        self.assertIn("--env NAME='{postgres.url}'", error.hint)
+
+    @run
+    async def test_variable_of_the_sites_own_file_is_not_called_unset(self) -> None:
+        files = {"server.js": "process.env.A; process.env.B", "ood.json": {"env": {"A": "a"}}}
+        self.assertIn("not set: B.", " ".join((await self.release(files, "postgres")).notes))
 
     @run
     async def test_start_command_that_drops_the_tables_is_warned_of(self) -> None:

@@ -9,7 +9,14 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.core.buildmigrations import may_migrate
-from ood.detect.core.migrations import Effect, SchemaStep, find_step, schema_step, seed_command
+from ood.detect.core.migrations import (
+    Effect,
+    SchemaStep,
+    find_step,
+    has_own_tables,
+    schema_step,
+    seed_command,
+)
 from ood.detect.core.project import Project
 from ood.detect.core.scripts import needs_tools
 from tests.detect.support import Tree, package
@@ -25,6 +32,12 @@ def step_of(files: Mapping[str, Any], **scripts: str) -> SchemaStep | None:
 def chosen(files: Mapping[str, Any], **scripts: str) -> str:
     step = step_of(files, **scripts)
     return "" if step is None else step.title or step.command
+
+
+class OwnTablesTests(SynchronousTestCase):
+    def test_tables_that_packages_create_for_themselves_do_not_count(self) -> None:
+        self.assertFalse(has_own_tables(["sessions", "Sessions", "session", "knex_migrations"]))
+        self.assertTrue(has_own_tables(["sessions", "training_sessions"]))
 
 
 class ChoiceTests(SynchronousTestCase):

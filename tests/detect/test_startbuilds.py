@@ -59,6 +59,23 @@ class StartBuildTests(SynchronousTestCase):
             if is_built:
                 self.assertEqual(builds(files), [("ui", "install"), ("ui", "run build")], before)
 
+    def test_build_tool_that_a_start_command_calls_itself_is_left_to_the_build(self):
+        ui = "cd ui && npm install && npx vite build --mode live"
+        expected = [("ui", "install"), ("ui", "exec --no -- vite build --mode live")]
+        for start, procfile in (
+            ("npm run client && node server.js", ""),
+            (f"{ui} && cd .. && node server.js", ""),
+            ("node server.js", "web: npm run client && node server.js"),
+        ):
+            files = {"package.json": package("express", scripts={"start": start, "client": ui})}
+            files |= {"server.js": "", "Procfile": procfile, "ui/package.json": package()}
+            self.assertEqual(builds(files), expected, start)
+            self.assertEqual(plan(Tree(files), {}).expected.script, "server.js", start)
+
+    def test_build_tool_that_keeps_watching_is_no_build(self):
+        scripts = {"start": "vite build --watch && node server.js"}
+        self.assertEqual(builds({"package.json": package(scripts=scripts), "server.js": ""}), [])
+
     def test_nothing_is_built_twice(self):
         files = workspace(start="npm run build && npm start -w api", build="npm run build -w pages")
         self.assertEqual(builds(files), [("", "run build")])

@@ -70,6 +70,35 @@ class DatabaseVariableTests(SynchronousTestCase):
             files = {"src/settings/index.ts": settings, "app.js": MYSQL + code}
             self.assertEqual(traced(files), LOGIN, code)
 
+    def test_options_are_traced_through_packages_for_settings(self):
+        def options(form):
+            listed = ", ".join(f'"{part}": {form % name}' for name, part in LOGIN.items())
+            return f"{{{listed}}}"
+
+        declared = options("{ doc: 'a', default: 'x', env: '%s' }")
+        chained = options("env.get('%s').required().default('a').asString()")
+        convict = f"const c = require('convict')({{ db: {declared} }})\n"
+        for code in (
+            f"import env from 'env-var'; mysql.createPool({chained})",
+            f"{convict}mysql.createPool({{ ...c.get('db') }})",
+            f"{convict}mysql.createPool(c.validate({{ allowed: 'strict' }}).getProperties().db)",
+        ):
+            self.assertEqual(traced(MYSQL + code), LOGIN, code)
+        for form in ('"%s"', '{ "__name": "%s", "__format": "json" }'):
+            files = {"config/custom-environment-variables.json": f'{{"db": {options(form)}}}'}
+            for given in ("{ ...config.get('db') }", "config.db"):
+                files["app.js"] = f"{MYSQL}import config from 'config'; mysql.createPool({given})"
+                self.assertEqual(traced(files), LOGIN, (form, given))
+
+    def test_default_of_the_package_config_is_fixed_unless_a_variable_replaces_it(self):
+        files = {
+            "config/custom-environment-variables.json": {"db": {"password": "CLAVE"}},
+            "config/default.json": {"db": {"user": "dev", "password": "dev"}},
+            "app.js": MYSQL + "mysql.createPool(require('config').get('db'))",
+        }
+        cause, _ = fixed_login(site(files), "mariadb")
+        self.assertIn("fixes the database's user 'dev' (config/default.json, line 1), so", cause)
+
     def test_each_library_is_understood(self):
         nest = ", ".join(f"{part}: config.get<string>('{name}')" for name, part in LOGIN.items())
         for code in (
@@ -327,6 +356,8 @@ class SecretTests(SynchronousTestCase):
         self.assertEqual(site(code % "process.env.VIDA").lifetimes(), {"VIDA": "1d"})
         for other in ("process.env.VIDA || '2h'", "Number(process.env.VIDA)", "env.VIDA * 60"):
             self.assertEqual(site(code % other).lifetimes(), {}, other)
+        loads = "dotenv.config({ path: './config.env' })\n" + code % "process.env.VIDA"
+        self.assertEqual(site({"app.js": loads, "config.env": "VIDA=90d"}).lifetimes(), {})
 
     def test_placeholder_is_found_however_the_site_has_it_for_a_default(self):
         for code in (
@@ -334,10 +365,17 @@ class SecretTests(SynchronousTestCase):
             "z.object({ ADMIN_PASSWORD: z.string().min(8).default('change_me') })",
             "cleanEnv(process.env, { ADMIN_PASSWORD: str({ default: 'change_me' }) })",
             "config.get<string>('ADMIN_PASSWORD', 'change_me')",
+            "env.get('ADMIN_PASSWORD').required().default('change_me').asString()",
+            "convict({ admin: { format: String, default: 'change_me', env: 'ADMIN_PASSWORD' } })",
             "dotenv.config({ path: `${__dirname}/config/config.env` })",
         ):
             known = site({"app.js": code, "config/config.env": "ADMIN_PASSWORD=change_me"})
             self.assertEqual(known.guessable_passwords(), ["ADMIN_PASSWORD"], code)
+        mapped = {
+            "config/custom-environment-variables.json": {"admin": {"pw": "ADMIN_PASSWORD"}},
+            "config/default.json": {"admin": {"pw": "change_me"}},
+        }
+        self.assertEqual(site(mapped).guessable_passwords(), ["ADMIN_PASSWORD"])
         self.assertEqual(site("const ADMIN_PASSWORD = 'change_me'").guessable_passwords(), [])
 
     def test_placeholders_are_told_from_real_values(self):

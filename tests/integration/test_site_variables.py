@@ -119,7 +119,7 @@ class SiteVariableTests(SynchronousTestCase):
         files = {"package.json": {"dependencies": {"pg": "8.13.1"}}, "server.js": ROOMS}
         files["Procfile"] = "web: node server.js\n"
         self.assertIn(cause, self.init(files, "--database", "postgres"))
-        self.said("start", NAME, status=1)
+        self.assertIn("it is not ready", self.said("start", NAME, status=1))
         why = self.said("why", NAME)
         self.assertIn(cause, why)
         self.assertIn("write process.env.DB_NAME there", why)

@@ -16,7 +16,13 @@ from ood.detect.core import appjson
 from ood.detect.core.connections import MONGODB, REDIS
 from ood.detect.core.databases import SQL, USUAL, SiteDatabases, advice, published_logins, question
 from ood.detect.core.databasetls import required_tls
-from ood.detect.core.loginadvice import fixed_login, login_warnings, redirections, usual_mongodb
+from ood.detect.core.loginadvice import (
+    fixed_login,
+    login_warnings,
+    redirections,
+    unread_login,
+    usual_mongodb,
+)
 from ood.detect.core.passwords import default_values, file_variables, is_guessable, prefers_env_file
 from ood.detect.core.pitfalls import (
     development_settings,
@@ -36,7 +42,7 @@ from ood.interfaces.data import IDatabases
 from ood.model.builtin import ACTIONS_KEY
 from ood.model.document import App
 from ood.model.logins import ASK, DATABASE, NONE
-from ood.model.placeholders import DATA, URL, database_port, with_databases
+from ood.model.placeholders import DATA, URL, database_port
 from ood.model.release import Order
 
 USUAL_REDIS = (
@@ -54,7 +60,7 @@ class Provided:
     :ivar missing: engines of missing databases that the release needs.
     :ivar is_bypassed: whether the site's code or its ``.env`` leads to another database.
     :ivar unused: engines of the site's databases that its sources don't lead to.
-    :ivar fixed_login: what its code fixes of the login for a new database, and the remedy.
+    :ivar unreached: why its code may miss a new database, and the remedy.
     :ivar urls: for each database that it has or lacks, its variable with the URL, if any.
     """
 
@@ -65,7 +71,7 @@ class Provided:
     migrates_at_start: bool = False
     is_bypassed: bool = False
     unused: tuple[str, ...] = ()
-    fixed_login: tuple[str, str] | None = None
+    unreached: tuple[str, str] | None = None
     urls: Mapping[str, str] = field(default_factory=dict)
 
 
@@ -256,10 +262,10 @@ async def provide(
     steps: Steps,
     *,
     databases: IDatabases,
-    configured: Collection[str],
+    configured: Mapping[str, str],
     running: Running | None,
 ) -> Provided:
-    """Create the databases of a release, and pass the logins to its commands.
+    """Create the databases of a release; return the variables for them with placeholders.
 
     :param configured: the variables that the site's own file sets.
     :raises QuestionError: the user can be asked whether to create one.
@@ -267,14 +273,14 @@ async def provide(
     wanted = order.answers.get(DATABASE, "")
     existing, sources = databases.engines(name), Sources(site.project)
     new = [engine for engine in wanted.split(",") if engine not in {"", ASK, NONE, *existing}]
+    given = {**configured, **app.env}
     notes: list[str] = []
     missing: tuple[str, ...] = ()
     if wanted in {"", ASK} and (app.release is None or running):
         absent = await absent_databases(site, databases, app.user, {*USUAL} - {*existing})
-        known = {*app.env, *configured}
-        needs = site.needs(known, absent)
+        needs = site.needs(given, absent)
         if running:  # what it has done without is no news
-            needs = needs.beyond(running.site.needs(known, absent))
+            needs = needs.beyond(running.site.needs(given, absent))
         missing = tuple(engine for engine in needs.engines if engine not in existing)
         if missing and wanted == ASK and app.release is None:
             asked = question(missing)
@@ -283,7 +289,7 @@ async def provide(
         notes += [USUAL_REDIS] if needs.usual_redis else []
         notes += [usual_mongodb(site, name)] if needs.usual_mongodb else []
     for engine in new:
-        notes += await _create(name, engine, site, steps, databases)
+        notes += await _create(name, engine, site, steps, databases, given=given.values())
     env = site.variables_of((*existing, *new), app.env)
     before = running.variables if running else {}
     if (
@@ -292,10 +298,8 @@ async def provide(
         ignored = {key for engine in existing for key in running.site.traced(engine)} - {*before}
         env = {key: value for key, value in env.items() if key not in ignored}
     for engine in (*existing, *new):
-        notes += redirections(site, name, engine, env.keys() - {*before, *app.env, *configured})
-    own = {key: value for key, value in env.items() if key not in app.env}
+        notes += redirections(site, name, engine, env.keys() - {*before, *given})
     logins = databases.placeholders(name)
-    steps.context = steps.context.with_variables(with_databases(own, logins))
     ports = {engine: database_port(logins, engine) for engine in (*existing, *new) if engine in SQL}
     if env and overrides_variables(site):
         # A login that the site has used may only be down at the moment.
@@ -313,7 +317,7 @@ async def provide(
     if app.release is None:
         notes += development_settings(sources, name, app.env)
     if new or (app.release is None and site.is_in_files()):
-        notes += unset_settings(site, name, steps.context.env)
+        notes += unset_settings(site, name, {*steps.context.env, *given})
     fixed = {engine: fixed_login(site, engine, port) for engine, port in ports.items()}
     unused = tuple(
         engine
@@ -322,6 +326,12 @@ async def provide(
         or (engine == MONGODB and login_warnings(site, name, engine))
         or (overridden and overridden.keys() & site.variables(engine).keys())
     )
+    existing_app = "" if steps.context.is_first else name
+    causes = (
+        fixed.get(engine) or unread_login(site, existing_app, engine, given.values())
+        for engine in new
+        if engine != REDIS
+    )
     return Provided(
         env,
         tuple(notes),
@@ -329,7 +339,7 @@ async def provide(
         unused=unused,
         migrates=bool(env),
         is_bypassed=is_bypassed,
-        fixed_login=next(filter(None, map(fixed.get, new)), None),
+        unreached=next(filter(None, causes), None),
         urls=_url_variables(site, (*existing, *new, *missing), app.env),
     )
 
@@ -343,9 +353,18 @@ def _url_variables(
 
 
 async def _create(
-    name: str, engine: str, site: SiteDatabases, steps: Steps, databases: IDatabases
+    name: str,
+    engine: str,
+    site: SiteDatabases,
+    steps: Steps,
+    databases: IDatabases,
+    *,
+    given: Collection[str],
 ) -> list[str]:
-    """Create a site's database; return notes about it."""
+    """Create a site's database; return notes about it.
+
+    :param given: the values of the variables that the user has set.
+    """
     title = databases.engine(engine).title
     steps.begin(f"creating its database in {title}")
     login = await databases.provide(name, engine)
@@ -356,6 +375,6 @@ async def _create(
     if engine == REDIS and site.needs(()).usual_redis:
         notes.append(USUAL_REDIS)
     else:
-        notes += login_warnings(site, name, engine, str(login.port))
+        notes += login_warnings(site, name, engine, str(login.port), given)
         notes += required_tls(Sources(site.project), name, engine, site.code.parts(engine))
     return notes

@@ -305,7 +305,7 @@ class ReleaseCommands:
             return ReleaseError(message, error.hint, error.log)
         sources, output = Sources(project), "\n".join(error.log)
         found = (
-            self._databases.fixed_login
+            self._databases.unreached
             or refused_tls(sources, self._tables.engine, output)
             or self._unset(sources, error)
         )

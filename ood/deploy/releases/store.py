@@ -26,7 +26,6 @@ from ood.deploy.core import releases
 from ood.deploy.nodes.versions import NodeVersions
 from ood.deploy.releases.archive import digest_of
 from ood.deploy.releases.build import SourceFetch
-from ood.deploy.releases.databases import Provided, Running, provide, provide_variables
 from ood.deploy.releases.files import ReleaseFiles, Rescue, make_owned_directory, remove_tree
 from ood.deploy.releases.fixes import Fixing
 from ood.deploy.releases.npm import LOCK, add_packages, is_open, lock, unpack_project
@@ -36,14 +35,13 @@ from ood.deploy.releases.project import (
     copy_package_file,
     site_directories,
 )
+from ood.deploy.releases.provision import Provision
 from ood.deploy.releases.releasecommands import ReleaseCommands
 from ood.deploy.releases.reuse import Reuse
 from ood.deploy.releases.steps import BuildContext, Progress, Steps
 from ood.deploy.releases.successor import NothingNewError, Successor
 from ood.deploy.releases.tables import SiteTables, with_outcome
 from ood.deploy.releases.unfinished import UnfinishedBuilds
-from ood.detect.core.commands import COMMAND_FILE
-from ood.detect.core.databases import SiteDatabases
 from ood.detect.core.plugins import plugin_settings
 from ood.detect.core.project import Project, texts
 from ood.detect.directory import Directory
@@ -54,7 +52,6 @@ from ood.model.apptypes import STATIC
 from ood.model.builtin import built_in_digest
 from ood.model.document import App, Settings
 from ood.model.nodeversions import NodeChoice
-from ood.model.placeholders import DATA, with_databases
 from ood.model.release import (
     HELD_BACK,
     OWN_DIRECTORY,
@@ -317,11 +314,15 @@ class ReleaseStore(TaskService):
         own = {
             key: text for key, text in texts(site.config.get("env")).items() if key not in app.env
         }
-        provided = await self._provide(
-            name, app, order, Project(files, directory), steps, configured=own
+        provision, current = self._provision(name, app), self._current_files(name, app)
+        provided = await provision.provide(
+            order,
+            Project(files, directory),
+            steps,
+            configured=own,
+            records=self.listed(name, app.release),
+            current=current,
         )
-        located = {key: value for key, value in own.items() if DATA in value}
-        steps.context = steps.context.with_variables(self._filled(name, app, located))
         paths = self._detected(name, app).get("shared", ())
         wanted = None if provided.is_bypassed else provided.env
         tables = SiteTables(
@@ -333,9 +334,7 @@ class ReleaseStore(TaskService):
             is_added=order.repeat,
         )
         own.pop("PATH", None)  # the commands need the release's programs
-        commands = ReleaseCommands(
-            steps, provided, tables, self._resolved(name, app, own), self._current_files(name, app)
-        )
+        commands = ReleaseCommands(steps, provided, tables, provision.resolved(own), current)
         found = await ProjectBuild(
             steps,
             runtime,
@@ -384,81 +383,13 @@ class ReleaseStore(TaskService):
             (record.found for record in self.listed(name, app.release) if record.current), {}
         )
 
-    async def _provide(
-        self,
-        name: str,
-        app: App,
-        order: Order,
-        project: Project,
-        steps: Steps,
-        *,
-        configured: Collection[str],
-    ) -> Provided:
-        if not app.is_program:
-            return Provided()
-
-        filled = partial(self._filled, name, app)
-        record = next((record for record in self.listed(name, app.release) if record.current), None)
-        before = record.found if record else {}
-        last = (record.found for record in self.listed(name, None) if "env" in record.found)
-        earlier = next(last, {}) if app.release is None else before
-        files, running = self._current_files(name, app), None
-        if files is not None and files.names(""):
-            current = await self._examined(Project(files, project.directory))
-            unused = record.unused_databases if record else ()
-            running = Running(current, texts(before.get("env")), unused)
-        site = await self._examined(project)
-        variables = earlier.get("env", {})
-        oldest_first = (texts(each.found.get("env")) for each in self.listed(name, None)[::-1])
-        recorded = {key: value for env in oldest_first for key, value in env.items()}
-        own = await provide_variables(
-            app, variables, site, steps, filled, running=running, recorded=recorded
-        )
-        found = Provided()
-        if self._databases is not None:
-            found = await provide(
-                name,
-                app,
-                order,
-                site,
-                steps,
-                databases=self._databases,
-                configured=configured,
-                running=running,
-            )
-        migrates = own.migrates or found.migrates
-        # A site that has done without it may have been set up by hand.
-        at_start = app.release is None or before.get("script") == COMMAND_FILE
-        return Provided(
-            {**own.env, **found.env},
-            (*own.notes, *found.notes),
-            found.missing,
-            migrates=migrates,
-            migrates_at_start=at_start and not migrates,
-            is_bypassed=found.is_bypassed,
-            unused=found.unused,
-            fixed_login=found.fixed_login,
-            urls=found.urls,
-        )
-
-    async def _examined(self, project: Project) -> SiteDatabases:
-        site: SiteDatabases = await completed(self._in_thread(SiteDatabases.examined, project))
-        return site
+    def _provision(self, name: str, app: App) -> Provision:
+        return Provision(self._apps, name, app, self._databases, self._in_thread)
 
     def _current_files(self, name: str, app: App) -> Directory | None:
         if app.release is None:
             return None
         return Directory(self._files.directory(name, app.release), confined=True)
-
-    def _resolved(self, name: str, app: App, env: Mapping[str, str]) -> Mapping[str, str]:
-        """Replace the placeholders in ``env`` as for a worker."""
-        databases, own = self._databases, self._filled(name, app, env)
-        return own if databases is None else with_databases(own, databases.placeholders(name))
-
-    def _filled(self, name: str, app: App, env: Mapping[str, str]) -> Mapping[str, str]:
-        """Replace the placeholders in ``env`` as for a worker, except those of databases."""
-        resolved = self.placed(name, structs.replace(app, env=env)).env
-        return {key: resolved[key] for key in env}
 
     async def _first_runtime(self, app: App, steps: Steps, directory: str = "") -> NodeRuntime:
         """Return the Node to use until the site's requirement is known."""
@@ -512,7 +443,7 @@ class ReleaseStore(TaskService):
         env = environment.defaults(
             self._inherited, account.name, account.home, instance=0, port=app.port
         )
-        env |= self._resolved(name, app, app.env)
+        env |= self._provision(name, app).resolved(app.env)
         env.update(OOD_APP=name, OOD_RUN=self._run)
         return releases.build_environment(env, str(cache))
 

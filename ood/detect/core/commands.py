@@ -61,9 +61,14 @@ _NODEMON_WITHOUT_VALUE = frozenset(
 )
 _BUILDS = re.compile(
     r"(?:(?:npm|pnpm|yarn|bun)(?: run)? (?:build|compile|clean)[\w:.-]*|(?:npx )?tsc\b.*"
-    r"|(?:rimraf|rm -rf) [\w./-]+|(?:next|nuxt|vite|astro|nest|remix|react-router) build)"
+    r"|(?:rimraf|rm -rf) [\w./-]+)"
 )
 """Commands before the start of a server that belong to the build."""
+BUNDLES = re.compile(
+    r"(?:npx |(?:pnpm|yarn)(?: exec)? )?((?:next|nuxt|vite|astro|nest|remix|react-router|ng|parcel"
+    r"|react-scripts|vue-cli-service) build(?: (?!-w\b|--watch)[\w./=:-]+)*)"
+)
+"""The same in any package: a build tool's own command, which is the first group."""
 _THERE = r"(?: (?:--prefix|--cwd|--dir|-C)[= ][\w./-]+)?"
 _BUILDS_PACKAGE = re.compile(rf"(?:npm|pnpm|yarn|bun){_THERE}(?: run)? build[\w:.-]*{_THERE}")
 _INSTALLS = re.compile(
@@ -201,12 +206,13 @@ def _builds(project: Project, command: str) -> bool:
 
 def _after_builds(project: Project, command: str, depth: int) -> str | None:
     """Return the directory in which a command ends; None unless a build has done all its work."""
-    place, builds_package = ".", _BUILDS_PACKAGE.search(command)
+    place, builds_package = ".", _BUILDS_PACKAGE.search(command) or BUNDLES.search(command)
     for part in map(str.strip, _STEP.findall(command)):
         if moved := _MOVES.fullmatch(part):
             place = posixpath.normpath(posixpath.join(place, moved[1]))
         elif not (
             _BUILDS_PACKAGE.fullmatch(part)
+            or BUNDLES.fullmatch(part)
             or (builds_package and _INSTALLS.fullmatch(part))
             or (place == "." and not depth and _BUILDS.fullmatch(part))
         ):

@@ -25,6 +25,7 @@ from ood.detect.core.passwords import (
     doubtful_passwords,
     file_variables,
     guessable_passwords,
+    in_other_files,
     is_guessable,
 )
 from ood.detect.core.plan import Question
@@ -310,7 +311,8 @@ class SiteDatabases:
 
     def lifetimes(self) -> dict[str, str]:
         """Return values for the variables that say how long a signed token is valid."""
-        own, names = file_variables(self.project), self.code.signing.lifetimes
+        own = in_other_files(self.project, self._code) | file_variables(self.project)
+        names = self.code.signing.lifetimes
         return {name: LIFETIME for name in names if name not in own and is_settable(name)}
 
     def secrets(self) -> tuple[str, ...]:

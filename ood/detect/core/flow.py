@@ -47,6 +47,14 @@ _EXTENSION = re.compile(r"(?:/index)?(?:\.(?:[cm]?[jt]sx?|json))?$")
 _ENVIRONMENT_MODULES = re.compile(r"\$env/static/\w+|astro:env/server")
 _SAME_TEXT = frozenset({"toString", "trim", "replace", "replaceAll", "split"})
 """Methods whose result serves the same purpose as the text itself."""
+_OF_VARIABLES = re.compile(
+    r"default|required|description|example|as(?:Url)?String|(?P<number>asPortNumber|asInt\w*)"
+)
+"""The same for a variable in the package env-var."""
+_NODE_CONFIG = ("custom-environment-variables", "production", "default")
+"""Files in ``config/`` that the package ``config`` merges, the strongest first. The texts in the
+first one are names of variables.
+"""
 _WRAPPERS = frozenset({"registerAs", "defineConfig"})
 """Functions of packages that return the settings that they get."""
 
@@ -99,6 +107,8 @@ class Other(Enum):
 Value = Variable | Text | Joined | Record | Imported | Other
 Values = tuple[Value, ...]
 UNKNOWN: Values = (Other.UNKNOWN,)
+_CONVICT = Imported("convict")
+"""It returns the settings that its argument declares."""
 
 
 def _merged(alternatives: Iterable[Values]) -> Values:
@@ -204,7 +214,7 @@ class Flow:
 
     def _first(self, script: Script, token: Token) -> Values:
         if token.text == "{":
-            return (Record(script, token),)
+            return self._declared(script, dict(entries(token))) or (Record(script, token),)
         if token.text in {"(", "["}:
             return self._any(script, split(token.inner, {","}))
         if token.text.startswith("`") and "${" in token.text:
@@ -215,9 +225,18 @@ class Flow:
                 for index, part in enumerate(_INTERPOLATION.split(token.word))
                 if part
             )
+        if token.is_string and _NODE_CONFIG[0] in script.path:
+            return (Variable(token.word),)
         if token.is_string or token.text.isdecimal():
             return (Text(token.word, script.path, token.line),)
         return self._named(script, token.text) or UNKNOWN
+
+    def _declared(self, script: Script, options: Mapping[str, Tokens]) -> Values:
+        """Evaluate an object that stands for a variable in convict or config; empty for others."""
+        name = options.get("env", ()) if "default" in options else options.get("__name", ())
+        if len(name) != 1 or not name[0].is_string:
+            return ()
+        return (Variable(name[0].word), *_texts(self.values(script, options.get("default", ()))))
 
     def _dotted(self, script: Script, path: str, owners: Values) -> Values:
         owner, _, key = path.rpartition(".")
@@ -293,17 +312,16 @@ class Flow:
         self, script: Script, path: str, receiver: Values, callee: Values, arguments: list[Tokens]
     ) -> Values:
         name = path.rpartition(".")[2]
-        if name in _SAME_TEXT:
-            return receiver
-        first = self._any(script, arguments[:1])
-        if name == "promisify":
+        first = () if name in _SAME_TEXT else self._any(script, arguments[:1])
+        if known := self._method(name, receiver, first):
+            return known
+        if name == "promisify" or _CONVICT in callee:
             return first
         if len(first) == 1 and isinstance(first[0], Text):
             if path in {"require", "import"}:
                 return self._imported(script, first[0].text)
             if setting := self._setting(path, first[0].text):
-                defaults = self._any(script, arguments[1:2])
-                return (*setting, *(value for value in defaults if isinstance(value, Text)))
+                return (*setting, *_texts(self._any(script, arguments[1:2])))
         packages = tuple(value for value in callee if isinstance(value, Imported))
         if Other.ENVIRONMENT in first:
             return (Other.ENVIRONMENT, *packages)
@@ -313,6 +331,23 @@ class Flow:
         if callee == UNKNOWN or any(isinstance(value, Variable) for value in first):
             return _converted(first) or UNKNOWN
         return callee
+
+    def _method(self, method: str, receiver: Values, argument: Values) -> Values:
+        """Evaluate a method of texts, env-var, convict or config; empty for others."""
+        if method in _SAME_TEXT:
+            return receiver
+        if any(isinstance(value, Variable) for value in receiver):
+            if not (match := _OF_VARIABLES.fullmatch(method)):
+                return ()
+            defaults = _texts(argument) if method == "default" else ()
+            return _converted(receiver) if match["number"] else (*receiver, *defaults)
+        objects = tuple(value for value in receiver if isinstance(value, Record))
+        match method, argument:
+            case "get", (Text(key),):
+                return self.member(objects, *key.split("."))
+            case ("getProperties", ()) | ("validate", () | (Record(),)):
+                return objects
+        return ()
 
     def _setting(self, function: str, key: str) -> Values:
         """Evaluate a call such as ``env('KEY')`` or ``config.get('db.host')``; empty for others."""
@@ -329,11 +364,8 @@ class Flow:
         for path in (path for path in self._sources if "config" in path.lower()):
             exports, keys = self._named(self._script(path), DEFAULT), key.split(".")
             is_namespace = "registerAs" in self._sources[path] and keys[0] in path
-            for value in self.member(exports, *keys[is_namespace:]):
-                if isinstance(value, Text) and "custom-environment-variables" in path:
-                    found.append(Variable(value.text))
-                elif isinstance(value, Variable):
-                    found.append(value)
+            values = self.member(exports, *keys[is_namespace:])
+            found += (value for value in values if isinstance(value, Variable))
         return tuple(found) or UNKNOWN
 
     def _imported(self, script: Script, specifier: str) -> Values:
@@ -344,15 +376,25 @@ class Flow:
             joined = posixpath.normpath(posixpath.join("/", posixpath.dirname(script.path), stem))
             path = self._modules.get(joined.rstrip("/"))
         elif alias := _ALIAS.match(stem):
-            self._steps -= len(self._modules)
-            end = f"/{stem[alias.end() :]}"
-            path = next((path for name, path in self._modules.items() if name.endswith(end)), None)
+            path = self._ending_with(stem[alias.end() :])
+        elif specifier == "config":
+            paths = (self._ending_with(f"config/{name}") for name in _NODE_CONFIG)
+            return _merged(map(self._exports, filter(None, paths))) or (Imported(specifier),)
         else:
             return (Imported(specifier.removeprefix("node:")),)
-        if path is None:
-            return UNKNOWN
-        other = self._script(path)
-        return (*self._named(other, DEFAULT), Record(other))
+        return UNKNOWN if path is None else self._exports(path)
+
+    def _ending_with(self, stem: str) -> str | None:
+        self._steps -= len(self._modules)
+        return next((path for at, path in self._modules.items() if at.endswith(f"/{stem}")), None)
+
+    def _exports(self, path: str) -> Values:
+        script = self._script(path)
+        return (*self._named(script, DEFAULT), Record(script))
+
+
+def _texts(values: Values) -> Values:
+    return tuple(value for value in values if isinstance(value, Text))
 
 
 def _converted(values: Values) -> Values:

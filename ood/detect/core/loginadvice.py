@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Container, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from shlex import quote
 
 from ood.detect.core.connections import MONGODB
@@ -144,21 +144,41 @@ def old_mongodb_driver(project: Project, app: str) -> Iterator[str]:
             return
 
 
-def login_warnings(site: SiteDatabases, app: str, engine: str, port: str = "") -> list[str]:
-    """Return a warning if the site's code has a login of its own, or reads none."""
+def login_warnings(
+    site: SiteDatabases, app: str, engine: str, port: str = "", given: Iterable[str] = ()
+) -> list[str]:
+    """Return a warning if the site's code has a login of its own, or reads none.
+
+    :param given: the values of the variables that the user has set.
+    """
     if fixed := fixed_login(site, engine, port):
         return [f"warning: {fixed[0]}; {fixed[1]}, then: ood update {quote(app)}"]
-    if site.reads(engine):
+    unread = unread_login(site, app, engine, given)
+    if unread is None:
         return []
-    parts = ", ".join(f"{{{engine}.{part}}}" for part in ("host", "port", "database", "user"))
     at_call = _at_call(site) if engine == MONGODB else ""
     otherwise = at_call and f". Otherwise, {at_call}, then: ood update {quote(app)}"
-    return [
-        f"warning: ood found no variable from which it reads the login for "
-        f"{TITLES.get(engine, engine)}. If its documentation names one, put that in place of NAME: "
-        f"ood config -a {quote(app)} -s env.NAME {quote(f'{{{engine}.url}}')} (for separate "
-        f"variables: {parts} and {{{engine}.password}}){otherwise}"
-    ]
+    return [f"warning: {unread[0]}. {unread[1][0].upper()}{unread[1][1:]}{otherwise}"]
+
+
+def unread_login(
+    site: SiteDatabases, app: str, engine: str, given: Iterable[str]
+) -> tuple[str, str] | None:
+    """Return cause and remedy if no variable is known to lead the site to a database.
+
+    :param app: empty if it doesn't exist yet.
+    :param given: the values of the variables that the user has set.
+    """
+    if site.reads(engine) or any(f"{{{engine}." in value for value in given):
+        return None
+    parts = ", ".join(f"{{{engine}.{part}}}" for part in ("host", "port", "database", "user"))
+    url = quote(f"{{{engine}.url}}")
+    setting = f"ood config -a {quote(app)} -s env.NAME {url}" if app else f"--env NAME={url}"
+    return (
+        f"ood found no variable from which it reads the login for {TITLES.get(engine, engine)}",
+        f"if its documentation names one, put that in place of NAME: {setting} (for separate "
+        f"variables: {parts} and {{{engine}.password}})",
+    )
 
 
 def redirections(site: SiteDatabases, app: str, engine: str, new: Container[str]) -> Iterator[str]:

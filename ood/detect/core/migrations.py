@@ -72,6 +72,8 @@ _CLIENTS = {
     '-P "$OOD_DATABASE_PORT" -u "$OOD_DATABASE_USER" "$OOD_DATABASE_DATABASE"',
 }
 SESSIONS = "session"
+_OF_SESSIONS = re.compile(r"[sS]essions?")
+"""The usual names in express-mysql-session, connect-session-knex and the like."""
 _SESSIONS = """\
 CREATE TABLE IF NOT EXISTS "{0}" (
     sid varchar PRIMARY KEY, sess json NOT NULL, expire timestamp(6) NOT NULL);
@@ -139,8 +141,8 @@ def is_journal(table: str) -> bool:
 
 
 def has_own_tables(tables: Iterable[str]) -> bool:
-    """Whether a database has more than a tool's journal, and the table that ood adds for logins."""
-    return any(not is_journal(table) and table != SESSIONS for table in tables)
+    """Whether a database has more than a tool's journal, and the table of a session store."""
+    return any(not (is_journal(table) or _OF_SESSIONS.fullmatch(table)) for table in tables)
 
 
 def release_commands(project: Project) -> tuple[str, ...]:

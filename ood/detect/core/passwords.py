@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
+from ood.detect.core.javascript import NESTING_MAX
 from ood.detect.core.project import Project
 from ood.detect.core.variables import ENV_FILES, own_variables, unquoted
 
@@ -38,6 +39,13 @@ _DEFAULTS = (
     re.compile(
         rf"""(?:[eE]nv\w{{0,20}}|\.get(?:<\w+>)?)\(\s*["']([A-Z][A-Z\d_]*)["']\s*,\s*{_TEXT}"""
     ),
+    re.compile(
+        rf"""\bget\(\s*["'](\w+)["']\s*\)(?:\s*\.\w+\([^()]*\)){{0,4}}?\s*\.default\({_TEXT}"""
+    ),
+    re.compile(
+        rf"""\{{(?=[^{{}}]{{0,400}}\benv["']?\s*:\s*["'](\w+)["'])"""
+        rf"""[^{{}}]{{0,400}}\bdefault["']?\s*:\s*{_TEXT}"""
+    ),
 )
 """A variable with its default: after it, in a destructuring, in a schema, or in a getter's call."""
 _ENV_FILE = re.compile(r"""([\w-][\w./-]{0,100}\.env|\.env\.[\w.]{1,30})["'`]""")
@@ -69,7 +77,17 @@ def default_values(code: Iterable[str]) -> dict[str, str]:
     return {name: value for pairs in found for name, value in pairs}
 
 
-def _in_other_files(project: Project, code: Iterable[str]) -> dict[str, str]:
+def _mapped_defaults(names: object, values: object, depth: int = NESTING_MAX) -> dict[str, str]:
+    """Return the defaults of variables, given two files of the package ``config``."""
+    if isinstance(names, str) and isinstance(values, str):
+        return {names: values}
+    if not (isinstance(names, Mapping) and isinstance(values, Mapping) and depth):
+        return {}
+    found = (_mapped_defaults(names[key], values.get(key), depth - 1) for key in names)
+    return {name: value for each in found for name, value in each.items()}
+
+
+def in_other_files(project: Project, code: Iterable[str]) -> dict[str, str]:
     """Return the variables in the env files that code names, as in ``config/config.env``."""
     names = {name for text in code if ".env" in text for name in _ENV_FILE.findall(text)}
     paths = (f"{place}{name}" for name in sorted(names) for place in ("", "config/", "src/"))
@@ -107,7 +125,11 @@ def doubtful_passwords(
 
 
 def _weak_credentials(project: Project, code: Sequence[str]) -> list[str]:
-    values = default_values(code) | _in_other_files(project, code) | file_variables(project)
+    names = project.settings("config/custom-environment-variables.json")
+    values = default_values(code)
+    for file in ("config/default.json", "config/production.json"):
+        values |= _mapped_defaults(names, project.settings(file))
+    values |= in_other_files(project, code) | file_variables(project)
     return [
         name
         for name, value in values.items()

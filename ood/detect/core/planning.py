@@ -81,7 +81,7 @@ def plan(
     own = (*(() if packed or contained else _preparations(project, manager, build)), *build)
     builds = (*before, *own)
     if not packed and not contained:
-        builds += tuple(start_builds(root, project, builds))
+        builds += tuple(start_builds(root, project, manager, builds))
     return Plan(
         title,
         directory,

@@ -1,4 +1,4 @@
-"""Finds the builds that a start script runs before its server, which ood starts without it."""
+"""Finds the builds that a start command runs before its server, which ood starts without it."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
 from ood.detect.core import frontends, workspaces
-from ood.detect.core.commands import start_of_script
-from ood.detect.core.managers import run_arguments
-from ood.detect.core.plan import Build, Server
+from ood.detect.core.commands import BUNDLES, start_of_command, start_of_script
+from ood.detect.core.managers import program_arguments, run_arguments
+from ood.detect.core.plan import Build, PackageManager, Server
 from ood.detect.core.project import PACKAGE, Project
-from ood.detect.core.serving import STARTS
+from ood.detect.core.serving import STARTS, main_process, processes
 
 COMMANDS_MAX = 200
 """Commands to follow from one script; scripts may call each other in circles."""
@@ -25,10 +25,12 @@ _BUILDS = re.compile(r"(?!.*(?:dev|watch|docker|test))(?:[\w.-]+:)?(?:build|comp
 _SEPARATOR = re.compile(r"&&|;")
 
 Script = tuple[str, str]
-"""The directory of a package, and the name of one of its scripts."""
+"""The directory of a package, and the name of one of its scripts or a build tool's command."""
 
 
-def start_builds(root: Project, project: Project, planned: Sequence[Build]) -> Iterator[Build]:
+def start_builds(
+    root: Project, project: Project, manager: PackageManager, planned: Sequence[Build]
+) -> Iterator[Build]:
     """Yield the builds of the start scripts that ``planned`` doesn't run already."""
     done = {
         script
@@ -39,16 +41,25 @@ def start_builds(root: Project, project: Project, planned: Sequence[Build]) -> I
     installed |= {build.directory for build in planned}
     for start in (*_bypassed(root, project), *_served(root, project, planned)):
         for directory, name in _reached(root, start):
-            if _BUILDS.fullmatch(name) and (directory, name) not in done:
+            if BUNDLES.fullmatch(name):
+                build = Build(program_arguments(manager, (*name.split(),)), directory)
+            elif _BUILDS.fullmatch(name):
+                build = Build(run_arguments(name), directory)
+            else:
+                continue
+            if (directory, name) not in done and build not in planned:
                 done.update(_reached(root, (directory, name)))
                 if directory not in installed:
                     installed.add(directory)
                     yield Build(("install",), directory)
-                yield Build(run_arguments(name), directory)
+                yield build
 
 
 def _bypassed(root: Project, project: Project) -> Iterator[Script]:
-    """Yield the start scripts of the site that npm won't run."""
+    """Yield what the site's start commands run, unless npm or a shell runs them as they are."""
+    line = processes(project).get(main_process(project), "")
+    if start_of_command(project, line) is not None:
+        yield from _called(root, project, line.rpartition("&&")[0])
     if name := next((name for name in STARTS if name in project.scripts), ""):
         server = start_of_script(project, name).serving
         if isinstance(server, Server) and server.interpreter != "npm":
@@ -73,10 +84,10 @@ def _reached(root: Project, first: Script) -> list[Script]:
     while waiting and len(found) < COMMANDS_MAX:
         script = directory, name = waiting.pop()
         package = Project(root.files, directory)
-        if script not in found and name in package.scripts:
+        if script not in found and (name in package.scripts or BUNDLES.fullmatch(name)):
             found.append(script)
-            called = ((directory, f"pre{name}"), *_called(root, package, package.scripts[name]))
-            waiting += reversed(called)
+            line = package.scripts.get(name, "")
+            waiting += reversed(((directory, f"pre{name}"), *_called(root, package, line)))
     return found
 
 
@@ -86,6 +97,9 @@ def _called(root: Project, package: Project, line: str) -> Iterator[Script]:
         words = [word.strip("\"'()") for word in re.split(r"[\s=]+", command.strip())]
         if words[0] == "cd" and len(words) == 2:
             package = Project(root.files, package.path(words[1]))
+        if tool := BUNDLES.fullmatch(command.strip(" ()")):
+            yield from ((path, tool[1]) for path in _selected(root, package, (), everywhere=False))
+            continue
         words = words[
             next((at for at, word in enumerate(words) if word in _MANAGERS), len(words)) :
         ]

@@ -19,17 +19,17 @@ _READ = re.compile(
 )
 _GOT = re.compile(
     r"""(?:[cC]onfigService|\b[eE]nv)\.get(?:OrThrow)?(?:<[^<>()]{0,60}>)?\(\s*["']([A-Z]\w*)["']"""
-    r"\s*(,|\)\s*(?:\|\||\?\?|&&|[!=]=|\?(?!\.)))?"
+    r"\s*(,|\)\s*(?:\.default\b|\|\||\?\?|&&|[!=]=|\?(?!\.)))?"
 )
-"""The same through the getters of NestJS and AdonisJS, whose second argument is a default."""
+"""The same through the getters of NestJS, AdonisJS and env-var, which may get a default."""
 _DECLARED = re.compile(r"\b([A-Z][A-Z0-9_]{1,99}): *Env\.schema\.\w+(\.optional)?")
 """A variable in the schema without which AdonisJS refuses to start."""
 _DESTRUCTURED = re.compile(r"\{([\w\s,:]+)\}\s*=\s*process\.env\b")
 _USUAL = re.compile(
     r"NODE_\w+|npm_\w+|OOD_\w+|PORT|HOST|HOSTNAME|HOME|PATH|PWD|USER|SHELL|TZ|LANG|TERM|CI|DEBUG"
-    r"|TMPDIR|TEMP|LOG_LEVEL|NO_COLOR|FORCE_COLOR|APPDATA"
+    r"|TMPDIR|TEMP|LOG_LEVEL|NO_COLOR|FORCE_COLOR|APPDATA|(?:\w+_)?TEST(?:ING)?(?:_\w+)?"
 )
-"""Variables that are always set, or optional."""
+"""Variables that are always set, optional, or only for tests."""
 _DEFINED = re.compile(r"^[^\S\n]*(?:export\s+)?(\w+)\s*=[ \t]*(.*)", re.M)
 _SECRET = re.compile(
     r"(?:(?:ACCESS|ADMIN|APP|AUTH|COOKIE|CSRF|JWT|NEXTAUTH|REFRESH|SERVER|SESSION|TOKEN)_)*"
