@@ -78,6 +78,17 @@ class SurveyTests(SynchronousTestCase):
             self.assertIn("empty", self.refusal(dump))
         self.assertIn("creates no table", self.refusal(b"SET NAMES utf8mb4; SELECT 1;"))
 
+    def test_joined_dumps_are_refused_if_one_would_replace_a_table_of_another(self):
+        def joined(*tables):
+            dump = (
+                b"SET @OLD_CHARACTER_SET_CLIENT=1; DROP TABLE IF EXISTS ?; CREATE TABLE ? (a int);"
+                b"INSERT INTO ? VALUES (1); SET CHARACTER_SET_CLIENT=@OLD_CHARACTER_SET_CLIENT;\n"
+            )
+            return b"".join(dump.replace(b"?", table) for table in tables)
+
+        survey(io.BytesIO(joined(b"a", b"b")).read)
+        self.assertIn("several dumps, and line 3 would", self.refusal(joined(b"a", b"b", b"a")))
+
     def test_dump_is_refused_wherever_it_is_cut(self):
         for name in PROGRAMS:
             dump = (DUMPS / f"{name}.sql").read_bytes()

@@ -91,6 +91,17 @@ class LexerTests(SynchronousTestCase):
         self.assertIn("incomplete", str(self.assertRaises(DumpError, summarise, cut)))
         summarise(cut + b"\\unrestrict key\n")
 
+    def test_joined_dumps_are_refused_if_one_would_replace_a_table_of_another(self) -> None:
+        def follow(*tables: bytes) -> None:
+            dump = (
+                b"-- PostgreSQL database dump\nDROP TABLE public.%s; CREATE TABLE public.%s ();\n"
+            )
+            list(Outline().follow(lexed(b"".join(dump % (table, table) for table in tables))))
+
+        follow(b"a", b"b")
+        error = self.assertRaises(DumpError, follow, b"a", b"b", b"a")
+        self.assertIn("several dumps, and line 6 would replace", str(error))
+
     def test_memory_does_not_grow_with_the_rows(self) -> None:
         rows = (b"x" * 1023 + b"\n") * 1024
         pieces = chain([COPY + b";\n"], repeat(rows, 40), [b"\\.\n"])

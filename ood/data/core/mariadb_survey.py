@@ -21,11 +21,12 @@ AMBIGUOUS_CHARSETS = frozenset({b"BIG5", b"CP932", b"GBK", b"GB18030", b"SJIS"})
 
 _DATABASE = re.compile(rb"-- Host: \S* +Database: (.*\S)|-- [^:`]{1,40}: `([^`]+)`\s*$")
 _PHPMYADMIN = b"-- phpMyAdmin SQL Dump"
+_BEGINNING = re.compile(rb"@OLD_CHARACTER_SET_CLIENT=")
 _RESTORED = "the SET statements with which it should end are missing"
 _BRACKETS = tuple(
     (re.compile(opening), re.compile(closing), reason)
     for opening, closing, reason in (
-        (rb"@OLD_CHARACTER_SET_CLIENT=", rb"@OLD_CHARACTER_SET_CLIENT", _RESTORED),
+        (_BEGINNING.pattern, rb"@OLD_CHARACTER_SET_CLIENT", _RESTORED),
         (rb"^/\*!\d+ SET @OLD_SQL_MODE=", rb"@OLD_SQL_MODE", _RESTORED),
         (rb"^SET @OLD_AUTOCOMMIT=", rb"@OLD_AUTOCOMMIT", _RESTORED),
         (rb"^/\*!\d+ SET @saved_cs_client +=", rb"@saved_cs_client", _RESTORED),
@@ -68,6 +69,8 @@ class _Surveyor:
         self._transaction = 0
         self._unclosed: dict[int, str] = {}
         self._unended = 0
+        self._filled: set[bytes] = set()
+        self._of_earlier_dumps: set[bytes] = set()
 
     def comment(self, text: bytes) -> None:
         if text.startswith(b"-- PostgreSQL database"):
@@ -94,7 +97,11 @@ class _Surveyor:
         if not statement.ended and (insert or self._phpmyadmin):
             self._unended = statement.line
         if insert:
+            self._filled.add(insert.table)
             return
+        if _BEGINNING.search(statement.text):
+            self._of_earlier_dumps |= self._filled
+            self._filled.clear()
         for index, (opening, closing, reason) in enumerate(_BRACKETS):
             if opening.search(statement.text):
                 self._unclosed[index] = reason
@@ -108,6 +115,14 @@ class _Surveyor:
     def _definition(self, definition: Definition, line: int) -> None:
         if definition.kind != b"DATABASE":
             self._creates |= definition.verb == b"CREATE"
+            is_dropped = (definition.verb, definition.kind) == (b"DROP", b"TABLE")
+            is_one = len(self._used) < 2 and len(self._mentioned) < 2  # otherwise they are named
+            if is_dropped and is_one and definition.name in self._of_earlier_dumps:
+                raise DumpError(
+                    f"the file has several dumps, and line {line} would replace a table of an "
+                    "earlier one",
+                    "load a file with only one",
+                )
         elif definition.name:
             self._used[definition.name] = None
             if definition.verb == b"DROP" and self._creates and len(self._used) == 1:

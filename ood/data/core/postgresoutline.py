@@ -37,6 +37,7 @@ _ADMINER_END = re.compile(rb"-- \d{4}-\d\d-\d\d \d\d:\d\d")
 _MYSQL = re.compile(rb"-- (MySQL dump|MariaDB dump|phpMyAdmin SQL|Adminer \S+ (MySQL|MariaDB))")
 _CLEANING = re.compile(r"ALTER (FOREIGN )?TABLE |ALTER PUBLICATION |CREATE OR REPLACE VIEW ")
 """What ``pg_dump --clean`` writes among its DROP statements."""
+_NEW_TABLE = re.compile(r"CREATE (?:UNLOGGED )?TABLE (\S+ \. \S+) ")
 _ACTING = re.compile(r"SET SESSION AUTHORIZATION '|ALTER DEFAULT PRIVILEGES FOR ROLE ")
 _BEFORE_ROLE = ("AUTHORIZATION", "ROLE")
 """Other ways than OWNER TO in which a dump names an owner."""
@@ -64,6 +65,8 @@ class _Database:
     locale: Locale | None = None
     owners: Counter[str] = field(default_factory=Counter)
     extensions: list[str] = field(default_factory=list)
+    tables: dict[str, int] = field(default_factory=dict)
+    """The number of the pg_dump within the file that creates each."""
     has_definitions: bool = False
     has_rows: bool = False
 
@@ -147,6 +150,13 @@ class Outline:
             database.has_rows = True
         elif kind is Kind.DEFINITION:
             database.has_definitions = True
+            new = _NEW_TABLE.match(statement.head)
+            if new and database.tables.setdefault(new[1], self._pg_dumps) != self._pg_dumps:
+                raise DumpError(
+                    f"the file has several dumps, and line {statement.line} would replace a table "
+                    "of an earlier one",
+                    "load a file with only one",
+                )
         elif kind is Kind.OWNER:
             database.owners[owner_of(statement)[1]] += 1
         elif _ACTING.match(statement.head) and (name := name_after(statement, *_BEFORE_ROLE)):
