@@ -241,11 +241,11 @@ async def leave_command(session: CommandContext, force: bool) -> None:
 @click.argument("machine")
 async def remove(session: CommandContext, machine: str) -> None:
     """Remove a machine that won't return."""
-    from ood.cli.cluster.forming import sites_with_database
+    from ood.cli.cluster.forming import database_places
 
     with session.waiting(f"removing {machine}"):
         apps = (await session.client.ask("GET", "/apps"))["apps"]
-        hosted = await sites_with_database(session, machine)
+        hosted = sorted({app for app, place in await database_places(session) if place == machine})
         await session.client.ask("DELETE", f"/cluster/machines/{url_quote(machine, safe='')}")
     stranded = [
         app["name"] for app in apps if [on["name"] for on in app.get("machines", ())] == [machine]

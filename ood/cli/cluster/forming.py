@@ -86,13 +86,14 @@ async def invite(session: CommandContext) -> None:
 
 
 async def leave(session: CommandContext, *, force: bool) -> None:
-    hosted = await sites_with_database(session, "")
+    places = await database_places(session)
+    hosted = sorted({app for app, machine in places if not machine})
+    lacking = {app: machine for app, machine in places if machine}
     if hosted and not force and is_interactive(session.output):
         await _confirm_taking_databases(session, hosted)
     with session.waiting("leaving the cluster"):
         floating = await _floating(session) if force else []
         elsewhere = await _apps_elsewhere(session) if force else set()
-        lacking = await _databases_elsewhere(session)
         was_removed = await _is_removed(session)
         path = f"/cluster/leave?force={str(force).lower()}"
         answer = await session.client.ask("POST", path)
@@ -132,23 +133,12 @@ async def _is_removed(session: CommandContext) -> bool:
     return False
 
 
-async def sites_with_database(session: CommandContext, machine: str) -> list[str]:
-    """Return the sites with a database of ood's on a machine; an empty name means this one."""
+async def database_places(session: CommandContext) -> list[tuple[str, str]]:
+    """Return site and machine of each database of ood's; an empty machine means this one."""
     with suppress(ApiError):
         found = (await session.client.ask("GET", "/databases"))["databases"]
-        own = (one for one in found if not one["external"] and one["machine"] == machine)
-        return sorted({one["app"] for one in own})
+        return [(one["app"], one["machine"]) for one in found if not one["external"]]
     return []
-
-
-async def _databases_elsewhere(session: CommandContext) -> dict[str, str]:
-    """Return the other machines that have databases of ood's, by site."""
-    with suppress(ApiError):
-        found = (await session.client.ask("GET", "/databases"))["databases"]
-        return {
-            one["app"]: one["machine"] for one in found if one["machine"] and not one["external"]
-        }
-    return {}
 
 
 async def _confirm_taking_databases(session: CommandContext, hosted: Sequence[str]) -> None:
