@@ -172,8 +172,9 @@ def unread_login(
     if site.reads(engine) or any(f"{{{engine}." in value for value in given):
         return None
     parts = ", ".join(f"{{{engine}.{part}}}" for part in ("host", "port", "database", "user"))
-    url = quote(f"{{{engine}.url}}")
-    setting = f"ood config -a {quote(app)} -s env.NAME {url}" if app else f"--env NAME={url}"
+    url = f"{{{engine}.url}}"
+    setting = f"ood config -a {quote(app)} -s env.NAME {quote(url)}"
+    setting = setting if app else f"--env NAME={quote(url)}"
     return (
         f"ood found no variable from which it reads the login for {TITLES.get(engine, engine)}",
         f"if its documentation names one, put that in place of NAME: {setting} (for separate "
