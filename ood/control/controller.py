@@ -39,7 +39,7 @@ from ood.control.notifications import add_target, remove_target
 from ood.control.parts import Parts, changed
 from ood.control.progress import DeploymentProgress
 from ood.control.pushes import push_hook
-from ood.control.readiness import empty_databases, unreadiness, unusable_databases
+from ood.control.readiness import empty_databases, failed_tables, unreadiness, unusable_databases
 from ood.control.securityupdates import SecurityUpdates
 from ood.control.statuses import AppStatuses
 from ood.control.symptoms import failing_inserts, logged_faults
@@ -125,7 +125,7 @@ class Controller:
         self, status: AppStatus, *warnings: str, reads_log: bool = False
     ) -> AppStatus:
         """:param reads_log: False after a replacement, when the log has the old workers' errors."""
-        causes = await unreadiness(self._parts, status.name) if status.running else ()
+        causes = await (unreadiness if status.running else failed_tables)(self._parts, status.name)
         lacking = [f"{NOT_READY}: {cause}" for cause in causes]
         if not lacking:
             lacking += await logged_faults(self._parts, status.name) if reads_log else ()

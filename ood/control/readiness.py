@@ -59,12 +59,11 @@ async def unreadiness(parts: Parts, name: str) -> list[str]:
         return []
     tables, found = record.tables or Tables(), await _missing_databases(parts, name)
     placed = parts.releases.placed(name, parts.store.document.app(name))
-    if (tables.failure or tables.lacks_schema) and not await has_tables(databases, name):
-        if tables.lacks_schema:
-            warning: str = await parts.in_thread(no_schema, Sources(_site(placed).project), name)
-            found.append(warning.removeprefix("warning: "))
-        else:
-            found.append(f"its database has no tables. To try again: ood update {quote(name)}")
+    if tables.lacks_schema and not await has_tables(databases, name):
+        warning: str = await parts.in_thread(no_schema, Sources(_site(placed).project), name)
+        found.append(warning.removeprefix("warning: "))
+    else:
+        found += await failed_tables(parts, name)
     if tables.is_left_to_server and await _stays_empty(parts, name):
         found.append(
             f"its server has created no tables. To have ood create them: ood update {quote(name)}"
@@ -73,6 +72,15 @@ async def unreadiness(parts: Parts, name: str) -> list[str]:
         with suppress(BrokenPackageError):
             found += await parts.in_thread(_sqlite_faults, name, placed)
     return found + await _login_faults(parts, name, record)
+
+
+async def failed_tables(parts: Parts, name: str) -> list[str]:
+    """Return why the build of an app's release has created no tables, while there are none."""
+    record = _current(parts, name)
+    failure = record.tables.failure if record and record.tables else ""
+    if not failure or parts.databases is None or await has_tables(parts.databases, name):
+        return []
+    return [f"its database has no tables: {failure}. To try again: ood update {quote(name)}"]
 
 
 async def _stays_empty(parts: Parts, name: str) -> bool:

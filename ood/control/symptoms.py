@@ -10,7 +10,8 @@ from shlex import quote
 
 from ood.control.parts import Parts
 from ood.detect.core.databases import SQL
-from ood.detect.core.inserts import Columns, Inserts
+from ood.detect.core.inserts import Columns, Inserts, renaming
+from ood.detect.core.migrations import has_own_tables
 from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.core.schematools import Sources
 from ood.detect.directory import Directory
@@ -63,7 +64,10 @@ def _lacks(columns: Columns, kind: str, text: str) -> bool | None:
 
 
 async def failing_inserts(parts: Parts, name: str) -> list[str]:
-    """Return a warning if a site's code writes to tables or columns that its database lacks."""
+    """Say if a site's code writes to tables or columns that its database lacks.
+
+    Once the database has rows, that is only a warning: the code may never run.
+    """
     placed, login = _running(parts, name), _sql_login(parts, name)
     if placed is None or login is None or login.external:
         return []
@@ -76,10 +80,24 @@ async def failing_inserts(parts: Parts, name: str) -> list[str]:
     named = [f"{what} ({place})" for what, place in islice(places.items(), INSERTS_SHOWN)]
     if not named:
         return []
+    remedy = f"change its tables by hand: ood database shell {quote(name)}"
+    statements = [renaming(what, login.engine) for what in places]
+    if all(statements):
+        remedy = f"rename: echo {quote('; '.join(statements))} | ood database shell {quote(name)}"
+    grade = "warning" if await _has_rows(parts, login) else NOT_READY
     return [
-        f"warning: saving will fail, because its code writes to {', and to '.join(named)}. "
-        f"Correct its sources, or change its tables by hand: ood database shell {quote(name)}"
+        f"{grade}: saving will fail, because its code writes to {', and to '.join(named)}. "
+        f"Correct its sources, or {remedy}"
     ]
+
+
+async def _has_rows(parts: Parts, login: Login) -> bool:
+    """Whether a site's own tables have any; true if ood can't look."""
+    assert parts.databases is not None, "it has a login"
+    with suppress(OodError):
+        counts = await parts.databases.engine(login.engine).counts(login)
+        return has_own_tables(table for table, rows in counts.items() if rows)
+    return True
 
 
 def _running(parts: Parts, name: str) -> App | None:

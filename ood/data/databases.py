@@ -218,7 +218,10 @@ class Databases(Service):
         """:raises NotFoundError: there is no such engine."""
         if name not in self._makers:
             known = ", ".join(sorted(self._makers))
-            raise NotFoundError(f"there is no database engine {name}", f"there: {known}")
+            hint = f"there: {known}"
+            if "sqlite" in name.lower():
+                hint = "leave it out: ood keeps a site's SQLite files with its other data"
+            raise NotFoundError(f"there is no database engine {name}", hint)
         if name not in self._engines:
             self._engines[name] = self._makers[name]()
         return self._engines[name]

@@ -629,6 +629,15 @@ class VariableTests(SynchronousTestCase):
         found = needed_variables(Project(Tree(files)), "index.js", ["SET"])
         self.assertEqual(found, ("SECRET", "DATABASE_URL", "API_KEY", "TOKEN"))
 
+    def test_variables_of_getters_and_schemas_are_needed_unless_they_have_a_default(self) -> None:
+        code = (
+            "configService.get(\n'A',\n); configService.get('B', { infer: true });"
+            "configService.get('C', 1); env.get('D').default(1); process.env.TESTING_URL;"
+            "Joi.object({ E1: Joi.number().port().required(), F1: Joi.string() })"
+        )
+        found = needed_variables(Project(Tree({"index.js": code})), "index.js", ())
+        self.assertEqual(found, ("A", "B", "E1"))
+
     def test_blank_or_placeholder_example_values_are_needed(self) -> None:
         """Blank or placeholder values in .env.example are needed too, whoever reads them."""
         files = {

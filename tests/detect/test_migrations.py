@@ -41,6 +41,16 @@ class OwnTablesTests(SynchronousTestCase):
 
 
 class ChoiceTests(SynchronousTestCase):
+    def test_knexfile_in_typescript_is_loaded_in_the_projects_way(self) -> None:
+        files = {
+            "package.json": package("knex", dev=["tsx"]),
+            "knexfile.ts": "",
+            "migrations/1.ts": "",
+        }
+        self.assertEqual(chosen(files), "tsx node_modules/knex/bin/cli.js migrate:latest")
+        own = "node --import tsx ./node_modules/knex/bin/cli.js"
+        self.assertEqual(chosen(files, knex=own), "npm run knex -- migrate:latest")
+
     def test_each_orm_migrates_if_it_has_migrations_and_pushes_otherwise(self) -> None:
         typeorm = "ts-node node_modules/typeorm/cli.js -d src/data-source.ts"
         self.assertEqual(

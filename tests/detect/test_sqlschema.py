@@ -76,6 +76,10 @@ class ChoiceTests(SynchronousTestCase):
         for files in ({"db/populate.js": script}, {"README.md": readme}):
             self.assertEqual(applied(files), [USERS])
 
+    def test_script_with_the_most_tables_is_taken_without_its_prose(self) -> None:
+        seed = f"run('{USERS}'); run('{POSTS}'); ask('Do you want more (y/n)?')"
+        self.assertEqual(applied({"a.js": f"run('{POSTS}')", "db/seed.js": seed}), [USERS, POSTS])
+
     def test_tables_that_the_server_creates_are_left_to_it(self) -> None:
         files = {"db/index.js": f"run('{USERS}')", "app.js": "require('./db')"}
         self.assertEqual(applied({**files, "README.md": f"```\n{USERS}\n```\n"}), [])

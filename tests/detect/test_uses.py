@@ -354,6 +354,7 @@ class SecretTests(SynchronousTestCase):
     def test_lifetime_without_a_default_gets_one(self):
         code = JWT + "jwt.sign(a, b, { expiresIn: %s })"
         self.assertEqual(site(code % "process.env.VIDA").lifetimes(), {"VIDA": "1d"})
+        self.assertEqual(site(code % "`${config.get('VIDA')}s`").lifetimes(), {"VIDA": "86400"})
         for other in ("process.env.VIDA || '2h'", "Number(process.env.VIDA)", "env.VIDA * 60"):
             self.assertEqual(site(code % other).lifetimes(), {}, other)
         loads = "dotenv.config({ path: './config.env' })\n" + code % "process.env.VIDA"

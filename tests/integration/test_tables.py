@@ -215,7 +215,8 @@ class TablesTests(SiteCase):
         own = "CREATE DATABASE shop\n  WITH OWNER = me;\n\\c shop\nCREATE TABLE users (name {});\n"
         files = {**plain_site(), "db/schema.sql": own.format("txet")}
         output = self.init(files, "--database", "postgres", status=3)
-        self.assertIn("its database has no tables", self.ood("start", HOST, status=3))
+        self.ood("update", HOST, status=3)
+        self.assertRegex(self.ood("start", HOST, status=3), "has no tables: .*txet")
         self.assertIn('type "txet" does not exist', output)
         self.assertIn("is not ready", output)
         self.write({"db/schema.sql": own.format("text")})
@@ -227,7 +228,7 @@ class TablesTests(SiteCase):
         files = {**plain_site(), "schema.sql": "CREATE TABLE users (nick text)"}
         files["server.js"] += "const store = 'connect-pg-simple';"
         self.init(files, "--database", "postgres")
-        self.assertIn("writes to the column users.name, which", self.ood("start", HOST))
+        self.assertIn("writes to the column users.name, which", self.ood("start", HOST, status=3))
         self.assertEqual(get(self.service.http_port, HOST, "/users/ada").status, 500)
         cause = "not ready: its database lacks a column: name"
         wait_until(lambda: cause in self.ood("why", HOST), "the cause")
@@ -235,6 +236,16 @@ class TablesTests(SiteCase):
         mending = "SELECT sid FROM session; ALTER TABLE users ADD name text"
         self.ood("run", HOST, "--", "psql", "-Xc", mending)
         self.assertNotIn("not ready", self.ood("why", HOST))
+        self.assertEqual(self.users("ada"), ["ada"])
+
+    def test_table_that_is_spelled_otherwise_is_renamed_by_the_advice(self) -> None:
+        files = {**plain_site(), "schema.sql": 'CREATE TABLE "Users" (name text)'}
+        self.init(files, "--database", "postgres")
+        advice = self.ood("start", HOST, status=3).partition("or rename: ")[2]
+        _, statement, *rest = shlex.split(advice)
+        self.assertEqual(rest, ["|", "ood", "database", "shell", HOST])
+        self.ood("run", HOST, "--", "psql", "-Xc", statement)
+        self.ood("start", HOST)
         self.assertEqual(self.users("ada"), ["ada"])
 
     def test_server_that_only_seems_to_create_its_tables_gets_them_by_an_update(self) -> None:

@@ -65,7 +65,7 @@ class ReleaseCommands:
 
     :param env: the variables of the site's own file, which the rest of the build doesn't get.
     :param current: the files of the release that the site has so far.
-    :ivar keeps_tools: whether a command that the user was offered needs those, too.
+    :ivar keeps_tools: whether a command that is left to the user needs those, too.
     """
 
     def __init__(
@@ -202,6 +202,7 @@ class ReleaseCommands:
         except ReleaseError as error:
             if not tables.tolerate(step, error):
                 raise
+            self.keeps_tools = True  # for an attempt by hand
             return
         if drizzle.has_given_up(owner, step.command, output):
             self._give_up(owner, step.command, output)

@@ -153,8 +153,8 @@ _WEB_URL = re.compile(r"""\b([A-Z]\w{1,60})["'\] ]{0,3}(?:[=:]|\|\||\?\?)[\s"'`]
 """A variable whose value or default shows that it is for a web service, like ``MOVIE_DB_URL``."""
 SECRET_LENGTH_MIN = 16
 """Characters. Any visitor has a signed token, against which shorter secrets can be tried."""
-LIFETIME = "1d"
-"""For a site that can't sign a token without one, and whose examples name none."""
+LIFETIMES = {"": "1d", "d": "1", "h": "24", "m": "1440", "s": "86400"}
+"""A day by unit, for a site that can't sign a token without one, and whose examples name none."""
 
 TITLES: Mapping[str, str] = {
     POSTGRES: "PostgreSQL",
@@ -312,8 +312,9 @@ class SiteDatabases:
     def lifetimes(self) -> dict[str, str]:
         """Return values for the variables that say how long a signed token is valid."""
         own = in_other_files(self.project, self._code) | file_variables(self.project)
-        names = self.code.signing.lifetimes
-        return {name: LIFETIME for name in names if name not in own and is_settable(name)}
+        units = self.code.signing.lifetimes
+        names = (name for name in units if name not in own and is_settable(name))
+        return {name: LIFETIMES[units[name]] for name in names if units[name] in LIFETIMES}
 
     def secrets(self) -> tuple[str, ...]:
         """Return the variables without a value of their own that can be any random string."""

@@ -20,6 +20,7 @@ _CREATED = re.compile(rf"(?i)\bTABLE\s+(?:IF\s+NOT\s+EXISTS\s+)?(?:\w+\.)?({_NAM
 _RUN_BY_HAND = re.compile(r"(?i)migrat|seed|populate")
 _MAY_MIGRATE = re.compile(r"(?i)migrat|\.sync\(|synchronize|\.sql\b|\.schema\b|\bALTER\s+TABLE\b")
 """Code that may still be changing the tables."""
+_RESPELLED = re.compile(r"the table (\w+), which its database spells (\w+)")
 _SQLITE = re.compile(r"sqlite|libsql")
 
 
@@ -77,6 +78,13 @@ def _plain(name: str, engine: str) -> str:
 def _missing_table(table: str, present: Collection[str]) -> str:
     similar = next((name for name in present if name.lower() == table.lower()), "")
     return f"the table {table}, which its database " + (f"spells {similar}" if similar else "lacks")
+
+
+def renaming(missing: str, engine: str) -> str:
+    """Return the statement that helps if a missing table is only spelled otherwise."""
+    found = _RESPELLED.fullmatch(missing)
+    mark = "`" if engine == MARIADB else '"'
+    return f"ALTER TABLE {mark}{found[2]}{mark} RENAME TO {mark}{found[1]}{mark}" if found else ""
 
 
 def _missing_column(written: str, table: str, present: Collection[str], engine: str) -> str:

@@ -204,11 +204,20 @@ def _knex(sources: Sources) -> Tool | None:
         "knex",
         r"knex\b[^&;]*migrate:latest|\.migrate\s*\.latest\(",
         bool(sources.migrations) or bool(file and not option and _has_place(sources, file)),
-        f"knex migrate:latest{option}" if file else "",
+        f"{_knex_program(sources.project, file)} migrate:latest{option}" if file else "",
         files=(file,),
         settings=file,
         is_conventional=file.endswith("js") and not option,
     )
+
+
+def _knex_program(project: Project, knexfile: str) -> str:
+    """Return knex's command; by itself, it loads TypeScript only as CommonJS, with ts-node."""
+    if not knexfile.endswith("ts"):
+        return "knex"
+    if re.search(r"\bknex(?:/bin/cli(?:\.js)?)?\Z", project.scripts.get("knex", "").strip()):
+        return "npm run knex --"
+    return "tsx node_modules/knex/bin/cli.js" if project.uses("tsx") else "knex"
 
 
 def _has_place(sources: Sources, knexfile: str) -> bool:

@@ -46,11 +46,12 @@ _OF_COOKIES = frozenset({"httpOnly", "sameSite", "maxAge"})
 @dataclass
 class Signing:
     """:ivar secrets: variables that can be any random string.
-    :ivar lifetimes: variables with the lifetime of a token, without which signing throws.
+    :ivar lifetimes: variables with the lifetime of a token, without which signing throws, each with
+        the unit that the code appends to it.
     """
 
     secrets: list[str] = field(default_factory=list)
-    lifetimes: list[str] = field(default_factory=list)
+    lifetimes: dict[str, str] = field(default_factory=dict)
 
 
 def signing(flow: Flow) -> Signing:
@@ -61,7 +62,9 @@ def signing(flow: Flow) -> Signing:
         for literal, _ in script.objects:
             match flow.member((Record(script, literal),), "expiresIn"):
                 case (Variable(name, is_converted=False),):
-                    found.lifetimes.append(name)
+                    found.lifetimes[name] = ""
+                case (Joined(((Variable(name),), (Text(unit),))),):
+                    found.lifetimes[name] = unit
     return found
 
 

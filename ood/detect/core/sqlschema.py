@@ -54,7 +54,7 @@ _DEFINES = re.compile(
     r"(?:CREATE|DROP)\s+(?:(?:OR\s+REPLACE|UNIQUE|UNLOGGED|MATERIALIZED|FULLTEXT|ALGORITHM\s*=\s*\w+"
     r"|SQL\s+SECURITY\s+\w+)\s+)*"
     r"(?:TABLE|INDEX|TYPE|DOMAIN|SEQUENCE|VIEW|FUNCTION|PROCEDURE|TRIGGER|EXTENSION)\b"
-    r"|ALTER\s+(?:TABLE|SEQUENCE|TYPE)\b(?!.*\bOWNER\s+TO\b)|DO\b"
+    r"|ALTER\s+(?:TABLE|SEQUENCE|TYPE)\b(?!.*\bOWNER\s+TO\b)|DO\s*(?:[$']|LANGUAGE\b)"
     r"|SET\s+(?:@\w|NAMES\b|(?:FOREIGN_KEY_CHECKS|SQL_MODE|search_path|check_function_bodies)\b)",
     re.I | re.S,
 )
@@ -122,6 +122,7 @@ def _candidates(sources: Sources) -> Iterator[tuple[Sequence[str], Sequence[str]
     paths = [*sources.containing(CREATES_TABLE)]
     if not all(map(sources.is_script, paths)):
         return  # the server creates them
+    paths.sort(key=lambda path: -len(CREATES_TABLE.findall(sources.code[path])))
     for path in (path for path in paths if not _OTHER_PURPOSE.search(path)):
         strings = _strings(tokenize(sources.code[path][:SCRIPT_CHARACTERS_MAX]))
         texts = [text for text in strings if "(" in text or text.startswith("CREATE EXTENSION")]

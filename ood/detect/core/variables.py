@@ -19,11 +19,15 @@ _READ = re.compile(
 )
 _GOT = re.compile(
     r"""(?:[cC]onfigService|\b[eE]nv)\.get(?:OrThrow)?(?:<[^<>()]{0,60}>)?\(\s*["']([A-Z]\w*)["']"""
-    r"\s*(,|\)\s*(?:\.default\b|\|\||\?\?|&&|[!=]=|\?(?!\.)))?"
+    r"\s*(,(?!\s*(?:\)|\{\s*infer\b))|\)\s*(?:\.default\b|\|\||\?\?|&&|[!=]=|\?(?!\.)))?"
 )
 """The same through the getters of NestJS, AdonisJS and env-var, which may get a default."""
 _DECLARED = re.compile(r"\b([A-Z][A-Z0-9_]{1,99}): *Env\.schema\.\w+(\.optional)?")
 """A variable in the schema without which AdonisJS refuses to start."""
+_REQUIRED = re.compile(
+    r"\b([A-Z][A-Z0-9_]{1,99}): *[Jj]oi(?:\s*\.\w+\([^()]*\)){1,8}?\s*\.required\("
+)
+"""The same for a schema of Joi."""
 _DESTRUCTURED = re.compile(r"\{([\w\s,:]+)\}\s*=\s*process\.env\b")
 _USUAL = re.compile(
     r"NODE_\w+|npm_\w+|OOD_\w+|PORT|HOST|HOSTNAME|HOME|PATH|PWD|USER|SHELL|TZ|LANG|TERM|CI|DEBUG"
@@ -260,6 +264,7 @@ def unset_variables(project: Project, code: Iterable[str], known: Iterable[str])
                 optional.add(name)
             else:
                 needed[name] = None
+        needed.update(dict.fromkeys(_REQUIRED.findall(text)))
         for names in _DESTRUCTURED.findall(text):
             needed.update((one.partition(":")[0].strip(), None) for one in names.split(","))
     examples = (one for text in examples_in(project) for one in _DEFINED.findall(text))
