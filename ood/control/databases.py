@@ -24,7 +24,7 @@ from ood.data.engines.alterations import undisturbed
 from ood.data.logins import parse_url
 from ood.data.unpacking import DumpUnpacker
 from ood.detect.core.databases import SQL, SiteDatabases
-from ood.detect.core.loginadvice import login_warnings, redirections
+from ood.detect.core.loginadvice import bypasses, login_warnings, redirections
 from ood.detect.core.migrations import (
     Effect,
     find_step,
@@ -147,7 +147,7 @@ class DatabaseAdmin:
         new = {f"env.{name}": value for name, value in variables.items() if name not in site.env}
         if new:
             await self._configure(app, new)
-        notes = (*self._databases.remarks(app, login), *(warnings if url is None else ()))
+        notes = (*self._databases.remarks(app, login), *warnings)
         added = msgspec.structs.replace(self._describe(app, login), notes=notes)
         return self._with_tables_step(added) if login.engine in SQL else added
 
@@ -199,6 +199,8 @@ class DatabaseAdmin:
                 site, name, login.engine, str(login.port), placed.env.values()
             )
             variables = site.variables(login.engine)
+            if login.external:
+                return variables, warnings if bypasses(site, login) else []
             in_files = (key for key, text in file_variables(project).items() if text)
             hidden = [key for key in in_files if key in variables and key not in placed.env]
             if hidden and placed.running:

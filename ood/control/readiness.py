@@ -15,7 +15,7 @@ from ood.deploy.releases.tables import has_tables
 from ood.detect.core.connections import MONGODB
 from ood.detect.core.databases import SQL, SiteDatabases, advice
 from ood.detect.core.databasetls import required_tls, tls_demands
-from ood.detect.core.loginadvice import fixed_login, login_warnings, old_mongodb_driver
+from ood.detect.core.loginadvice import bypasses, fixed_login, login_warnings, old_mongodb_driver
 from ood.detect.core.migrations import lacks_schema
 from ood.detect.core.pitfalls import empty_sqlite, no_schema
 from ood.detect.core.project import BrokenPackageError, Project
@@ -155,7 +155,7 @@ async def _needed(parts: Parts, placed: App, absent: Collection[str]) -> Collect
 
 
 async def _login_faults(parts: Parts, name: str, record: Release) -> list[str]:
-    """Return why a site can't save anything in the databases that ood runs for it.
+    """Return why a site can't save anything in its databases.
 
     Such a site usually starts and shows its pages nevertheless. Saved data disproves a fault.
     """
@@ -164,7 +164,7 @@ async def _login_faults(parts: Parts, name: str, record: Release) -> list[str]:
     suspects = {*record.unused_databases, *record.missing_databases}
     found: list[str] = []
     for login in parts.databases.of(name):
-        if login.engine in {*SQL, MONGODB} and not login.external:
+        if login.engine in {*SQL, MONGODB}:
             with suppress(OodError, BrokenPackageError):
                 is_suspect = login.engine in suspects
                 faults = await parts.in_thread(_in_sources, name, placed, login, is_suspect)
@@ -175,7 +175,9 @@ async def _login_faults(parts: Parts, name: str, record: Release) -> list[str]:
 
 def _in_sources(name: str, placed: App, login: Login, is_suspect: bool) -> list[str]:
     site, engine, port = _site(placed), login.engine, str(login.port)
-    if engine == MONGODB:
+    if login.external:
+        faults, is_suspect = [], bypasses(site, login)
+    elif engine == MONGODB:
         faults = [*old_mongodb_driver(site.project, name)]
     else:
         faults = [*_tls_faults(name, placed, site, engine)]

@@ -638,6 +638,11 @@ class VariableTests(SynchronousTestCase):
         found = needed_variables(Project(Tree({"index.js": code})), "index.js", ())
         self.assertEqual(found, ("A", "B", "E1"))
 
+    def test_dotenv_safe_needs_every_variable_of_the_example(self) -> None:
+        files = {"package.json": package("dotenv-safe"), ".env.example": "CACHE=false\nSET=1"}
+        files["index.js"] = "process.env.CACHE === 'true'"
+        self.assertEqual(needed_variables(Project(Tree(files)), "index.js", ["SET"]), ("CACHE",))
+
     def test_blank_or_placeholder_example_values_are_needed(self) -> None:
         """Blank or placeholder values in .env.example are needed too, whoever reads them."""
         files = {

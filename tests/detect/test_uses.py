@@ -3,8 +3,9 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.core.databases import SiteDatabases, published_logins
-from ood.detect.core.loginadvice import fixed_login, login_warnings, old_mongodb_driver
+from ood.detect.core.loginadvice import bypasses, fixed_login, login_warnings, old_mongodb_driver
 from ood.detect.core.project import Project
+from ood.model.logins import Login
 from tests.detect.support import Tree, package
 
 LOGIN = {"SERVIDOR": "host", "USUARIO": "user", "CLAVE": "password", "BASE": "database"}
@@ -267,6 +268,21 @@ class LoginWarningTests(SynchronousTestCase):
             files["db.js"] = f"const url = {url}\nrequire('mongoose').connect(url, {{}})"
             (warning,) = login_warnings(site(files), "shop", "mongodb")
             self.assertIn("first argument of connect(...) (db.js, line 2)", warning)
+
+    def test_database_by_url_is_bypassed_only_by_code_that_leads_elsewhere(self):
+        login = Login(
+            engine="mongodb", host="127.0.0.1", port=1, database="a", user="", password=""
+        )
+        for url, is_bypassed in (
+            ("'mongodb://localhost:1/a'", False),
+            ("process.env.A || 'mongodb://localhost/b'", False),
+            ("unknown()", False),
+            ("'mongodb://localhost:1/b'", True),
+            ("'mongodb://localhost:2/a'", True),
+            ("`mongodb+srv://u:p@db.example/${process.env.A}`", True),
+        ):
+            found = site(f"require('mongoose').connect({url})")
+            self.assertEqual(bypasses(found, login), is_bypassed, url)
 
     def test_driver_that_is_too_old_for_mongodb_is_named(self):
         for name, version, is_old in (

@@ -109,6 +109,11 @@ class CauseTests(SynchronousTestCase):
             "MongoServerError: Command find requires authentication",
         ):
             self.assertEqual(cause(code=1, err=(error,), site=site).kind, "fixed-login")
+        thrown = Thrown(name="MongooseServerSelectionError")
+        self.assertEqual(cause(code=1, thrown=thrown, site=site).kind, "fixed-login")
+        printed = "querySrv ENOTFOUND _mongodb._tcp.a.invalid"
+        self.assertEqual(cause(code=0, log=(printed,), site=site).kind, "fixed-login")
+        self.assertEqual(cause(code=0, log=(printed, "done"), site=site).kind, "ended")
 
     def test_schema_error_is_not_blamed_on_unset_variables(self) -> None:
         site = SiteFacts(unset=("PORT_OF_SMTP",))

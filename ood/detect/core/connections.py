@@ -115,6 +115,14 @@ class Connection:
         host = self.fixed("host")
         return host is not None and host.text not in {"", *LOCAL} and not self.variables("url")
 
+    def misses(self, host: str, port: int, database: str) -> bool:
+        """Whether a part that it fixes differs from a database's address; port 0 is any."""
+        hosts = LOCAL if host in LOCAL else {host}
+        wanted = {"host": hosts, "database": {database}, "port": {str(port)} if port else ()}
+        fixed = {part: self.fixed(part) for part in wanted if wanted[part]}
+        differs = (text and text.text not in wanted[part] for part, text in fixed.items())
+        return not self.variables("url") and any(differs)
+
 
 def connections(flow: Flow) -> Iterator[Connection]:
     """Yield the connections in calls of drivers, and in settings that a tool reads itself."""

@@ -12,6 +12,7 @@ from ood.detect.core.flow import Text
 from ood.detect.core.passwords import file_variables, prefers_env_file
 from ood.detect.core.project import PACKAGE, Project, texts
 from ood.detect.core.sitecode import USUAL_PORTS
+from ood.model.logins import Login
 
 _NOUNS = {
     "host": "host",
@@ -53,6 +54,17 @@ def fixed_login(site: SiteDatabases, engine: str, port: str = "") -> tuple[str, 
         return None
     cause = f"its code {', and '.join(faults)}, {_NOT_USED}"
     return cause, _remedy(site, engine, fixed, url, portless)
+
+
+def bypasses(site: SiteDatabases, login: Login) -> bool:
+    """Whether a site's code leads to another database than one that was given by its URL.
+
+    Otherwise a login in the code is no fault: the user may have added the database for backups.
+    """
+    given = [each for each in site.code.connections(login.engine) if each.parts]
+    return bool(given) and all(
+        each.misses(login.host, login.port, login.database) for each in given
+    )
 
 
 def _fixed_mongodb(site: SiteDatabases) -> tuple[str, str] | None:

@@ -252,7 +252,8 @@ def needed_variables(project: Project, script: str, known: Iterable[str]) -> tup
 def unset_variables(project: Project, code: Iterable[str], known: Iterable[str]) -> tuple[str, ...]:
     """Like :func:`needed_variables`, for any code."""
     needed: dict[str, None] = {}
-    optional = {*known, *own_variables(project)}
+    given = {*known, *own_variables(project)}
+    optional = {*given}
     characters = 0
     for text in code:
         characters += len(text)
@@ -267,7 +268,10 @@ def unset_variables(project: Project, code: Iterable[str], known: Iterable[str])
         needed.update(dict.fromkeys(_REQUIRED.findall(text)))
         for names in _DESTRUCTURED.findall(text):
             needed.update((one.partition(":")[0].strip(), None) for one in names.split(","))
-    examples = (one for text in examples_in(project) for one in _DEFINED.findall(text))
+    examples = [one for text in examples_in(project) for one in _DEFINED.findall(text)]
+    if project.uses("dotenv-safe"):  # it insists on all of them
+        listed = dict.fromkeys(name for name, _ in examples)
+        needed, optional = listed | needed, (optional - listed.keys()) | given
     needed.update((name, None) for name, value in examples if _PLACEHOLDER.fullmatch(value))
     return tuple(
         name for name in needed if name and name not in optional and not _USUAL.fullmatch(name)

@@ -342,13 +342,8 @@ def _by_exit(facts: ExitFacts) -> Cause:
         return Cause("exception", "an uncaught exception", unset(facts.site), error)
     if any(HELP.match(line) for line in facts.log):
         return _usage(facts)
-    lines = _before_exit_message([*facts.err, *facts.log])[::-1]
-    logged = next(filter(None, map(LOGGED.fullmatch, lines)), None)
-    if logged is not None and facts.code in (0, 1):
-        return _by_logged(facts, logged["name"], logged["code"] or "", logged["message"])
-    marked = next(filter(None, map(LEVEL.fullmatch, lines)), None)
-    if marked is not None and facts.code == 1:
-        return _by_logged(facts, "", "", marked["message"] or marked["text"])
+    if logged := _last_logged(facts):
+        return _by_logged(facts, *logged)
     if facts.code is None:
         text = "ood was killed and restarted while it ran, so its exit status is unknown"
         return Cause("unseen", text)
@@ -356,6 +351,20 @@ def _by_exit(facts: ExitFacts) -> Cause:
     if status is None:
         return _by_printed_variable(facts) or Cause("exit", BY_ITSELF, unset(facts.site))
     return Cause(status.kind, status.text, status.advice)
+
+
+def _last_logged(facts: ExitFacts) -> tuple[str, str, str] | None:
+    """Return name, code and message of the error that an app has logged before its exit."""
+    lines = _before_exit_message([*facts.err, *facts.log])[::-1]
+    if not lines or facts.code not in (0, 1):
+        return None
+    if logged := next(filter(None, map(LOGGED.fullmatch, lines)), None):
+        return logged["name"], logged["code"] or "", logged["message"]
+    marked = next(filter(None, map(LEVEL.fullmatch, lines)), None)
+    if marked is not None and facts.code == 1:
+        return "", "", marked["message"] or marked["text"]
+    bare = _known_error("", "", lines[0], ())  # as after console.log(error.message)
+    return ("", "", lines[0]) if bare is not None and bare.kind in OF_LOGINS else None
 
 
 def _by_printed_variable(facts: ExitFacts) -> Cause | None:

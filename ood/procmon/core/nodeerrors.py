@@ -299,8 +299,8 @@ ERRORS: tuple[KnownError, ...] = (
     ),
     _error(
         "refused",
-        # The last phrase is ioredis's.
-        r"ECONNREFUSED (\S+)|ECONNREFUSED|\bConnection is closed\.$",
+        # The last phrases are those of ioredis and MongoDB's drivers.
+        r"ECONNREFUSED (\S+)|ECONNREFUSED|\bConnection is closed\.$|ServerSelectionError$",
         "a service that it needs refuses connections",
         refused,
     ),

@@ -58,7 +58,8 @@ _MAJOR = re.compile(r"(?<![\d.])(\d{2})(?!\d)")
 _REFUSED_LOGIN = re.compile(
     r"permission denied for|must be owner of|authentication failed|Access denied for user"
     r'|(?:role|database) "[^"]*" does not exist|Unknown database|ENOTFOUND|EAI_AGAIN'
-    rf"|{MONGODB_REFUSES}"
+    rf"|{MONGODB_REFUSES}|\bquerySrv |ServerSelectionError$",
+    re.MULTILINE,
 )
 _REFUSED_PORT = re.compile(r"ECONNREFUSED \S+:(\d+)")
 _WRITES = re.compile(r"ENOENT[^'\n]*, (?:open|mkdir|mkdtemp|copyfile) '(/[^'\n]+)'")
