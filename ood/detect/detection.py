@@ -77,9 +77,9 @@ def result(
 def with_migration(files: Files, found: Result) -> Result:
     """Return ``found`` with a start that first migrates the site's SQLite, if it needs that."""
     project, server = Project(files, found.directory), found.serving
-    if not isinstance(server, Server) or server.interpreter != "node":
+    if not isinstance(server, Server) or server.interpreter not in {"node", "npm"}:
         return found
-    command = migration_at_start(project, server.script)
+    command = migration_at_start(project, server.interpreter, server.script)
     has_placeholders = any("{" in one for one in server.args)
     if not command or has_placeholders or not SiteDatabases(project).is_in_files():
         return found

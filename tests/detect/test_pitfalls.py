@@ -255,6 +255,8 @@ class SetupTests(SynchronousTestCase):
             "tools/make.js": "require('sqlite3'); run('CREATE TABLE users (id)')",
         }
         self.assertEqual(setup_for_file(project(files)), "node tools/make.js")
+        both = setup_for_file(project({**files, "tools/more.js": "run('CREATE TABLE posts (id)')"}))
+        self.assertEqual(both, "sh -c 'node tools/make.js && node tools/more.js'")
         files["app.js"] += "; require('./tools/make')"
         self.assertEqual(setup_for_file(project(files)), "")
 

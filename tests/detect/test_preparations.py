@@ -122,6 +122,35 @@ class DataTests(SynchronousTestCase):
             found = with_migration(Tree(files), served(files)[1])
             self.assertEqual(found.serving.command(), wanted)
 
+    def test_sqlite_is_migrated_before_a_script_whose_server_only_loads_the_knexfile(self) -> None:
+        migrating = "flock ood-start.sh knex migrate:latest && exec npm run start"
+        for start, wanted in (
+            ("node a.js && node index.js", migrating),
+            ("knex migrate:latest && node index.js", "npm run start"),
+        ):
+            files = {"package.json": package("knex", "sqlite3", scripts={"start": start})}
+            files |= {"index.js": "require('./knexfile')", "knexfile.js": "({ migrations: {} })"}
+            files["migrations/1_a.js"] = ""
+            self.assertEqual(
+                with_migration(Tree(files), served(files)[1]).serving.command(), wanted
+            )
+
+    def test_old_drizzle_migrates_like_a_server_that_turns_out_not_to(self) -> None:
+        own = {
+            "dependencies": {"drizzle-orm": "0.27.2"},
+            "devDependencies": {"drizzle-kit": "^0.19.8"},
+        }
+        files = {
+            "package.json": own,
+            "drizzle.config.ts": "driver: 'pg'",
+            "out/meta/_journal.json": "",
+        }
+        files["app.js"] = "import 'drizzle-orm/postgres-js/migrator'; app.listen(1)"
+        self.assertIsNone(schema_step(Project(Tree(files))))
+        step = schema_step(Project(Tree(files)), "postgres", trusts_server=False)
+        self.assertEqual(step.title, "the migrations of drizzle")
+        self.assertRegex(step.command, r"drizzle-orm/postgres-js/migrator.* \./out$")
+
     def test_drizzle_migrates_if_it_has_a_journal_and_pushes_otherwise(self) -> None:
         files = {"package.json": package(dev=["drizzle-kit"]), "drizzle.config.ts": "x"}
         self.assertEqual(schema_step(Project(Tree(files))).command, "drizzle-kit push")

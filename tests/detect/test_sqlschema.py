@@ -80,6 +80,11 @@ class ChoiceTests(SynchronousTestCase):
         seed = f"run('{USERS}'); run('{POSTS}'); ask('Do you want more (y/n)?')"
         self.assertEqual(applied({"a.js": f"run('{POSTS}')", "db/seed.js": seed}), [USERS, POSTS])
 
+    def test_scripts_for_a_table_each_are_applied_in_the_order_of_their_references(self) -> None:
+        posts = "CREATE TABLE posts (author text REFERENCES users (name))"
+        files = {"db/posts.js": f"run('{posts}')", "db/users.js": f"run('{USERS}')"}
+        self.assertEqual(applied(files), [USERS, posts])
+
     def test_tables_that_the_server_creates_are_left_to_it(self) -> None:
         files = {"db/index.js": f"run('{USERS}')", "app.js": "require('./db')"}
         self.assertEqual(applied({**files, "README.md": f"```\n{USERS}\n```\n"}), [])

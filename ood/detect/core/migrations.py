@@ -19,7 +19,13 @@ from ood.detect.core.schematools import Sources, Tool, is_for_development, runni
 from ood.detect.core.scripts import expanded, own_files, start_command
 from ood.detect.core.seeds import repeats_rows, runs_seeds, without_seeds
 from ood.detect.core.serving import RELEASE, processes
-from ood.detect.core.sqlschema import CREATES_TABLE, Schema, sql_schema, sqlite_schema
+from ood.detect.core.sqlschema import (
+    CREATES_TABLE,
+    Schema,
+    setup_scripts,
+    sql_schema,
+    sqlite_schema,
+)
 from ood.detect.core.workspaces import built_before
 
 SCRIPTS = (
@@ -233,8 +239,10 @@ def setup_for_file(project: Project) -> str:
     step, sources = schema_step(project), Sources(project)
     if not lacks_schema(project) or (step and step.effect is not Effect.UNKNOWN):
         return ""
-    scripts = sources.containing(CREATES_TABLE, r"sqlite")
-    return step.command if step else next((running(project, path) for path in scripts), "")
+    if step is not None:
+        return step.command
+    commands = [running(project, path) for path in next(setup_scripts(sources), ())]
+    return join(("sh", "-c", " && ".join(commands))) if commands[1:] else "".join(commands)
 
 
 def step_for_file(project: Project, file: str) -> SchemaStep | None:
@@ -338,7 +346,8 @@ def _ace(project: Project) -> str:
 
 
 def _of_tool(tool: Tool, command: str) -> SchemaStep:
-    return SchemaStep(command, files=tool.files, is_conventional=tool.is_conventional)
+    title = f"the migrations of {tool.name}" if command.startswith("node -e") else ""
+    return SchemaStep(command, title=title, files=tool.files, is_conventional=tool.is_conventional)
 
 
 def _call(script: str) -> str:
@@ -387,7 +396,7 @@ def seed_command(project: Project) -> str:
     return "npx prisma db seed" if has_seed else ""
 
 
-def migration_at_start(project: Project, script: str) -> str:
+def migration_at_start(project: Project, interpreter: str, script: str) -> str:
     """Return the command for a file-based database that the server doesn't migrate.
 
     The file only exists in a running release.
@@ -395,7 +404,12 @@ def migration_at_start(project: Project, script: str) -> str:
     step = schema_step(project)
     if step is None or step.effect is Effect.UNKNOWN:
         return ""
-    texts = (module.text for module in loaded_files(project, [script]))
+    line = start_command(project, interpreter, script)
+    modules = loaded_files(project, own_files(project, line) if line else [script])
+    # The tool's settings only say where the migrations are.
+    texts = (line, *(module.text for module in modules if module.path not in step.files))
+    if line and expanded(project, step.command) in line:
+        return ""
     # Only the models' sync() is harmless if the server runs its own as well.
     if any(map(_MIGRATES.search, map(unguarded, texts) if step.title else texts)):
         return ""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from shlex import join, quote
@@ -47,6 +47,17 @@ CONDITION_CHARACTERS_MAX = 300
 """Distance within which an ``if`` is taken to guard a call."""
 
 DRIZZLE_JOURNALS = tuple(f"{'*/' * depth}meta/_journal.json" for depth in (1, 2, 3))
+DRIZZLE_CLIENTS = {
+    "postgres-js": "require('postgres')(url, { max: 1 })",
+    "node-postgres": "new (require('pg').Pool)({ connectionString: url })",
+    "mysql2": "require('mysql2/promise').createPool(url)",
+}
+DRIZZLE_MIGRATOR = (
+    "const url = process.env.OOD_DATABASE_URL,"
+    " db = require('drizzle-orm/{driver}').drizzle({client});"
+    "require('drizzle-orm/{driver}/migrator').migrate(db, {{ migrationsFolder: process.argv[1] }})"
+    ".then(() => process.exit())"
+)
 MIKRO_ORM_SQLITE = ("@mikro-orm/sqlite", "@mikro-orm/better-sqlite", "@mikro-orm/libsql")
 MIKRO_ORM_COMPILED = "MIKRO_ORM_CLI_USE_TS_NODE=false MIKRO_ORM_CLI_PREFER_TS=false"
 """Makes versions 6 and 7 use the build: they can't load ES modules in TypeScript by themselves."""
@@ -250,7 +261,7 @@ def _drizzle(sources: Sources) -> Tool | None:
             "drizzle",
             applies,
             has_any and bool(migrators),
-            running(project, script) if script else "",
+            running(project, script) if script else _drizzle_migrator(sources, migrators),
             f"drizzle-kit push:{dialect}{option}" if has_kit else "",
             is_automatic=bool(migrators) and not script,
         )
@@ -262,6 +273,17 @@ def _drizzle(sources: Sources) -> Tool | None:
         f"drizzle-kit push{option}" if has_kit else "",
         is_conventional=has_kit and is_usual and has_usual == has_any,
     )
+
+
+def _drizzle_migrator(sources: Sources, migrators: Sequence[str]) -> str:
+    """Return a command that migrates in the way in which the server's code is meant to."""
+    code = "\n".join(sources.code[path] for path in migrators)
+    driver = next((name for name in DRIZZLE_CLIENTS if f"drizzle-orm/{name}/migrator" in code), "")
+    journal = next(sources.named(r"/meta/_journal\.json\Z"), "")
+    if not driver or not journal:
+        return ""
+    script = DRIZZLE_MIGRATOR.format(driver=driver, client=DRIZZLE_CLIENTS[driver])
+    return join(("node", "-e", script, f"./{journal.removesuffix('/meta/_journal.json')}"))
 
 
 def _old_drizzle_dialect(project: Project, settings: str) -> str:

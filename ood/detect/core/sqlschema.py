@@ -10,6 +10,7 @@ import posixpath
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from graphlib import CycleError, TopologicalSorter
 
 from ood.detect.core.connections import MARIADB, POSTGRES
 from ood.detect.core.javascript import NESTING_MAX, Tokens, tokenize
@@ -19,10 +20,13 @@ CHARACTERS_MAX = 2_000_000
 """Amount of SQL to read, which takes a few tenths of a second; more is a dump with data."""
 SCRIPT_CHARACTERS_MAX = 200_000
 """Amount of code to search for SQL, which takes about as long."""
+SCRIPTS_MAX = 40
+"""Files with SQL to consider; some projects have one for each table."""
 
 README = "its README"
 CREATES_TABLE = re.compile(r"\bCREATE\s+TABLE\s+(?:IF\s+NOT\s+EXISTS\s+)?[^\s(]+\s*\(", re.I)
 _TABLE_NAME = re.compile(r"""\bcreate\s+table\s+[^(;]{0,200}?(\w+)["`\]]?\s*\(""")
+_REFERENCED = re.compile(r"""\breferences\s+(?:\w+\.)?\\?["`\[]?(\w+)""")
 _SCHEMA_FILE = re.compile(
     r"(?i)(?:^|/)(?:[\w-]*[_.-])?(?:schema|init|database|db|tables|setup|structure)\.sql\Z"
 )
@@ -119,16 +123,38 @@ def _candidates(sources: Sources) -> Iterator[tuple[Sequence[str], Sequence[str]
     if files := sql_files(sources):
         texts = [_UNDOING.split(project.text(path))[0] for path in files]
         yield files, texts, not any(map(_EXAMPLE_DATA.search, files))
-    paths = [*sources.containing(CREATES_TABLE)]
-    if not all(map(sources.is_script, paths)):
+    if not all(map(sources.is_script, sources.containing(CREATES_TABLE))):
         return  # the server creates them
-    paths.sort(key=lambda path: -len(CREATES_TABLE.findall(sources.code[path])))
-    for path in (path for path in paths if not _OTHER_PURPOSE.search(path)):
-        strings = _strings(tokenize(sources.code[path][:SCRIPT_CHARACTERS_MAX]))
+    for paths in setup_scripts(sources):
+        code = "\n".join(sources.code[path] for path in paths)
+        strings = _strings(tokenize(code[:SCRIPT_CHARACTERS_MAX]))
         texts = [text for text in strings if "(" in text or text.startswith("CREATE EXTENSION")]
         if not any("${" in text and CREATES_TABLE.search(text) for text in texts):
-            yield [path], texts, False
+            yield paths, texts, False
     yield [README], [*filter(CREATES_TABLE.search, _FENCED.findall(project.readme))], False
+
+
+def setup_scripts(sources: Sources) -> Iterator[list[str]]:
+    """Yield the sets of files that developers may run by hand to create tables, the best first."""
+    scripts = filter(sources.is_script, sources.containing(CREATES_TABLE))
+    paths = [path for path in scripts if not _OTHER_PURPOSE.search(path)][:SCRIPTS_MAX]
+    paths.sort(key=lambda path: -len(CREATES_TABLE.findall(sources.code[path])))
+    for path in paths:
+        yield _in_order(sources, _with_siblings(sources, path, paths))
+
+
+def _in_order(sources: Sources, paths: Sequence[str]) -> list[str]:
+    """Put each file after those that create the tables to which it refers."""
+    texts = {path: sources.project.text(path).lower() for path in paths}
+    makers = {table: path for path in paths for table in _TABLE_NAME.findall(texts[path])}
+    needed = {
+        path: {makers.get(table, path) for table in _REFERENCED.findall(texts[path])} - {path}
+        for path in paths
+    }
+    try:
+        return [*TopologicalSorter(needed).static_order()]
+    except CycleError:
+        return [*paths]
 
 
 def sql_files(sources: Sources) -> list[str]:
@@ -138,7 +164,7 @@ def sql_files(sources: Sources) -> list[str]:
     creating = [path for path in creating if not _EXAMPLE_DATA.search(path)] or creating
     single = [path for path in creating if not _NUMBERED.search(path)]
     if named := next(filter(_SCHEMA_FILE.search, single), ""):
-        return _with_siblings(sources, named, single)
+        return _in_order(sources, _with_siblings(sources, named, single))
     first = next(filter(_NUMBERED.search, creating), "")
     if not first:
         return single if len(single) == 1 else []
