@@ -457,6 +457,25 @@ class SourceHintTests(HintCase):
         self.service.ood("update", "form")
         self.assertEqual(get(self.service.http_port, "form.localhost").body, b"new")
 
+    @follows("ood deploy {app} --script {}")
+    def test_short_name_of_typescript_is_not_taken_for_a_package(self) -> None:
+        self.addCleanup(self.service.run, "delete", "short", "--purge")
+        scripts = {
+            "start:prod": "node built.js",
+            "start": "node -r ./tsconfig-paths/register app.js",
+        }
+        files = {
+            "package_json": json.dumps({"scripts": scripts}),
+            "tsconfig_json": '{ "compilerOptions": { "baseUrl": "./" } }',
+            "tsconfig-paths__register_js": "",
+            "src__users_ts": "",
+        }
+        source = self.write("short", built_js="require('src/users')", app_js=SERVER, **files)
+        self.service.ood("init", "short", source)
+        self.assertNotEqual(self.service.run("start", "short").returncode, 0)
+        self.follow(self.service.json("why", "short")["deaths"][0]["advice"])
+        self.assertEqual(get(self.service.http_port, "short.localhost").body, b"ok")
+
     @follows("one on this machine doesn't need it")
     def test_hint_about_a_database_without_encryption_deploys_the_change(self) -> None:
         self.addCleanup(self.service.run, "delete", "strict", "--purge")

@@ -48,6 +48,8 @@ class SiteFacts:
     :ivar extra_packages: the app's setting ``extraPackages``.
     :ivar database_user: the user in its variables for an SQL database; may be empty.
     :ivar database_name: the database in those variables; may be empty.
+    :ivar aliases: the beginnings of the short names that its tsconfig.json gives to its files.
+    :ivar resolving_script: a script of its package.json that starts it with those; may be empty.
     """
 
     user: str = ""
@@ -76,6 +78,8 @@ class SiteFacts:
     extra_packages: tuple[str, ...] = ()
     database_user: str = ""
     database_name: str = ""
+    aliases: tuple[str, ...] = ()
+    resolving_script: str = ""
 
 
 UNKNOWN_SITE = SiteFacts()
@@ -198,14 +202,22 @@ def missing_module(site: SiteFacts, name: str) -> str:
     package = "/".join(name.split("/")[: 2 if name.startswith("@") else 1])
     if not package or package in site.packages:
         return "install the dependencies: ood deploy {app}"
-    if not PACKAGE_NAME.fullmatch(package):
-        return "it is not a package, but a short name that only the app's build tools know"
+    if name.startswith(site.aliases) or not PACKAGE_NAME.fullmatch(package):
+        return _short_name(site)
     bug = "it is not among the dependencies in package.json, which is a bug in the app"
     if site.released:
         quoted = shlex.quote(",".join(dict.fromkeys((*site.extra_packages, package))))
         command = f"ood config -a {{app}} -s extraPackages {quoted}{REBUILD}"
         return f"{bug}; if that is a package on npm, give it to each release: {command}"
     return f"{bug}; {change_package(site, 'add it', 'install', package)}"
+
+
+def _short_name(site: SiteFacts) -> str:
+    cause = "it is not a package, but a short name that only the app's build tools know"
+    if not site.resolving_script or not site.released:
+        return f"{cause}; its developer has to make the build replace it, as tsc-alias does"
+    command = f"ood deploy {{app}} --script {shlex.quote(site.resolving_script)}"
+    return f"{cause}. To run its sources with those tools: {command}"
 
 
 def change_package(site: SiteFacts, change: str, *arguments: str) -> str:

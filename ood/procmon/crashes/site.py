@@ -11,6 +11,7 @@ from pathlib import Path
 
 from ood.common import userfiles
 from ood.common.clock import wall_time
+from ood.detect.core.aliases import aliases, resolving_script
 from ood.detect.core.databases import SiteDatabases
 from ood.detect.core.loginadvice import fixed_login
 from ood.detect.core.pitfalls import sqlite_directory
@@ -118,6 +119,8 @@ def site_facts(
         extra_packages=app.extra_packages,
         database_user=_database_part(app, "user", _DATABASE_USER),
         database_name=_database_part(app, "name", _DATABASE_NAME),
+        aliases=aliases(Project(files)),
+        resolving_script=resolving_script(scripts),
     )
 
 
