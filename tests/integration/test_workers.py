@@ -114,6 +114,28 @@ class HandOffTests(WorkersTestCase):
         self.assertIn("instance", await in_thread(get, self.edge.port))
 
     @run
+    async def test_free_port_that_an_app_picks_for_itself_answers_at_once(self) -> None:
+        picking = (
+            "const http = require('http'), pick = (then) => { const probe = http.createServer();"
+            "probe.listen(0, () => { const { port } = probe.address(); probe.close();"
+            "then(port) }) };"
+        )
+        self.write(
+            "render.js",
+            f"{picking} pick((port) => http.createServer((q, r) => r.end(q.socket.localAddress))"
+            ".listen(port, '0.0.0.0', () => process.send(port)));",
+        )
+        self.write(
+            "front.js",
+            f"{picking} require('child_process').fork('render.js').on('message', (port) =>"
+            " http.get({ host: '127.0.0.1', port }, (answer) => answer.once('data', (page) =>"
+            " pick((own) => http.createServer((q, r) => r.end(page)).listen(own)))));",
+        )
+        await self.run_app(script="front.js")
+        self.assertEqual(await in_thread(get, self.edge.port), "127.0.0.1")
+        self.assertEqual(self.node_app.extra_ports.ports, frozenset())
+
+    @run
     async def test_http_clients_wait_for_the_http_server_among_others(self) -> None:
         """HTTP clients wait for the HTTP server; ``openPorts`` exposes the app's other server."""
         port = free_port()

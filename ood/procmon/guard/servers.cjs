@@ -7,13 +7,20 @@ const MAX_SERVERS = 64;
 const EADDRINUSE = -98;
 const EMFILE = -24;
 const BACKLOG = 511;
+/** Results of `listen(0)` to remember; an app uses a free port right after finding it. */
+const MAX_FREE_PORTS = 64;
 
 const WILDCARDS = new Set(['::', '0.0.0.0']);
 
 class Servers {
-  /** `join()` returns this process's `Member`, joining on the first call. */
-  constructor(node, join) {
+  /**
+   * `join()` returns this process's `Member`, joining on the first call. `isForked` says whether another Node process of
+   * the app has started this one with an IPC channel.
+   */
+  constructor(node, join, isForked) {
     this.node = node;
+    this.isForked = isForked;
+    this.freePorts = [];
     this.join = join;
     this.byId = new Array(MAX_SERVERS).fill(null);
     this.nextId = 0;
@@ -28,10 +35,27 @@ class Servers {
       const [options, callback] = net._normalizeArgs(args);
       const noPort = args.length === 0 || typeof args[0] === 'function';
       const port = noPort ? 0 : portOf(options) || servers.fallbackPort(options);
+      if (port === 0 && !this._handle && !options.path) this.prependOnceListener('listening', rememberPort);
       if (port === 0 || this._handle) return Reflect.apply(listen, this, args);
-      servers.listen(this, options, port, callback);
+      if (callback !== null) this.once('listening', callback);
+      if (options.signal !== undefined) closeOnAbort(this, options.signal);
+      if (servers.isInternal(port)) bindToLoopback(this, options, port);
+      else servers.listen(this, options, port);
       return this;
     };
+    function rememberPort() {
+      const address = this.address();
+      if (address && address.port) servers.freePorts = [address.port, ...servers.freePorts.slice(0, MAX_FREE_PORTS - 1)];
+    }
+  }
+
+  /**
+   * Whether a port is one that the app has picked for talking to itself, as Next.js 13.4 does. The app connects there at
+   * once, also while it starts or drains, when ood has no port open for it.
+   */
+  isInternal(port) {
+    if (!this.freePorts.includes(port)) return false;
+    return this.byId.some(Boolean) || (this.isForked && !require('cluster').isWorker);
   }
 
   /** Turn the first `listen(0)` after a probe into the app's port: the app is avoiding a port that is its own. */
@@ -42,9 +66,7 @@ class Servers {
     return probedPort();
   }
 
-  listen(server, options, port, callback) {
-    if (callback !== null) server.once('listening', callback);
-    if (options.signal !== undefined) closeOnAbort(server, options.signal);
+  listen(server, options, port) {
     const host = options.host ? String(options.host) : null;
     const listener = new Listener(this, server, host, port);
     const error = this.claim(listener);
@@ -177,6 +199,12 @@ function addressOf(host) {
   if (host === null) return '::';
   if (host === 'localhost') return '127.0.0.1';
   return net.isIP(host) ? host : '::';
+}
+
+/** Really listen, at once, and out of reach of visitors. */
+function bindToLoopback(server, { host, backlog }, port) {
+  const [address, family] = host === '::1' ? [host, 6] : ['127.0.0.1', 4];
+  server._listen2(address, port, family, backlog || BACKLOG);
 }
 
 function closeOnAbort(server, signal) {

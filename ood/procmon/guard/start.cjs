@@ -24,7 +24,8 @@ function start(env) {
     }
     return member;
   };
-  const servers = new Servers(node, join);
+  const servers = new Servers(node, join, env.OOD_GUARDED === '1' && process.connected === true);
+  env.OOD_GUARDED = '1';
   servers.install();
   if (typeof process.send !== 'function' && require('worker_threads').isMainThread) {
     defineSend(() => join().ready());
