@@ -67,6 +67,11 @@ class CommandErrorsTests(SynchronousTestCase):
         for line, older in (("gyp ERR! node -v v18.20.8", 16), ("gyp info using node@23.1.0", 22)):
             self.assertIn(f"with: --node {older}", heard([error, line]).explain()[1])
 
+    def test_error_of_a_compiler_is_found_above_pages_of_warnings(self) -> None:
+        error = "./src/a.lzz:38:7: error: no match for 'v8::Object::SetAccessor'"
+        told = heard([error, *["./src/a.lzz:73:92: warning: this may fall through"] * LINES_KEPT])
+        self.assertIn("doesn't support this version of Node", told.explain()[0])
+
     def test_hint_has_the_node_version_that_a_package_requires(self) -> None:
         """The hint has the Node version that a package requires, for npm, yarn and pnpm."""
         for lines in (

@@ -76,6 +76,16 @@ class StartBuildTests(SynchronousTestCase):
         scripts = {"start": "vite build --watch && node server.js"}
         self.assertEqual(builds({"package.json": package(scripts=scripts), "server.js": ""}), [])
 
+    def test_start_does_not_install_the_packages_again(self):
+        for before, script in (
+            ("npm install", "server.js"),
+            ("yarn", "server.js"),
+            ("npm i --prefix ui", "start"),
+        ):
+            files = {"package.json": package(scripts={"start": f"{before} && node server.js"})}
+            serving = start_of_script(Project(Tree({**files, "server.js": ""})), "start").serving
+            self.assertEqual(serving.script, script, before)
+
     def test_nothing_is_built_twice(self):
         files = workspace(start="npm run build && npm start -w api", build="npm run build -w pages")
         self.assertEqual(builds(files), [("", "run build")])

@@ -117,7 +117,7 @@ OLDER_USUAL = 20
 """The version to suggest if that is unknown."""
 _VARIABLE = re.compile(r"(?<![\w/])(?!E(?:RR)?_)[A-Z][A-Z0-9]*_[A-Z0-9_]+(?!\w)")
 """The name of an environment variable in a sentence, as opposed to an error's code."""
-_ERROR = re.compile(r"npm (error|ERR!)|fatal:|error[: ]|\w+Error: ")
+_ERROR = re.compile(r"npm (error|ERR!)|fatal:|error[: ]|\w+Error: |\S+:\d+:\d+: (?:fatal )?error: ")
 """Beginning of lines with errors."""
 _THROWN = re.compile(r"\s*(?:Uncaught )?(\w*Error(?: \[\w+\])?: \S.{,200})")
 """An exception as Node writes it."""

@@ -125,7 +125,8 @@ async def provide_variables(
         random |= {name for name in weak if name not in overridden}
     kept = {name: before[name] for name in before if not is_new or name in random} | dict(app.env)
     usual = site.usual_values()
-    wanted = {**site.lifetimes(), **usual, **proxy_variables(project)}
+    lifetimes = site.lifetimes()
+    wanted = {**lifetimes, **usual, **proxy_variables(project)}
     wanted |= dict.fromkeys(addresses_in(project), URL)
     data_paths = site.data_paths() if app.source is not None else {}
     wanted |= {name: DATA + path for name, path in data_paths.items()}
@@ -141,7 +142,8 @@ async def provide_variables(
     new = [name for name in env if name not in kept and name != file and name not in data_paths]
     moved = {name: env[name] for name in data_paths if name in env and name not in kept}
     taken = [f"{name}={env[name]}" for name in new if env[name] == usual.get(name)]
-    own = [name for name in new if env[name] != usual.get(name)]
+    chosen = [name for name in new if env[name] != usual.get(name)]
+    own = [f"{name} ({env[name]})" if env[name] == lifetimes.get(name) else name for name in chosen]
     notes = [f"generated values for {', '.join(own)}"] if own else []
     notes += [f"uses defaults from its example .env: {', '.join(taken)}"] if taken else []
     own_name = steps.context.env["OOD_APP"]

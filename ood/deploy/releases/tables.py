@@ -291,7 +291,8 @@ class SiteTables:
     def offer_seed(self, command: str) -> None:
         self.notes.append(
             "it has a seed script, which may empty tables, and add example data or accounts with "
-            f"known passwords. To run it: ood run {quote(self._name)} -- {command}"
+            "known passwords. An update may remove the tools for it. "
+            f"To run it: ood run {quote(self._name)} -- {command}"
         )
 
     def _fail(self, reason: str) -> None:

@@ -213,13 +213,18 @@ def _after_builds(project: Project, command: str, depth: int) -> str | None:
         elif not (
             _BUILDS_PACKAGE.fullmatch(part)
             or BUNDLES.fullmatch(part)
-            or (builds_package and _INSTALLS.fullmatch(part))
+            or (_INSTALLS.fullmatch(part) and (builds_package or _is_own_install(part, place)))
             or (place == "." and not depth and _BUILDS.fullmatch(part))
         ):
             inner = _inner_command(project, part) if place == "." and depth < DEPTH_MAX else ""
             if not inner or _after_builds(project, inner, depth + 1) is None:
                 return None
     return place
+
+
+def _is_own_install(install: str, place: str) -> bool:
+    """Whether a command installs the project's own packages, which a release has, read-only."""
+    return place == "." and not re.search(r"--prefix|--cwd|--dir|-C\b|-g\b|--global", install)
 
 
 def _inner_command(project: Project, part: str) -> str:
