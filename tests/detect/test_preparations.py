@@ -135,6 +135,25 @@ class DataTests(SynchronousTestCase):
                 with_migration(Tree(files), served(files)[1]).serving.command(), wanted
             )
 
+    def test_script_that_may_remove_the_data_does_not_run_at_each_start(self) -> None:
+        def start(scripts, code, *tools):
+            own = package("sqlite3", *tools, scripts={"start": "node index.js", **scripts})
+            files = {"package.json": own, "index.js": "", "m.js": code}
+            files |= {"knexfile.js": "", "migrations/1_a.js": ""} if tools else {}
+            return with_migration(Tree(files), served(files)[1]).serving.command()
+
+        at_start = "flock ood-start.sh {} && exec node index.js".format
+        own = {"migrate": "node m.js"}
+        self.assertEqual(start(own, "open('a.db')"), at_start("npm run migrate"))
+        for scripts, code in (
+            (own, "const file = 'a.db'; if (existsSync(file)) fs.unlinkSync(file)"),
+            (own, "await db.migrate.rollback(null, true); await db.migrate.latest()"),
+            ({**own, "premigrate": "rm -f store/app.db3"}, ""),
+            ({"migrate": "cp empty live && node m.js"}, ""),
+        ):
+            self.assertEqual(start(scripts, code), "node index.js", scripts)
+            self.assertEqual(start(scripts, code, "knex"), at_start("knex migrate:latest"), scripts)
+
     def test_old_drizzle_migrates_like_a_server_that_turns_out_not_to(self) -> None:
         own = {
             "dependencies": {"drizzle-orm": "0.27.2"},

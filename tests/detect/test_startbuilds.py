@@ -86,6 +86,23 @@ class StartBuildTests(SynchronousTestCase):
             serving = start_of_script(Project(Tree({**files, "server.js": ""})), "start").serving
             self.assertEqual(serving.script, script, before)
 
+    def test_other_steps_of_a_start_that_installs_or_builds_still_run(self):
+        own = {"build": "tsc", "push": "drizzle-kit push", "setup": "yarn && node a.js"}
+        own |= {"ui-install": "npm i --prefix ui", "ui-build": "npm run build --prefix ui"}
+        for scripts, line in (
+            ({"start": "npm i && node a.js && node s.js"}, "node a.js && node s.js"),
+            ({"start": "npm run build && npm run push && node s.js"}, "npm run push && node s.js"),
+            ({"prestart": "npm ci && npm run push"}, "(npm run push) && node s.js"),
+            ({"start": "npm run setup && node s.js"}, "(node a.js) && node s.js"),
+            ({"start": "npm run ui-install && npm run ui-build && node s.js"}, "node s.js"),
+            ({"start": "cd ui && npm i && node s.js"}, "npm run start"),
+            ({"start": "node a.js || npm i && node s.js"}, "npm run start"),
+            ({"start": "npm run push && node s.js"}, "npm run start"),
+        ):
+            files = {"package.json": package(scripts={"start": "node s.js", **own, **scripts})}
+            serving = start_of_script(Project(Tree({**files, "s.js": ""})), "start").serving
+            self.assertEqual(serving.command(), line, scripts)
+
     def test_nothing_is_built_twice(self):
         files = workspace(start="npm run build && npm start -w api", build="npm run build -w pages")
         self.assertEqual(builds(files), [("", "run build")])

@@ -174,6 +174,8 @@ class ReleaseCommands:
         tables = self._tables
         if not self._databases.migrates:
             self._offer_setup(project)
+            if self.migrates_at_start:  # but this release's start doesn't
+                self._warn_of_unapplied(project)
             return
         owner, step = self._find_step(project, plan)
         if step is None:

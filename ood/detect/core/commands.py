@@ -15,10 +15,13 @@ from dataclasses import dataclass, replace
 from ood.detect.core.framework import package_program
 from ood.detect.core.plan import Server, Serving, Site
 from ood.detect.core.project import Project
+from ood.detect.core.scripts import expanded
 from ood.model.placeholders import PORT
 
 DEPTH_MAX = 5
 """Maximum depth of scripts that call each other."""
+STEPS_MAX = 12
+"""Steps of a command among which to look for builds; real ones have a few."""
 WITH_VALUE = frozenset(
     {"-r", "--require", "--import", "--loader", "--experimental-loader", "--env-file"}
     | {"--env-file-if-exists", "-C", "--conditions", "--title"}
@@ -60,7 +63,8 @@ _NODEMON_WITHOUT_VALUE = frozenset(
     | {"--inspect", "--debug"}
 )
 _BUILDS = re.compile(
-    r"(?:(?:npm|pnpm|yarn|bun)(?: run)? (?:build|compile|clean)[\w:.-]*|(?:npx )?tsc\b.*"
+    r"(?:(?:npm|pnpm|yarn|bun)(?: run)? (?:[\w.-]+:(?=build))?(?:build|compile|clean)[\w:.-]*"
+    r"|(?:npx )?tsc\b.*"
     r"|(?:rimraf|rm -rf) [\w./-]+)"
 )
 """Commands before the start of a server that belong to the build."""
@@ -75,6 +79,8 @@ _INSTALLS = re.compile(
     rf"(?:npm|pnpm|yarn|bun){_THERE}(?: (?:install|ci|i))?(?: --?[\w=-]+)*{_THERE}"
 )
 """The same for another package, which is installed when it is built."""
+_BRANCHES = re.compile(r"""[;|\n"'`]""")
+"""Signs that ``&&`` may not separate a command's steps."""
 _MOVES = re.compile(r"cd ([\w.][\w./-]*)")
 _CALL = re.compile(r"(?:npm|pnpm|yarn|bun) (?:run )?([\w:.-]+)")
 _STEP = re.compile(r"(?:^|(?<=&&))\s*(?:\([^()]*\)\s*(?=&&|\Z)|(?:(?!&&).)+)", re.DOTALL)
@@ -160,13 +166,41 @@ def start_of_script(project: Project, name: str, depth: int = 0) -> Start:
     command = project.scripts.get(name, "").strip()
     if not command or depth > DEPTH_MAX:
         return NOTHING
-    through_npm = Start(Server(name, "npm"))
-    if f"pre{name}" in project.scripts or f"post{name}" in project.scripts:
-        before = project.scripts.get(f"pre{name}", "")
-        if f"post{name}" in project.scripts or not _builds(project, before):
-            return through_npm
-    found = start_of_command(project, command, depth)
-    return through_npm if found is None else found
+    through_npm, before = Start(Server(name, "npm")), project.scripts.get(f"pre{name}", "")
+    if f"post{name}" in project.scripts:
+        return through_npm
+    if _builds(project, before) and (found := start_of_command(project, command, depth)):
+        return found
+    line = f"({before}) && {command}" if before else command
+    rest = without_builds(project, line)
+    return through_npm if rest == line else Start(by_shell(rest).serving)
+
+
+def without_builds(project: Project, command: str) -> str:
+    """Return a start command without the steps that install or build, if it has any.
+
+    A release has their results already, and they are read-only.
+    """
+    *before, last = [part.strip() for part in _STEP.findall(command)] or [""]
+    kept = _other_steps(project, before, 0)
+    return command if kept == before else " && ".join((*kept, last))
+
+
+def _other_steps(project: Project, steps: list[str], depth: int) -> list[str]:
+    """Return the steps that no build has done; also within the scripts that they call."""
+    if not steps or len(steps) > STEPS_MAX or any(map(_BRANCHES.search, steps)):
+        return steps
+    for end in range(len(steps), 0, -1):
+        if _builds(project, "&&".join(steps[:end])):
+            return _other_steps(project, steps[end:], depth)
+    first, *rest = steps
+    if _MOVES.fullmatch(first):
+        return steps
+    inner = _inner_command(project, first) if depth < DEPTH_MAX else ""
+    parts = [part.strip() for part in _STEP.findall(inner)]
+    if (kept := _other_steps(project, parts, depth + 1)) != parts:
+        first = f"({' && '.join(kept)})" if kept else "true"
+    return [first, *_other_steps(project, rest, depth)]
 
 
 def start_of_command(project: Project, command: str, depth: int = 0) -> Start | None:
@@ -201,12 +235,21 @@ def _through_npm(start: Start) -> bool:
 
 
 def _builds(project: Project, command: str) -> bool:
-    return _after_builds(project, command, 0) == "."
+    whole = expanded(
+        project, command, [name for name in project.scripts if name.startswith("build")]
+    )
+    has_build = any(one.search(whole) for one in (_BUILDS_PACKAGE, BUNDLES))
+    return _after_builds(project, command, 0, builds_package=has_build) == "."
 
 
-def _after_builds(project: Project, command: str, depth: int) -> str | None:
-    """Return the directory in which a command ends; None unless a build has done all its work."""
-    place, builds_package = ".", _BUILDS_PACKAGE.search(command) or BUNDLES.search(command)
+def _after_builds(
+    project: Project, command: str, depth: int, *, builds_package: bool
+) -> str | None:
+    """Return the directory in which a command ends; None unless a build has done all its work.
+
+    :param builds_package: whether it builds a package, which is then installed, too.
+    """
+    place = "."
     for part in map(str.strip, _STEP.findall(command)):
         if moved := _MOVES.fullmatch(part):
             place = posixpath.normpath(posixpath.join(place, moved[1]))
@@ -217,7 +260,10 @@ def _after_builds(project: Project, command: str, depth: int) -> str | None:
             or (place == "." and not depth and _BUILDS.fullmatch(part))
         ):
             inner = _inner_command(project, part) if place == "." and depth < DEPTH_MAX else ""
-            if not inner or _after_builds(project, inner, depth + 1) is None:
+            if (
+                not inner
+                or _after_builds(project, inner, depth + 1, builds_package=builds_package) is None
+            ):
                 return None
     return place
 

@@ -26,6 +26,17 @@ _WIPING_CODE = re.compile(
     r"|\.synchronize\(\s*true|(?:\.dropDatabase|\.dropAllTables|sequelize\.drop)\(",
     re.IGNORECASE,
 )
+_DATABASE_FILE = r"\.(?:db3?|sqlite3?)\b|(?i:\b(?:db|database|sqlite)_?(?:path|file|url))"
+_REMOVING_COMMAND = re.compile(
+    rf"\b(?:rm|rimraf|del(?:-cli)?|unlink) [^&;|\n]*(?:{_DATABASE_FILE}|\b(?:data|db|database)\b)"
+)
+_REMOVING_CODE = re.compile(r"\b(?:unlink|rm|rimraf|remove|emptyDir)(?:\.?[sS]ync)?\(")
+_STARTS_OVER = re.compile(
+    r"(?:\.migrate\s*\.(?:rollback|down)|\.migrateDown|\.undoLastMigration|\bNO_MIGRATIONS\)"
+    r"|(?:umzug|[mM]igrator(?:\(\))?)\.down)\(?(?s:.{0,999}?)"
+    r"\.(?:latest|migrateToLatest|runMigrations|up)\("
+)
+"""Code that undoes migrations, and then applies them."""
 _EMPTYING = re.compile(
     r"\bDELETE\s+FROM\s+[\w.\"`\\${}]{1,200}(?![\w.\"`\\${}]|\s+\w)|\bTRUNCATE\s+[\w\"`$]"
     r"|\.(?:deleteMany|truncate)\(\s*(?:\{\s*\})?\)|\(['\"]\w+['\"]\)\s*\.del(?:ete)?\(\)"
@@ -124,12 +135,21 @@ def _wipes(sources: Sources, line: str, scripts: Mapping[str, str]) -> bool:
     """:param scripts: the texts of the files that the command line runs, by path."""
     code = "\n".join((line, *scripts.values()))
     texts = {**scripts, **named_sql(sources, code)}
+    if _REMOVING_COMMAND.search(line) or any(map(_starts_over, scripts.values())):
+        return True
     text = "\n".join((line, *texts.values()))
     if _KEEPS_JOURNAL.search(_COMMENT.sub("", text)):  # it records migrations, but not seeds
         text = "\n".join(texts[path] for path in texts if "seed" in path.lower())
     text = _COMMENT.sub("", text)
     found = _WIPING_COMMAND.search(line) or _WIPING_CODE.search(text) or _EMPTYING.search(text)
     return bool(found) or _recreates(text)
+
+
+def _starts_over(code: str) -> bool:
+    """Whether a script removes a database's file or undoes its migrations, without being asked."""
+    code = _COMMENT.sub("", code)
+    removes = _REMOVING_CODE.search(code) and re.search(_DATABASE_FILE, code)
+    return "argv" not in code and bool(removes or _STARTS_OVER.search(code))
 
 
 def _listed_files(sources: Sources, code: Sequence[str]) -> Iterator[str]:

@@ -16,7 +16,7 @@ from ood.detect.core.imports import loaded_files
 from ood.detect.core.managers import LIFECYCLE
 from ood.detect.core.project import Project
 from ood.detect.core.schematools import Sources, Tool, is_for_development, running, tools_of
-from ood.detect.core.scripts import expanded, own_files, start_command
+from ood.detect.core.scripts import COMMAND, expanded, own_files, start_command
 from ood.detect.core.seeds import repeats_rows, runs_seeds, without_seeds
 from ood.detect.core.serving import RELEASE, processes
 from ood.detect.core.sqlschema import (
@@ -72,6 +72,14 @@ _CLIENT_USER = re.compile(
     r"\b(?:(?:psql|createdb)\b[^&;|]{0,200}? (?:-U *|--username[= ])"
     r"|(?:mysql|mariadb)\b[^&;|]{0,200}? (?:-u *|--user[= ])|sudo -u +)(\w{1,63})"
 )
+_FORWARD = re.compile(
+    r"(?:(?:\w+=\S*|npx|env|cross-env|dotenv(?: -e \S+)?|--) +)*(?:\S*/)?"
+    r"(?:node|tsx|ts-node\S*|vite-node|jiti|bun|babel-node|prisma|knex|drizzle-kit|sequelize(?:-cli)?"
+    r"|typeorm\S*|mikro-orm|kysely|db-migrate|dbmate|postgrator|migrate|umzug|sqlite3|payload"
+    r"|tsc|tsup|nest|mkdir|touch|echo|cd|true"
+    r"|(?:rimraf|rm -rf?) (?:\./)?(?:dist|build)/? *\Z)(?!\S)"
+)
+"""Programs that a script for migrations may run; what they are given is examined elsewhere."""
 _CLIENTS = {
     "postgres": "psql --no-psqlrc --quiet --single-transaction --set ON_ERROR_STOP=1 --file -",
     "mariadb": 'MYSQL_PWD="$OOD_DATABASE_PASSWORD" mariadb --no-defaults -h "$OOD_DATABASE_HOST" '
@@ -396,13 +404,32 @@ def seed_command(project: Project) -> str:
     return "npx prisma db seed" if has_seed else ""
 
 
+def _is_repeatable(project: Project, step: SchemaStep) -> bool:
+    """Whether a step may run at each start, when there is no copy of the data, and nobody looks."""
+    command = step.unseeded or step.command
+    if step.effect is Effect.UNKNOWN or erases(Sources(project), command):
+        return False
+    parts = (
+        COMMAND.findall(expanded(project, step.command))
+        if command.startswith(("npm ", "sh "))
+        else ()
+    )
+    return all(_FORWARD.match(part) for part in parts)
+
+
 def migration_at_start(project: Project, interpreter: str, script: str) -> str:
     """Return the command for a file-based database that the server doesn't migrate.
 
     The file only exists in a running release.
     """
     step = schema_step(project)
-    if step is None or step.effect is Effect.UNKNOWN:
+    if step is not None and not _is_repeatable(project, step):
+        tools = (
+            tool for tool in tools_of(Sources(project)) if tool.has_migrations and tool.migrate
+        )
+        own = (_of_tool(tool, tool.migrate) for tool in tools)
+        step = next((one for one in own if _is_repeatable(project, one)), None)
+    if step is None:
         return ""
     line = start_command(project, interpreter, script)
     modules = loaded_files(project, own_files(project, line) if line else [script])

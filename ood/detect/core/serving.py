@@ -14,6 +14,7 @@ from ood.detect.core.commands import (
     start_of_command,
     start_of_script,
     with_env,
+    without_builds,
 )
 from ood.detect.core.dockerfile import image
 from ood.detect.core.framework import Framework, Output, own_program
@@ -174,7 +175,7 @@ def _starts(project: Project, *, development: bool = True) -> Iterator[Start]:
     """
     if main := main_process(project):
         command = processes(project)[main]
-        yield start_of_command(project, command) or by_shell(command)
+        yield start_of_command(project, command) or by_shell(without_builds(project, command))
     container = image(project.text("Dockerfile"))
     yield with_env(_start_of_container(project, container.start()), container.env)
     for name in STARTS:

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
 from ood.detect.core import frontends, workspaces
-from ood.detect.core.commands import BUNDLES, start_of_command, start_of_script
+from ood.detect.core.commands import BUNDLES, start_of_command, start_of_script, without_builds
 from ood.detect.core.managers import program_arguments, run_arguments
 from ood.detect.core.plan import Build, PackageManager, Server
 from ood.detect.core.project import PACKAGE, Project
@@ -58,7 +58,7 @@ def start_builds(
 def _bypassed(root: Project, project: Project) -> Iterator[Script]:
     """Yield what the site's start commands run, unless npm or a shell runs them as they are."""
     line = processes(project).get(main_process(project), "")
-    if start_of_command(project, line) is not None:
+    if start_of_command(project, line) is not None or without_builds(project, line) != line:
         yield from _called(root, project, line.rpartition("&&")[0])
     if name := next((name for name in STARTS if name in project.scripts), ""):
         server = start_of_script(project, name).serving
