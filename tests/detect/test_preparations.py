@@ -149,7 +149,9 @@ class DataTests(SynchronousTestCase):
             (own, "const file = 'a.db'; if (existsSync(file)) fs.unlinkSync(file)"),
             (own, "await db.migrate.rollback(null, true); await db.migrate.latest()"),
             ({**own, "premigrate": "rm -f store/app.db3"}, ""),
+            (own, "if (process.argv[1] === me) fs.rmSync('a.db')"),
             ({"migrate": "cp empty live && node m.js"}, ""),
+            ({"migrate": "echo > live && node m.js"}, ""),
         ):
             self.assertEqual(start(scripts, code), "node index.js", scripts)
             self.assertEqual(start(scripts, code, "knex"), at_start("knex migrate:latest"), scripts)

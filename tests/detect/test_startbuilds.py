@@ -98,6 +98,12 @@ class StartBuildTests(SynchronousTestCase):
             ({"start": "cd ui && npm i && node s.js"}, "npm run start"),
             ({"start": "node a.js || npm i && node s.js"}, "npm run start"),
             ({"start": "npm run push && node s.js"}, "npm run start"),
+            ({"start": "rm -rf tmp && node a.js && node s.js"}, "npm run start"),
+            ({"start": "npm run dev:build && node s.js", "dev:build": "make"}, "npm run start"),
+            (
+                {"start": "npm i && npm run a && node s.js", "a": "npm run a && " * 3},
+                "npm run start",
+            ),
         ):
             files = {"package.json": package(scripts={"start": "node s.js", **own, **scripts})}
             serving = start_of_script(Project(Tree({**files, "s.js": ""})), "start").serving

@@ -15,13 +15,14 @@ from dataclasses import dataclass, replace
 from ood.detect.core.framework import package_program
 from ood.detect.core.plan import Server, Serving, Site
 from ood.detect.core.project import Project
+from ood.detect.core.scripts import DEPTH_MAX as EXPANDED_DEPTH
 from ood.detect.core.scripts import expanded
 from ood.model.placeholders import PORT
 
 DEPTH_MAX = 5
 """Maximum depth of scripts that call each other."""
-STEPS_MAX = 12
-"""Steps of a command among which to look for builds; real ones have a few."""
+STEPS_MAX = 24
+"""Steps of a command and its scripts among which to look for builds; real ones have a few."""
 WITH_VALUE = frozenset(
     {"-r", "--require", "--import", "--loader", "--experimental-loader", "--env-file"}
     | {"--env-file-if-exists", "-C", "--conditions", "--title"}
@@ -63,8 +64,7 @@ _NODEMON_WITHOUT_VALUE = frozenset(
     | {"--inspect", "--debug"}
 )
 _BUILDS = re.compile(
-    r"(?:(?:npm|pnpm|yarn|bun)(?: run)? (?:[\w.-]+:(?=build))?(?:build|compile|clean)[\w:.-]*"
-    r"|(?:npx )?tsc\b.*"
+    r"(?:(?:npm|pnpm|yarn|bun)(?: run)? (?:build|compile|clean)[\w:.-]*|(?:npx )?tsc\b.*"
     r"|(?:rimraf|rm -rf) [\w./-]+)"
 )
 """Commands before the start of a server that belong to the build."""
@@ -182,13 +182,16 @@ def without_builds(project: Project, command: str) -> str:
     A release has their results already, and they are read-only.
     """
     *before, last = [part.strip() for part in _STEP.findall(command)] or [""]
+    if expanded(project, command).count("&&") > STEPS_MAX:
+        return command
     kept = _other_steps(project, before, 0)
-    return command if kept == before else " && ".join((*kept, last))
+    only_cleans = all(step in kept or step.startswith(("rm ", "rimraf ")) for step in before)
+    return command if only_cleans else " && ".join((*kept, last))
 
 
 def _other_steps(project: Project, steps: list[str], depth: int) -> list[str]:
     """Return the steps that no build has done; also within the scripts that they call."""
-    if not steps or len(steps) > STEPS_MAX or any(map(_BRANCHES.search, steps)):
+    if not steps or any(map(_BRANCHES.search, steps)):
         return steps
     for end in range(len(steps), 0, -1):
         if _builds(project, "&&".join(steps[:end])):
@@ -196,7 +199,7 @@ def _other_steps(project: Project, steps: list[str], depth: int) -> list[str]:
     first, *rest = steps
     if _MOVES.fullmatch(first):
         return steps
-    inner = _inner_command(project, first) if depth < DEPTH_MAX else ""
+    inner = _inner_command(project, first) if depth < EXPANDED_DEPTH else ""
     parts = [part.strip() for part in _STEP.findall(inner)]
     if (kept := _other_steps(project, parts, depth + 1)) != parts:
         first = f"({' && '.join(kept)})" if kept else "true"

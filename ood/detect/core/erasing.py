@@ -37,6 +37,7 @@ _STARTS_OVER = re.compile(
     r"\.(?:latest|migrateToLatest|runMigrations|up)\("
 )
 """Code that undoes migrations, and then applies them."""
+_HAS_OPTIONS = re.compile(r"\bargv\b(?!\[[01]\])")
 _EMPTYING = re.compile(
     r"\bDELETE\s+FROM\s+[\w.\"`\\${}]{1,200}(?![\w.\"`\\${}]|\s+\w)|\bTRUNCATE\s+[\w\"`$]"
     r"|\.(?:deleteMany|truncate)\(\s*(?:\{\s*\})?\)|\(['\"]\w+['\"]\)\s*\.del(?:ete)?\(\)"
@@ -149,7 +150,7 @@ def _starts_over(code: str) -> bool:
     """Whether a script removes a database's file or undoes its migrations, without being asked."""
     code = _COMMENT.sub("", code)
     removes = _REMOVING_CODE.search(code) and re.search(_DATABASE_FILE, code)
-    return "argv" not in code and bool(removes or _STARTS_OVER.search(code))
+    return not _HAS_OPTIONS.search(code) and bool(removes or _STARTS_OVER.search(code))
 
 
 def _listed_files(sources: Sources, code: Sequence[str]) -> Iterator[str]:

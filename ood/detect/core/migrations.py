@@ -414,7 +414,7 @@ def _is_repeatable(project: Project, step: SchemaStep) -> bool:
         if command.startswith(("npm ", "sh "))
         else ()
     )
-    return all(_FORWARD.match(part) for part in parts)
+    return all(_FORWARD.match(part) and ">" not in part for part in parts)
 
 
 def migration_at_start(project: Project, interpreter: str, script: str) -> str:
