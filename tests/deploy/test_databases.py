@@ -176,6 +176,21 @@ class ProvidingTests(ReleasesCase):
         self.assertIn("not set: B.", " ".join((await self.release(files, "postgres")).notes))
 
     @run
+    async def test_placeholder_for_a_database_that_does_not_exist_is_no_address(self) -> None:
+        files = {**PRISMA, "ood.json": {"env": {"DATABASE_URL": "{postgres.url}"}}}
+        self.assertEqual((await self.release(files)).missing_databases, ("postgres",))
+
+    @run
+    async def test_own_file_that_leads_past_a_new_database_is_named(self) -> None:
+        own = {"env": {"DATABASE_URL": "postgres://dev@localhost/dev"}}
+        write_sources(self.site, {**PRISMA, "ood.json": own, "Procfile": "release: false"})
+        self.app = structs.replace(self.app, cwd="")
+        order = {"source": str(self.site), "answers": {"database": "postgres"}}
+        error = await self.refused(ReleaseError, **order)
+        self.assertIn("(ood.json) point DATABASE_URL at another database", error.message)
+        self.assertIn("change that value to {postgres.url}", error.hint)
+
+    @run
     async def test_start_command_that_drops_the_tables_is_warned_of(self) -> None:
         files = {"run.sh": "dropdb shop && node server.js"}
         self.app = structs.replace(self.app, script="run.sh", interpreter="sh")

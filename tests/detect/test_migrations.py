@@ -89,6 +89,12 @@ class ChoiceTests(SynchronousTestCase):
         kysely = {"package.json": package("kysely", "kysely-ctl"), "changes/001_users.ts": code}
         self.assertEqual(chosen(kysely), "kysely migrate:latest")
 
+    def test_script_with_the_developers_settings_gives_way_to_the_tool(self) -> None:
+        script = "knex migrate:latest --env development"
+        self.assertEqual(chosen(orms.ORMS["knex"], migrate=script), chosen(orms.ORMS["knex"]))
+        own = {"package.json": package("pg")}
+        self.assertEqual(chosen(own, migrate="NODE_ENV=development node a.js"), "npm run migrate")
+
     def test_script_is_found_by_what_it_runs(self) -> None:
         scripts = {
             "orm": "typeorm-ts-node-commonjs -d src/data-source.ts",

@@ -39,7 +39,8 @@ class EmptyFileTests(SynchronousTestCase):
 
     def test_advised_command_creates_the_tables(self) -> None:
         advice = empty_sqlite(Sources(self.project), "shop", "app.db")
-        command = advice.partition("ood run shop -- ")[2]
+        command, restart = advice.partition("ood run shop -- ")[2].split(" && ")
+        self.assertEqual(restart, "ood restart shop")
         subprocess.run(("sh", "-c", command), cwd=self.site, check=True)
         self.assertEqual(self.empty(), "")
 

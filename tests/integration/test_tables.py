@@ -124,6 +124,26 @@ class TablesTests(SiteCase):
         self.ood("config", "-a", HOST, "-s", "env.DATABASE_URL", "postgres:///mine")
         self.ood("start", HOST)
 
+    def test_database_in_a_variable_gets_its_tables_once_ood_has_its_url(self) -> None:
+        owner = f"owner-{HOST}"
+        self.write(plain_site(migrate=CREATE))
+        self.addCleanup(self.service.run, "delete", owner, "--purge", "--yes")
+        self.ood("init", owner, str(self.source), "--database", "postgres")
+        self.ood("run", owner, "--", "psql", "-Xc", "DROP TABLE users")
+        url = self.service.run("run", owner, "--", "printenv", "DATABASE_URL").stdout.strip()
+        self.addCleanup(self.service.run, "delete", HOST, "--purge", "--yes")
+        migrate = 'psql "$DATABASE_URL" -Xc "CREATE TABLE IF NOT EXISTS users (name text)"'
+        output = self.init(plain_site(migrate=migrate), "--env", f"DATABASE_URL={url}")
+        self.assertIn(f"printenv DATABASE_URL | ood database add {HOST} --url -", output)
+        self.assertIn("created 1 table", self.ood("database", "add", HOST, "--url", url))
+        self.ood("start", HOST)
+        self.assert_user_survives_update()
+
+    def test_seed_is_offered_if_the_start_migrates(self) -> None:
+        files = plain_site(migrate=CREATE, prestart="npm run migrate", seed=SEED)
+        self.follow(self.init(files, "--database", "postgres"), "To run it")
+        self.assertEqual(self.users(), ["demo"])
+
     def test_adding_a_database_publishes_no_other_sources_of_a_working_site(self) -> None:
         self.init(plain_site(**{"db:setup": CREATE}), "--database", "none")
         self.ood("start", HOST)

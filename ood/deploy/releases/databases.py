@@ -12,6 +12,7 @@ from shlex import quote
 
 from ood.deploy.releases.envfiles import absent_databases, disable_variables, overrides_variables
 from ood.deploy.releases.steps import Steps
+from ood.deploy.releases.tables import leading_elsewhere
 from ood.detect.core import appjson
 from ood.detect.core.connections import MONGODB, REDIS
 from ood.detect.core.databases import SQL, USUAL, SiteDatabases, advice, published_logins, question
@@ -44,6 +45,7 @@ from ood.model.document import App
 from ood.model.logins import ASK, DATABASE, NONE
 from ood.model.placeholders import DATA, URL, database_port
 from ood.model.release import Order
+from ood.model.sitefile import OWN_FILE
 
 USUAL_REDIS = (
     "it expects Redis at 127.0.0.1:6379. To install one there, shared by all programs on this "
@@ -62,6 +64,7 @@ class Provided:
     :ivar unused: engines of the site's databases that its sources don't lead to.
     :ivar unreached: why its code may miss a new database, and the remedy.
     :ivar urls: for each database that it has or lacks, its variable with the URL, if any.
+    :ivar foreign: the same for an SQL database to which only the user's variables lead.
     """
 
     env: Mapping[str, str] = field(default_factory=dict)
@@ -73,6 +76,7 @@ class Provided:
     unused: tuple[str, ...] = ()
     unreached: tuple[str, str] | None = None
     urls: Mapping[str, str] = field(default_factory=dict)
+    foreign: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -275,7 +279,7 @@ async def provide(
     wanted = order.answers.get(DATABASE, "")
     existing, sources = databases.engines(name), Sources(site.project)
     new = [engine for engine in wanted.split(",") if engine not in {"", ASK, NONE, *existing}]
-    given = {**configured, **app.env}
+    given = _usable({**configured, **app.env}, (*existing, *new))
     notes: list[str] = []
     missing: tuple[str, ...] = ()
     if wanted in {"", ASK} and (app.release is None or running):
@@ -329,8 +333,17 @@ async def provide(
         or (overridden and overridden.keys() & site.variables(engine).keys())
     )
     existing_app = "" if steps.context.is_first else name
+    own_file = {
+        engine: _in_own_file(leading_elsewhere(configured, env, engine), env) for engine in new
+    }
+    notes += [
+        f"warning: {cause}; {remedy}, then: ood update {quote(name)}"
+        for cause, remedy in filter(None, own_file.values())
+    ]
     causes = (
-        fixed.get(engine) or unread_login(site, existing_app, engine, given.values())
+        fixed.get(engine)
+        or own_file[engine]
+        or unread_login(site, existing_app, engine, given.values())
         for engine in new
         if engine != REDIS
     )
@@ -343,7 +356,33 @@ async def provide(
         is_bypassed=is_bypassed,
         unreached=next(filter(None, causes), None),
         urls=_url_variables(site, (*existing, *new, *missing), app.env),
+        foreign={} if ports else _foreign(site, given),
     )
+
+
+def _usable(env: Mapping[str, str], engines: Collection[str]) -> dict[str, str]:
+    """Leave out the variables with a placeholder for a database that the site doesn't have."""
+    absent = [f"{{{engine}." for engine in USUAL if engine not in engines]
+    return {name: text for name, text in env.items() if not any(part in text for part in absent)}
+
+
+def _in_own_file(names: Sequence[str], env: Mapping[str, str]) -> tuple[str, str] | None:
+    """Return cause and remedy if the site's own file has ``names`` lead past a new database."""
+    if not names:
+        return None
+    return (
+        f"its own settings ({OWN_FILE}) point {names[0]} at another database than the new one",
+        f"in its sources, change that value to {env[names[0]]}",
+    )
+
+
+def _foreign(site: SiteDatabases, given: Mapping[str, str]) -> dict[str, str]:
+    found = {}
+    for engine in (engine for engine in site.wanted() if engine in SQL):
+        wanted = site.variables(engine)
+        if names := leading_elsewhere(given, wanted, engine):
+            found[engine] = next((name for name in names if wanted[name].endswith(".url}")), "")
+    return found
 
 
 def _url_variables(

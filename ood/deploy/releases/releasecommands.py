@@ -157,6 +157,8 @@ class ReleaseCommands:
             step = schema_step(project)
             if step and step.unseeded and step.unseeded in project.text(start.script):
                 tables.offer_seed(step.command)
+        elif tables.is_new and tables.engine:
+            self._offer_seed(plan, project, line, after_start=True)
         is_set_up = not (tables.record.failure or tables.record.lacks_schema or is_left_to_start)
         if tables.engine == "postgres" and tables.may_be_empty and is_set_up:
             await self._add_sessions(plan, project, shared)
@@ -174,6 +176,7 @@ class ReleaseCommands:
         tables = self._tables
         if not self._databases.migrates:
             self._offer_setup(project)
+            self._offer_adoption(plan, project)
             if self.migrates_at_start:  # but this release's start doesn't
                 self._warn_of_unapplied(project)
             return
@@ -244,10 +247,17 @@ class ReleaseCommands:
             self._tables.offer_setup(command)
             self.keeps_tools = needs_tools(project, command)
 
-    def _offer_seed(self, plan: Plan, project: Project, done: str) -> None:
+    def _offer_adoption(self, plan: Plan, project: Project) -> None:
+        for engine, variable in self._databases.foreign.items():
+            if self._steps.context.is_first and (step := find_step(project, plan.base, engine)[1]):
+                self._tables.offer_adoption(step, variable)
+
+    def _offer_seed(
+        self, plan: Plan, project: Project, done: str, *, after_start: bool = False
+    ) -> None:
         seed = seed_command(project)
         if seed and "seed" not in done:
-            self._tables.offer_seed(_for_user(plan, project, seed))
+            self._tables.offer_seed(_for_user(plan, project, seed), after_start=after_start)
             self.keeps_tools = "prisma" in seed or needs_tools(project, seed)
 
     async def _run(

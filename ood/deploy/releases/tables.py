@@ -9,6 +9,7 @@ from shlex import quote
 
 from msgspec import structs
 
+from ood.detect.core.addresses import leads_to
 from ood.detect.core.connections import MONGODB
 from ood.detect.core.databases import SQL
 from ood.detect.core.migrations import Effect, SchemaStep, has_own_tables, is_journal
@@ -16,6 +17,7 @@ from ood.detect.core.pitfalls import no_schema
 from ood.detect.core.schematools import Sources
 from ood.errors import OodError, ReleaseError
 from ood.interfaces.data import IDatabases, IDescribingEngine
+from ood.model.logins import Login
 from ood.model.placeholders import DATABASE
 from ood.model.release import Release, Tables
 from ood.text.encoding import without_colours
@@ -53,9 +55,10 @@ class SiteTables:
         self._earlier = None if current is None else current.tables
         self._before: Mapping[str, int] | None = None
         engines = tuple(databases.engines(name)) if databases else ()
+        logins = databases.of(name) if databases else ()
         used = [engine for engine in engines if engine in SQL]
         self._is_bypassed = len(used) == 1 and (
-            wanted is None or _leads_elsewhere(env, wanted, used[0])
+            wanted is None or bool(leading_elsewhere(env, wanted, used[0], logins))
         )
         self.engine = used[0] if len(used) == 1 and not self._is_bypassed else ""
         self.is_new = is_added or current is None or not all(map(current.is_prepared_for, used))
@@ -282,17 +285,34 @@ class SiteTables:
             f"ood rollback {quote(self._name)}"
         )
 
+    def offer_adoption(self, step: SchemaStep, variable: str) -> None:
+        """:param variable: the one with the database's URL, if there is one."""
+        name = self._name
+        command = f"ood database add {quote(name)} --url-file FILE"
+        if variable:
+            command = (
+                f"ood run {quote(name)} -- printenv {quote(variable)} | "
+                f"ood database add {quote(name)} --url -"
+            )
+        self.notes.append(
+            f"warning: ood has not applied {step.title or step.command}, because only the site's "
+            "variables lead to its database. So that may have no tables, and is in no backup. "
+            f"To tell ood its URL: {command}"
+        )
+
     def offer_setup(self, command: str) -> None:
         self.notes.append(
             "its server doesn't create its tables. A script does, which may replace existing ones. "
             f"To run it: ood run {quote(self._name)} -- {command}"
         )
 
-    def offer_seed(self, command: str) -> None:
+    def offer_seed(self, command: str, *, after_start: bool = False) -> None:
+        """:param after_start: whether the site's start creates the tables."""
+        start = f"ood start {quote(self._name)} && " * after_start
         self.notes.append(
             "it has a seed script, which may empty tables, and add example data or accounts with "
             "known passwords. An update may remove the tools for it. "
-            f"To run it: ood run {quote(self._name)} -- {command}"
+            f"To run it: {start}ood run {quote(self._name)} -- {command}"
         )
 
     def _fail(self, reason: str) -> None:
@@ -343,11 +363,23 @@ async def with_outcome(databases: IDatabases, name: str, running: Release) -> Re
     return structs.replace(running, tables=structs.replace(tables, failure=NONE_CREATED))
 
 
-def _leads_elsewhere(env: Mapping[str, str], wanted: Mapping[str, str], engine: str) -> bool:
-    """Whether the user has pointed one of the database's variables at another one."""
-    locating = {f"{{{engine}.{part}}}" for part in ("url", "host", "database")}
-    names = (name for name, value in wanted.items() if value in locating and name in env)
-    return any(not DATABASE.search(env[name]) for name in names)
+def leading_elsewhere(
+    env: Mapping[str, str], wanted: Mapping[str, str], engine: str, logins: Sequence[Login] = ()
+) -> list[str]:
+    """Return those of a database's variables that ``env`` points at another one.
+
+    :param logins: the site's; one that was given by its URL may be spelled out in variables, too.
+    """
+    locating = {f"{{{engine}.{part}}}": part for part in ("url", "host", "port", "database")}
+    parts = {
+        name: locating[value]
+        for name, value in wanted.items()
+        if value in locating and name in env and not DATABASE.search(env[name])
+    }
+    for login in (login for login in logins if login.engine == engine and login.external):
+        if all(leads_to(login, part, env[name]) for name, part in parts.items()):
+            return []
+    return [name for name, part in parts.items() if part != "port"]
 
 
 def _errors(error: ReleaseError) -> list[str]:

@@ -47,6 +47,15 @@ def remote_host(part: str, value: str) -> str:
     return host if _REMOTE.fullmatch(host) and host not in LOCAL else ""
 
 
+def leads_to(login: Login, part: str, value: str) -> bool:
+    """Whether the value of a variable agrees with the address and name of a database."""
+    found = _split(part, value)
+    if part == "url":
+        found = {"host": "", "port": str(PORTS.get(login.engine)), "database": "", **found}
+    own = {"host": {login.host}, "port": {str(login.port)}, "database": {login.database}}
+    return all(found[key] in own[key] for key in own.keys() & found.keys())
+
+
 def local_login(engine: str, parts: Mapping[str, str], values: Mapping[str, str]) -> Login | None:
     """Return the login in variables, if they lead to this machine and to no other.
 

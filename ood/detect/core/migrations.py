@@ -58,6 +58,8 @@ _UNSUITABLE = re.compile(
     re.IGNORECASE,
 )
 """Marks a command that does more than create tables, or does so elsewhere."""
+_ELSEWHERE = re.compile(r"(?:--env[ =]+|\bNODE_ENV=)(?:development|test\w*|local)\b")
+"""Marks a command that takes the developer's settings, whatever the site uses."""
 _MIGRATES = re.compile(r"migrat|\.sync\(", re.IGNORECASE)
 """Code of a server that creates its tables itself."""
 _JOURNAL = re.compile(r"migrat|SequelizeMeta|typeorm_metadata", re.IGNORECASE)
@@ -284,8 +286,8 @@ def _migrations(project: Project, tools: Sequence[Tool]) -> Iterator[SchemaStep]
         yield _of_tool(tool, tool.migrate)
     has_command = any(tool.migrate for tool in with_migrations)
     for name in _usual_scripts(project):
-        seeds = has_command and runs_seeds(project, _call(name))
-        if not seeds and not _lacks_migrations(project, name, tools):
+        is_unfit = runs_seeds(project, _call(name)) or _ELSEWHERE.search(project.scripts[name])
+        if not (has_command and is_unfit) and not _lacks_migrations(project, name, tools):
             files = tuple(file for tool in tools for file in tool.files)
             direction = " up" if _NEEDS_DIRECTION.fullmatch(project.scripts[name]) else ""
             yield SchemaStep(_call(name) + direction, files=files, is_conventional=True)

@@ -195,11 +195,11 @@ def empty_sqlite(sources: Sources, app: str, file: str) -> str:
     """Say how the SQLite ``file`` of a site whose server creates no tables gets them."""
     run, lead = f"ood run {quote(app)} --", f"its database {file} has no tables"
     client = f"{run} {join(('python3', '-c', _SQLITE_CLIENT, file))}"
-    step = schema_step(sources.project)
+    step, restart = schema_step(sources.project), f"&& ood restart {quote(app)}"
     if command := step.command if step else setup_for_file(sources.project):
-        return f"{lead}. To create them: {run} {command}"
+        return f"{lead}. To create them: {run} {command} {restart}"
     if paths := sql_files(sources):
-        return f"{lead}. To create them: {client} {join(paths)}"
+        return f"{lead}. To create them: {client} {join(paths)} {restart}"
     if sqlite_schema(sources):
         return f"{lead}. Save the SQL of its README in a file, and apply it: {client} - < FILE"
     return f"{lead}; {no_schema(sources, app, f'{client} -').removeprefix('warning: ')}"
