@@ -74,6 +74,14 @@ class CauseTests(SynchronousTestCase):
             site = site_facts(app, err, logins={"{mariadb.port}": port})
             self.assertEqual(cause(code=1, err=err, site=site).kind, kind)
 
+    def test_sealed_code_is_not_to_be_given_to_the_site(self) -> None:
+        directory = Path(self.mktemp()).absolute()
+        write_sources(directory, {"config.js": ""})
+        err = (f"Error: EACCES: permission denied, open '{directory}/config.js'",)
+        for confine, advice in ((False, "chown -R"), (True, "the setting shared")):
+            app = App(cwd=str(directory), script="a.js", release="1", confine=confine)
+            self.assertIn(advice, cause(code=1, err=err, site=site_facts(app, err)).advice)
+
     def test_marked_as_error(self) -> None:
         """A line logged at error level is taken as the reason for the exit, in any log format."""
         for line in (

@@ -43,6 +43,7 @@ class SiteFacts:
     :ivar other_node: another release line of Node that it could run on; empty if there is none.
     :ivar newer_node: value of the setting ``node`` for a newer version than the current one.
     :ivar released: whether it runs from a release.
+    :ivar sealed: whether root owns the code of that release.
     :ivar fixed_login: what its code fixes of a database's login, and the remedy; only determined
         after a database's error.
     :ivar extra_packages: the app's setting ``extraPackages``.
@@ -73,6 +74,7 @@ class SiteFacts:
     other_node: str = ""
     newer_node: str = "lts"
     released: bool = False
+    sealed: bool = False
     serves: bool = False
     fixed_login: tuple[str, str] | None = None
     extra_packages: tuple[str, ...] = ()
@@ -280,6 +282,8 @@ def permission_denied(site: SiteFacts, subject: str) -> str:
     """Suggest how to give the app's user access."""
     if site.missing_directory and not site.denied_path:
         return no_file(site, subject)
+    if site.sealed and site.denied_path:  # releases share these files, so they must stay root's
+        return "it is confined, and may change its own code only at paths in the setting shared"
     if subject.startswith("listen") or not site.denied_path:
         return (
             "check which user it runs as, and that user's permissions: ood config -a {app} -g user"

@@ -115,6 +115,7 @@ def site_facts(
         other_node=_other_node(node, unavailable),
         newer_node=_newer_node(node),
         released=app.release is not None,
+        sealed=app.release is not None and app.confine,
         fixed_login=_login_in_code(app, output, logins or {}),
         extra_packages=app.extra_packages,
         database_user=_database_part(app, "user", _DATABASE_USER),
