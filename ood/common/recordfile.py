@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
@@ -85,6 +86,10 @@ class RecordList(Generic[R]):
 
     def append(self, record: R) -> None:
         self._records.append(record)
+        _write(self._path, list(self._records), durable=False)
+
+    def amend(self, change: Callable[[R], R]) -> None:
+        self._records = deque(map(change, self._records), self._length)
         _write(self._path, list(self._records), durable=False)
 
     def forget(self) -> None:

@@ -172,6 +172,8 @@ class OverlapTests(RepositoryCase):
         self.service.ood("update", NAME)
         self.assertEqual(self.page(), "second")
         wait_until(lambda: self.overlap() is False, "it is remembered")
+        causes = [death["cause"] for death in self.service.json("why", NAME)["deaths"]]
+        self.assertEqual(causes, ["overlap", "exception"])
 
     def test_release_that_only_looks_exclusive_does_not_stop_the_old_worker(self) -> None:
         self.commit("first")

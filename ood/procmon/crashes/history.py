@@ -5,6 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from shlex import quote
 
+from msgspec import structs
+
 from ood.common.clock import stamp
 from ood.common.recordfile import RecordList
 from ood.model.death import DeathList, DeathReport
@@ -86,6 +88,18 @@ class CrashHistory:
         )
         self._kept.append(report)
         return report
+
+    def blame_overlap(self, death: Death) -> None:
+        """Correct the report of a worker whose successor has started without the old worker."""
+        text = "it can't run beside the old worker"
+        advice = "nothing; ood now stops the old worker first (overlap false)"
+        self._kept.amend(
+            lambda report: (
+                structs.replace(report, cause="overlap", explanation=text, advice=advice)
+                if (report.pid, report.time) == (death.pid, stamp(death.time))
+                else report
+            )
+        )
 
     def listed(self) -> DeathList:
         """Return the deaths, newest first, and what they have in common."""

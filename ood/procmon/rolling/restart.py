@@ -237,6 +237,8 @@ class Restart:
             raise
         app.log("this worked, so future restarts will do the same (overlap false)")
         app.context.found_exclusive(app.name)
+        if new.death is not None and not overlap.is_conflict(app.name, new.death):
+            app.crashes.blame_overlap(new.death)
 
     def _overlaps(self, target: App) -> bool:
         """Whether a worker may start before the old one has ended, which needs its files."""
