@@ -65,11 +65,11 @@ def talk(port: int, size: int) -> int:
 
 def refused(port: int) -> bool:
     """Return whether a connection ends without a greeting."""
-    with socket.create_connection((LOOPBACK, port), 30) as site:
-        try:
+    try:
+        with socket.create_connection((LOOPBACK, port), 30) as site:
             return site.recv(5) == b""
-        except ConnectionResetError:
-            return True
+    except ConnectionResetError:  # it may arrive before connect() has returned
+        return True
 
 
 class DatabasesTests(ChannelCase):
