@@ -35,8 +35,10 @@ UNAVAILABLE = 503
 """Status from an app that listens but is still initializing, for example a new database."""
 READY_SECONDS_MAX = 120.0
 """Maximum wait for such an app, because the user is waiting."""
+SETTLING_SECONDS = 3.0
+"""The same for other errors: many apps listen first, and create their tables a moment later."""
 RETRY_SECONDS = 1.0
-"""Interval between requests to such an app."""
+"""Interval between requests to such apps."""
 LINES_READ = 100
 """Lines in which to look for the cause: some errors are longer than a screen."""
 EARLIER_LINES_READ = 1000
@@ -175,12 +177,13 @@ class FirstStart:
         ]
 
     async def _home_page(self, host: str, app: IApp) -> Page:
-        latest = self._clock.seconds() + READY_SECONDS_MAX
-        page = await self._ask_page(app, host, "/")
-        while page.status == UNAVAILABLE and self._clock.seconds() < latest:
-            await deferLater(self._clock, RETRY_SECONDS)
+        began = self._clock.seconds()
+        while True:
             page = await self._ask_page(app, host, "/")
-        return page
+            patience = READY_SECONDS_MAX if page.status == UNAVAILABLE else SETTLING_SECONDS
+            if page.status < SERVER_ERROR or self._clock.seconds() >= began + patience:
+                return page
+            await deferLater(self._clock, RETRY_SECONDS)
 
     def _raise_death(self, name: str, app: IApp) -> None:
         last = next(iter(app.deaths().deaths), None)

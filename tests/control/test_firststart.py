@@ -10,7 +10,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.common.clock import stamp, wall_time
-from ood.control.firststart import READY_SECONDS_MAX, RETRY_SECONDS, FirstStart
+from ood.control.firststart import READY_SECONDS_MAX, RETRY_SECONDS, SETTLING_SECONDS, FirstStart
 from ood.control.homepage import Page
 from ood.errors import WorkerError
 from ood.events import EventBus
@@ -106,10 +106,21 @@ class FirstStartTests(SynchronousTestCase):
                 self.assertIn("GET / returned 503", error.message)
             self.assertEqual(self.clock.getDelayedCalls(), [])
 
+    def keep_failing(self) -> None:
+        for _ in range(int(SETTLING_SECONDS / RETRY_SECONDS) + 1):
+            self.answer(500)
+            self.clock.advance(RETRY_SECONDS)
+
+    def test_error_that_passes_at_once_is_not_reported(self) -> None:
+        watched = self.watch()
+        self.answer(500)
+        self.clock.advance(RETRY_SECONDS)
+        self.answer(200)
+        self.assertEqual(self.successResultOf(watched), Page(200))
+
     def test_error_on_the_front_page_is_reported_with_the_log(self) -> None:
         watched = self.watch()
-        self.page.callback(Page(500))
-        self.clock.advance(1)
+        self.keep_failing()
         error = self.failureResultOf(watched, WorkerError).value
         self.assertIn("GET / returned 500", error.message)
         self.assertEqual(error.log, ("TypeError: no template",))
@@ -118,8 +129,7 @@ class FirstStartTests(SynchronousTestCase):
         """If the log shows a known cause, the error explains it and has a hint."""
         self.words[0] = "Error: connect ECONNREFUSED 127.0.0.1:5432"
         watched = self.watch()
-        self.page.callback(Page(500))
-        self.clock.advance(1)
+        self.keep_failing()
         error = self.failureResultOf(watched, WorkerError).value
         self.assertIn("refuses connections: 127.0.0.1:5432", error.message)
         self.assertIn(f"ood database add {NAME} postgres", error.hint)
