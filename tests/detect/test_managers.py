@@ -70,6 +70,7 @@ class ManagerTests(SynchronousTestCase):
             ({"package-lock.json": "", "yarn.lock": ""}, "yarn@1.22.19",
              ("yarn", "1.22.19", "yarn.lock")),
             ({"bun.lock": ""}, None, ("npm", "", "package.json")),
+            ({"bun.lock": "", "yarn.lock": ""}, "bun@1.2.7", ("npm", "", "package.json")),
             ({"pnpm-lock.yaml": OWN_PNPM}, None, ("pnpm", "12.29.0", "pnpm-lock.yaml")),
             ({"pnpm-workspace.yaml": ""}, None, ("pnpm", "10", "package.json")),
             ({".yarnrc.yml": "x: 1"}, None, ("yarn", "4", "package.json")),

@@ -119,7 +119,9 @@ def manager_of(project: Project, programs: Collection[str] = ()) -> PackageManag
     found = next(((name, file) for name, file in locks if name == pinned), None)
     name, file = found or next(iter(locks), (_by_settings(project), "package.json"))
     if name == "bun" and "bun" not in programs:
-        name, file = next((one for one in locks if one[0] != "bun"), ("npm", "package.json"))
+        # Yarn and pnpm refuse a project that names another manager.
+        others = (one for one in locks if one[0] == "npm" or (one[0] != "bun" and not pinned))
+        name, file = next(others, ("npm", "package.json"))
     return _versioned(project, name, version if name == pinned else "", file)
 
 
