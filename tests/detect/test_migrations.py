@@ -51,6 +51,28 @@ class ChoiceTests(SynchronousTestCase):
         own = "node --import tsx ./node_modules/knex/bin/cli.js"
         self.assertEqual(chosen(files, knex=own), "npm run knex -- migrate:latest")
 
+    def test_tool_without_usable_settings_gives_way_to_the_projects_script(self) -> None:
+        kysely = {
+            "package.json": package("kysely", "kysely-ctl", dev=["ts-node"]),
+            "src/db/up.ts": "migrator.migrateToLatest()",
+        }
+        drizzle = {
+            "package.json": package("drizzle-orm", dev=["drizzle-kit"]),
+            "drizzle.config.ts": "export default {\n  out: './drizzle/migrations',\n}",
+            "drizzle/meta/_journal.json": "{}",
+            "src/db/up.ts": "import { migrate } from 'drizzle-orm/node-postgres/migrator'",
+        }
+        for files in (kysely, drizzle):
+            found = chosen(files, **{"migration:up": "ts-node src/db/up"})
+            self.assertEqual(found, "npm run migration:up")
+        self.assertEqual(chosen(kysely), "ts-node src/db/up.ts")
+        in_place = {**drizzle, "drizzle/migrations/meta/_journal.json": "{}"}
+        self.assertEqual(chosen(in_place), "drizzle-kit migrate")
+
+    def test_sequelize_cli_is_fetched_for_a_script_that_lacks_it(self) -> None:
+        found = chosen(orms.ORMS["sequelize-mariadb"], **{"db:migrate": "sequelize db:migrate"})
+        self.assertIn("npx --yes sequelize-cli@6 db:migrate", found)
+
     def test_each_orm_migrates_if_it_has_migrations_and_pushes_otherwise(self) -> None:
         typeorm = "ts-node node_modules/typeorm/cli.js -d src/data-source.ts"
         self.assertEqual(
@@ -79,7 +101,7 @@ class ChoiceTests(SynchronousTestCase):
     def test_migrations_are_known_by_their_content_in_any_directory(self) -> None:
         code = "module.exports = { async up(query) { await query.addColumn('Users', 'name') } }"
         files = {**orms.ORMS["sequelize-models-mariadb"], ".sequelizerc": "{}"}
-        script = {"db:migrate": "sequelize db:migrate"}
+        script = {"db:migrate": "npx sequelize-cli db:migrate"}
         for path, wanted in (
             ("db/migrate/20240202-name.js", "npm run db:migrate"),
             ("db/seeders/20240202-name.js", "the models of sequelize"),

@@ -89,6 +89,17 @@ class ChoiceTests(SynchronousTestCase):
         files = {"db/index.js": f"run('{USERS}')", "app.js": "require('./db')"}
         self.assertEqual(applied({**files, "README.md": f"```\n{USERS}\n```\n"}), [])
 
+    def test_file_that_only_a_script_for_the_database_loads_gives_its_tables(self) -> None:
+        files = {"db/manage.js": f"run('{USERS}')", "db/fill.js": "require('./manage')"}
+        for scripts, others, wanted in (
+            ({"populate-db": "node db/fill.js"}, {}, [USERS]),
+            ({"populate-db": "node db/fill.js"}, {"pages/a.js": "import '../db/manage'"}, []),
+            ({"db": "node db/fill.js", "start": "npm run db && node app.js"}, {}, []),
+            ({"serve": "node db/fill.js"}, {}, []),
+        ):
+            found = applied({"package.json": {"scripts": scripts}, **files, **others})
+            self.assertEqual(found, wanted, scripts)
+
     def test_script_that_computes_its_tables_is_not_guessed_at(self) -> None:
         self.assertEqual(applied({"init.js": "run(`CREATE TABLE a (b varchar(${n}))`)"}), [])
 

@@ -3,7 +3,13 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.core.databases import SiteDatabases, published_logins
-from ood.detect.core.loginadvice import bypasses, fixed_login, login_warnings, old_mongodb_driver
+from ood.detect.core.loginadvice import (
+    bypasses,
+    fixed_login,
+    login_warnings,
+    old_mongodb_driver,
+    refused_login,
+)
 from ood.detect.core.project import Project
 from ood.model.logins import Login
 from tests.detect.support import Tree, package
@@ -50,6 +56,19 @@ class DatabaseVariableTests(SynchronousTestCase):
               + e.SERVIDOR + `:3306/${e.BASE}?ssl=false`)""",
         ):
             self.assertEqual(traced(MYSQL + code), LOGIN, code)
+
+    def test_typeorm_without_a_file_gets_the_examples_of_its_own_variables(self):
+        files = {".env.example": "TYPEORM_CONNECTION= postgres\nTYPEORM_SYNCHRONIZE=true\n"}
+        self.assertEqual(site(files, "typeorm").usual_values(), {"TYPEORM_CONNECTION": "postgres"})
+        self.assertEqual(site({**files, "ormconfig.json": "{}"}, "typeorm").usual_values(), {})
+
+    def test_refused_user_is_found_in_a_tools_settings(self):
+        settings = "exports.a = { dialect: 'mysql', username: 'root', database: 'mine' }"
+        both = site({"app.js": f"{MYSQL}mysql.createPool({FROM_ENV})", "config.js": settings})
+        cause, remedy = refused_login(both, "mariadb", "Access denied for user 'root'@'localhost'")
+        self.assertIn("user 'root' (config.js, line 1)", cause)
+        self.assertIn("process.env.DB_USER", remedy)
+        self.assertIsNone(refused_login(both, "mariadb", "Access denied for user 'shop'@'a'"))
 
     def test_options_are_traced_through_other_files(self):
         mail = "{ host: process.env.CORREO, user: process.env.YO, password: process.env.OTRA }"

@@ -22,6 +22,7 @@ from ood.deploy.releases.tables import SiteTables
 from ood.detect.core.databases import SiteDatabases, advice
 from ood.detect.core.databasetls import refused_tls
 from ood.detect.core.erasing import has_own_login
+from ood.detect.core.loginadvice import refused_login
 from ood.detect.core.migrations import (
     Effect,
     SchemaStep,
@@ -320,6 +321,7 @@ class ReleaseCommands:
         found = (
             self._databases.unreached
             or refused_tls(sources, self._tables.engine, output)
+            or refused_login(SiteDatabases(project), self._tables.engine, output)
             or self._unset(sources, error)
         )
         if found is None:

@@ -39,6 +39,7 @@ from ood.detect.core.variables import (
     is_secret,
     own_variables,
     secrets_in,
+    typeorm_values,
     usual_values,
 )
 from ood.errors import Choice
@@ -303,7 +304,7 @@ class SiteDatabases:
 
     def usual_values(self) -> dict[str, str]:
         """Return the example variables that the site needs, except database variables."""
-        found = usual_values(self.project, self._code)
+        found = usual_values(self.project, self._code) | typeorm_values(self.project)
         return {name: value for name, value in found.items() if name not in self.own_variables}
 
     def data_paths(self) -> dict[str, str]:

@@ -28,6 +28,7 @@ _OLD_DRIVERS = {
     "mongodb": (re.compile(r"[0-2]\.|3\.[01]\."), "^3.7.0"),
 }
 """Versions that only speak a protocol that MongoDB 5.1 has dropped, and the nearest that work."""
+_REFUSED_USER = re.compile(r"""(?:(?:denied|failed) for user|\brole) ["']([^"'\n]{1,80})["']""")
 _NOT_USED = "so it doesn't use the database that ood has for it"
 
 
@@ -39,12 +40,7 @@ def fixed_login(site: SiteDatabases, engine: str, port: str = "") -> tuple[str, 
     if engine == MONGODB:
         return _fixed_mongodb(site)
     fixed, url = site.code.fixed(engine, port), site.code.written_url(engine)
-    named = [
-        f"{_NOUNS[part]}{'' if part == 'password' else f' {text.text[:TEXT_LENGTH_MAX]!r}'}"
-        f" ({_place(text)})"
-        for part, text in fixed.items()
-    ]
-    faults = [f"fixes the database's {' and '.join(named)}"] if named else []
+    faults = [_fixes(fixed)] if fixed else []
     if portless := site.code.without_port(engine, port):
         faults.append(
             f"takes no port for the database ({_place(portless)}) and goes to "
@@ -54,6 +50,29 @@ def fixed_login(site: SiteDatabases, engine: str, port: str = "") -> tuple[str, 
         return None
     cause = f"its code {', and '.join(faults)}, {_NOT_USED}"
     return cause, _remedy(site, engine, fixed, url, portless)
+
+
+def _fixes(fixed: Mapping[str, Text]) -> str:
+    named = (
+        f"{_NOUNS[part]}{'' if part == 'password' else f' {text.text[:TEXT_LENGTH_MAX]!r}'}"
+        f" ({_place(text)})"
+        for part, text in fixed.items()
+    )
+    return f"fixes the database's {' and '.join(named)}"
+
+
+def refused_login(site: SiteDatabases, engine: str, output: str) -> tuple[str, str] | None:
+    """Like :func:`fixed_login`, for the one connection whose user a server has refused.
+
+    A tool's settings may have a login of their own, while the site reads variables.
+    """
+    refused = _REFUSED_USER.search(output)
+    for each in site.code.connections(engine) if refused else ():
+        if (user := each.fixed("user")) and refused and user.text == refused[1]:
+            parts = (part for part in _NOUNS if part != "host" or each.is_elsewhere)
+            fixed = {part: text for part in parts if (text := each.fixed(part))}
+            return f"its code {_fixes(fixed)}", _remedy(site, engine, fixed, each.written_url)
+    return None
 
 
 def bypasses(site: SiteDatabases, login: Login) -> bool:

@@ -15,7 +15,14 @@ from ood.detect.core.guards import CREATES, unguarded
 from ood.detect.core.imports import loaded_files
 from ood.detect.core.managers import LIFECYCLE
 from ood.detect.core.project import Project
-from ood.detect.core.schematools import Sources, Tool, is_for_development, running, tools_of
+from ood.detect.core.schematools import (
+    FETCHED_SEQUELIZE,
+    Sources,
+    Tool,
+    is_for_development,
+    running,
+    tools_of,
+)
 from ood.detect.core.scripts import COMMAND, expanded, own_files, start_command
 from ood.detect.core.seeds import repeats_rows, runs_seeds, without_seeds
 from ood.detect.core.serving import RELEASE, processes
@@ -60,6 +67,7 @@ _UNSUITABLE = re.compile(
 """Marks a command that does more than create tables, or does so elsewhere."""
 _ELSEWHERE = re.compile(r"(?:--env[ =]+|\bNODE_ENV=)(?:development|test\w*|local)\b")
 """Marks a command that takes the developer's settings, whatever the site uses."""
+_SEQUELIZE_CLI = re.compile(r"(?:\S*/)?sequelize(?:-cli)? db:migrate")
 _MIGRATES = re.compile(r"migrat|\.sync\(", re.IGNORECASE)
 """Code of a server that creates its tables itself."""
 _JOURNAL = re.compile(r"migrat|SequelizeMeta|typeorm_metadata", re.IGNORECASE)
@@ -231,7 +239,7 @@ def lacks_schema(project: Project) -> bool:
     return not any(
         CREATES.search(unguarded(sources.code[path]))
         for path in sources.containing(CREATES)
-        if not sources.is_script(path)
+        if not sources.is_by_hand(path)
     )
 
 
@@ -290,7 +298,10 @@ def _migrations(project: Project, tools: Sequence[Tool]) -> Iterator[SchemaStep]
         if not (has_command and is_unfit) and not _lacks_migrations(project, name, tools):
             files = tuple(file for tool in tools for file in tool.files)
             direction = " up" if _NEEDS_DIRECTION.fullmatch(project.scripts[name]) else ""
-            yield SchemaStep(_call(name) + direction, files=files, is_conventional=True)
+            command = _call(name) + direction
+            if _lacks_sequelize_cli(project, name):
+                command = f"{FETCHED_SEQUELIZE} db:migrate"
+            yield SchemaStep(command, files=files, is_conventional=True)
     if project.uses("@adonisjs/lucid"):
         yield SchemaStep(f"{_ace(project)} migration:run --force", is_conventional=True)
     for tool in with_migrations:
@@ -387,6 +398,12 @@ def _applies(project: Project, script: str, tool: Tool) -> bool:
     command = expanded(project, _call(script))
     texts = (command, *map(project.text, own_files(project, command)))
     return any(re.search(tool.applies, text) for text in texts)
+
+
+def _lacks_sequelize_cli(project: Project, script: str) -> bool:
+    """Whether a script only runs that program, which its developer has installed globally."""
+    is_plain = _SEQUELIZE_CLI.fullmatch(expanded(project, _call(script))) is not None
+    return is_plain and project.uses("sequelize") and not project.uses("sequelize-cli")
 
 
 def _lacks_migrations(project: Project, script: str, tools: Sequence[Tool]) -> bool:

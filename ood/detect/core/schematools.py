@@ -11,6 +11,7 @@ from shlex import join, quote
 
 from ood.detect.core.javascript import Script, entries
 from ood.detect.core.project import CONFIGURATION_ENDINGS, PACKAGE, Project
+from ood.detect.core.scripts import expanded, own_files
 
 DEPTH_MAX = 6
 """How deep in the sources to look."""
@@ -38,6 +39,8 @@ _COMMENT = re.compile(r"^[ \t]*(?://|/?\*).*", re.MULTILINE)
 _BLOCK_COMMENT = re.compile(r"^[ \t]*/\*(?:[^*]|\*(?!/))*(?:\*/|\Z)", re.MULTILINE)
 _IMPORTED = re.compile(r"""(?:from|require|import)[ (]*["'][^"'\n]{0,200}/([^/"'\n]+)/?["']""")
 _FOR_TESTS = re.compile(r"(?i)(?<![a-z])(?:tests?|jest|vitest|seed\w*|dev(?:elopment)?)(?![a-z])")
+_FOR_DATABASE = re.compile(r"(?i)db|database|schema|table|seed|populate")
+"""Names of scripts that developers run to set a database up."""
 _SECTION = re.compile(r"""\b(?:development|production)["']?\s*:\s*\{""")
 _SYNC = re.compile(r"\.sync\(\s*[){]")
 _CONDITION = re.compile(
@@ -47,6 +50,7 @@ CONDITION_CHARACTERS_MAX = 300
 """Distance within which an ``if`` is taken to guard a call."""
 
 DRIZZLE_JOURNALS = tuple(f"{'*/' * depth}meta/_journal.json" for depth in (1, 2, 3))
+_DRIZZLE_OUT = re.compile(r"""^[ \t]*["']?out["']?\s*:\s*["']([\w./-]+)["']\s*[,}]""", re.M)
 DRIZZLE_CLIENTS = {
     "postgres-js": "require('postgres')(url, { max: 1 })",
     "node-postgres": "new (require('pg').Pool)({ connectionString: url })",
@@ -68,6 +72,7 @@ TYPEORM_ENTITIES = (
     ".initialize().then((source) => source.destroy())"
 )
 """Creates the tables of compiled entities, for NestJS sites, whose options no tool can load."""
+FETCHED_SEQUELIZE = "npx --yes sequelize-cli@6"
 SEQUELIZE_MODELS = (
     "import(require('path').resolve(process.argv[1])).then(async (all) => {"
     " await (all.sequelize || all.default.sequelize).sync(); process.exit() })"
@@ -139,19 +144,40 @@ class Sources:
         return tuple(dict.fromkeys((*self.named(_MIGRATION), *shaped)))
 
     @cached_property
-    def _imported(self) -> frozenset[str]:
-        """The last parts of the paths that the code imports, without extensions."""
-        names = (name for text in self.code.values() for name in _IMPORTED.findall(text))
-        return frozenset(_CODE.sub("", name) for name in names)
+    def _imported(self) -> Mapping[str, set[str]]:
+        """The files that import a path, by its last part without the extension."""
+        found: dict[str, set[str]] = {}
+        for path, text in self.code.items():
+            for name in _IMPORTED.findall(text):
+                found.setdefault(_CODE.sub("", name), set()).add(path)
+        return found
+
+    def _importers(self, path: str) -> set[str]:
+        stem = _CODE.sub("", path)
+        names = map(posixpath.basename, (stem, stem.removesuffix("/index")))
+        return {importer for name in names for importer in self._imported.get(name, ())}
 
     def is_imported(self, path: str) -> bool:
-        stem = _CODE.sub("", path)
-        names = {posixpath.basename(name) for name in (stem, stem.removesuffix("/index"))}
-        return not names.isdisjoint(self._imported)
+        return bool(self._importers(path))
 
     def is_script(self, path: str) -> bool:
         """Whether a code file is run by hand, and is no part of the server."""
         return ".listen(" not in self.code[path] and not self.is_imported(path)
+
+    def is_by_hand(self, path: str) -> bool:
+        """Whether a code file is a script, or is only loaded by those for the database."""
+        return ".listen(" not in self.code[path] and self._importers(path) <= self._for_database
+
+    @cached_property
+    def _for_database(self) -> set[str]:
+        project = self.project
+
+        def files(script: str) -> set[str]:
+            return {*own_files(project, expanded(project, f"npm run {quote(script)}"))}
+
+        names = filter(_FOR_DATABASE.search, project.scripts)
+        found = {path for name in names for path in files(name)} - files("start")
+        return {path for path in found if path in self.code and self.is_script(path)}
 
 
 @dataclass(frozen=True)
@@ -265,14 +291,22 @@ def _drizzle(sources: Sources) -> Tool | None:
             f"drizzle-kit push:{dialect}{option}" if has_kit else "",
             is_automatic=bool(migrators) and not script,
         )
+    out = _DRIZZLE_OUT.search(project.text(file)) if has_any and file and "/" not in file else None
+    can_migrate = has_kit and not (out and _lacks_journal(sources, out[1]))
     return Tool(
         "drizzle",
         applies,
         has_any,
-        f"drizzle-kit migrate{option}" if has_kit else "",
+        f"drizzle-kit migrate{option}" if can_migrate else "",
         f"drizzle-kit push{option}" if has_kit else "",
-        is_conventional=has_kit and is_usual and has_usual == has_any,
+        is_conventional=can_migrate and is_usual and has_usual == has_any,
     )
+
+
+def _lacks_journal(sources: Sources, out: str) -> bool:
+    """Whether drizzle-kit looks for the project's journal in the wrong directory."""
+    is_there = sources.project.has(posixpath.normpath(f"{out}/meta/_journal.json"))
+    return not is_there and any(sources.named(r"meta/_journal\.json\Z"))
 
 
 def _drizzle_migrator(sources: Sources, migrators: Sequence[str]) -> str:
@@ -299,7 +333,7 @@ def _sequelize(sources: Sources) -> Tool | None:
     project = sources.project
     if not project.uses("sequelize", "sequelize-typescript"):
         return None
-    program = "sequelize-cli" if project.uses("sequelize-cli") else "npx --yes sequelize-cli@6"
+    program = "sequelize-cli" if project.uses("sequelize-cli") else FETCHED_SEQUELIZE
     command = f"{program} db:migrate"
     migration = next(iter(sources.migrations), "")
     named = sources.named(r"(?:^|/)config/(?:config|database)\.(?:json|c?js)\Z")
@@ -455,7 +489,8 @@ def _kysely(sources: Sources) -> Tool | None:
     file = next(sources.containing(r"\.migrateToLatest\("), "")
     command = running(project, file) if file and sources.is_script(file) else ""
     command += _forward(sources.code[file]) if command else ""
-    has_program = project.uses("kysely-ctl")
+    has_settings = project.configuration("kysely.config", ".config/kysely.config", ".config/kysely")
+    has_program = project.uses("kysely-ctl") and (has_settings or not command)
     return Tool(
         "kysely",
         r"kysely migrate[: ]latest|\.migrateToLatest\(",

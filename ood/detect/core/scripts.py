@@ -78,8 +78,9 @@ def start_command(project: Project, interpreter: str, script: str) -> str:
 def own_files(project: Project, command: str) -> Iterator[str]:
     """Yield the project's code files that an expanded command names."""
     for word in dict.fromkeys(_WORD.findall(command)):
-        is_code = _CODE.search(word) and project.has(word)
-        path = word if is_code else project.script_file(word) if "/" in word else None
+        path = word if _CODE.search(word) and project.has(word) else None
+        if path is None and "/" in word:
+            path = project.script_file(word) or project.script_file(f"{word}.ts")
         if path and "node_modules/" not in path:
             yield path
 

@@ -123,9 +123,9 @@ def _candidates(sources: Sources) -> Iterator[tuple[Sequence[str], Sequence[str]
     if files := sql_files(sources):
         texts = [_UNDOING.split(project.text(path))[0] for path in files]
         yield files, texts, not any(map(_EXAMPLE_DATA.search, files))
-    if not all(map(sources.is_script, sources.containing(CREATES_TABLE))):
+    if not all(map(sources.is_by_hand, sources.containing(CREATES_TABLE))):
         return  # the server creates them
-    for paths in setup_scripts(sources):
+    for paths in setup_scripts(sources, with_loaded=True):
         code = "\n".join(sources.code[path] for path in paths)
         strings = _strings(tokenize(code[:SCRIPT_CHARACTERS_MAX]))
         texts = [text for text in strings if "(" in text or text.startswith("CREATE EXTENSION")]
@@ -134,9 +134,13 @@ def _candidates(sources: Sources) -> Iterator[tuple[Sequence[str], Sequence[str]
     yield [README], [*filter(CREATES_TABLE.search, _FENCED.findall(project.readme))], False
 
 
-def setup_scripts(sources: Sources) -> Iterator[list[str]]:
-    """Yield the sets of files that developers may run by hand to create tables, the best first."""
-    scripts = filter(sources.is_script, sources.containing(CREATES_TABLE))
+def setup_scripts(sources: Sources, *, with_loaded: bool = False) -> Iterator[list[str]]:
+    """Yield the sets of files that developers may run by hand to create tables, the best first.
+
+    :param with_loaded: whether to include those that such a file loads.
+    """
+    suits = sources.is_by_hand if with_loaded else sources.is_script
+    scripts = filter(suits, sources.containing(CREATES_TABLE))
     paths = [path for path in scripts if not _OTHER_PURPOSE.search(path)][:SCRIPTS_MAX]
     paths.sort(key=lambda path: -len(CREATES_TABLE.findall(sources.code[path])))
     for path in paths:

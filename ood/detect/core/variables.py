@@ -79,6 +79,7 @@ _OWN_ADDRESS = re.compile(
     r"(?:API|APP|HTTP|SERVER)_(?:PORT=\d{4}|HOST=(?:0\.0\.0\.0|127\.0\.0\.1|localhost)|PREFIX=/[\w/]*)"
 )
 """Where a server listens; it reaches its visitors on any port."""
+_OF_TYPEORM = re.compile(r"TYPEORM_(?:CONNECTION|ENTITIES|MIGRATIONS(?:_TABLE_NAME)?)")
 _HAS_FALLBACK = re.compile(
     r"[\"'\])]*\s*(?:\|\||\?|[!=]=|&&)|[^\n]{0,99}(?:default|ptional)"
     r"|\s*:\s*\{[^}]*default",
@@ -144,6 +145,15 @@ def usual_values(project: Project, code: Iterable[str]) -> dict[str, str]:
             if not optional and _IN_SCHEMA.match(rest):
                 validated.add(name)
     return {name: value for name, value in found.items() if needed.get(name) or name in validated}
+
+
+def typeorm_values(project: Project) -> dict[str, str]:
+    """Return the examples of variables that TypeORM 0.2 reads itself, for want of a file."""
+    if not project.uses("typeorm") or project.configuration("ormconfig"):
+        return {}
+    own, examples = own_variables(project), _DEFINED.findall("\n".join(examples_in(project)))
+    found = {name: unquoted(written) for name, written in examples if _OF_TYPEORM.fullmatch(name)}
+    return {name: value for name, value in found.items() if value and name not in own}
 
 
 def unquoted(written: str) -> str:
