@@ -66,7 +66,13 @@ async def rollback_command(
     if copy is not None and release is not None:
         raise click.UsageError("a copy has its own release: specify either RELEASE or --copy")
     if not data and copy is None:
-        await _rollback(session, app, {"release": release})
+
+        def go_back(anyway: bool) -> Awaitable[None]:
+            return _rollback(
+                session, app, {"release": release} | ({"overwrite": True} if anyway else {})
+            )
+
+        await overwriting(session, overwrite, go_back)
         return
     copies = await _copies(session, app)
     chosen = _chosen(app, copies, release, copy)

@@ -317,7 +317,7 @@ class Controller:
         self, name: str, release: str | None, copy: str | None = None, *, overwrite: bool = False
     ) -> AppStatus:
         if copy is None:
-            notes = await self._deployments.rollback(name, release)
+            notes = await self._deployments.rollback(name, release, overwrite=overwrite)
             replaced = Replaced(notes=tuple(notes)) if notes else None
         else:
             replaced = await self._deployments.take_back(name, copy, overwrite=overwrite)

@@ -73,6 +73,19 @@ class DataCopies:
         assert self.copies is not None, "it has copies"
         return await self.copies.take_back(site, contents, overwrite=overwrite)
 
+    async def before_rollback(self, name: str, note: Callable[[str], None]) -> str:
+        """Keep a copy of an app's data; return the command that brings it back.
+
+        :raises OodError: no copy can be made.
+        """
+        if self.copies is None:
+            return ""
+        occasion = self.copies.occasion("the rollback", apps=(name,))
+        for gap in (await self.copies.keep(name, occasion, whole=False)).gaps:
+            note(f"not in the copy of its data: {gap.text}")
+        await self.copies.conclude(name, occasion)
+        return rollback_command(name, occasion.name)
+
     async def resumed(self, name: str) -> None:
         """Wait until no replacement of its data keeps an app paused."""
         if self.copies is not None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, nullcontext, suppress
 from functools import partial
 
 import msgspec
@@ -32,6 +32,7 @@ from ood.control.origins import (
 from ood.control.parts import Parts, changed
 from ood.control.progress import DeploymentProgress, of_part
 from ood.control.releaseguards import ReleaseGuards, of_same_source
+from ood.control.reshaping import Reshaping
 from ood.errors import (
     ConflictError,
     InvalidError,
@@ -74,6 +75,7 @@ class Deployments:
         self._clock, self._events = parts.clock, parts.events
         self._machines = machines
         self._copies = copies
+        self._reshaping = Reshaping(parts)
         self._busy: set[str] = set()
         self._tidying: set[str] = set()
         self._unlocked = Waiters()
@@ -157,22 +159,25 @@ class Deployments:
             new = self._app(part).release
             if new != release:
                 with suppress(OodError):  # report the first failure
-                    await self._rollback(part, release)
+                    await self._rollback(part, release, overwrite=True)
                     if new is not None and new not in self.in_use(part):
                         await self._releases.remove(part, new)
 
-    async def rollback(self, name: str, release: str | None) -> list[str]:
-        """Roll a site back to an earlier release, and its parts to match; return remarks."""
+    async def rollback(self, name: str, release: str | None, *, overwrite: bool) -> list[str]:
+        """Roll a site back to an earlier release, and its parts to match; return remarks.
+
+        :param overwrite: whether to go on if that may cost data of which no copy can be kept.
+        """
         parts = of_same_source(self._store.document, name)
         async with self.locked(name, *parts):
             guarded = self._store.document
-            notes = await self._rollback(name, release)
+            notes = await self._rollback(name, release, overwrite=overwrite)
             for part in parts:
                 wanted = matching_release(self.listed(name), self.listed(part))
                 if wanted is None and self._app(name).release and self._app(part).release:
                     notes.append(f"{part} was not rolled back: it has no release of that time")
                 elif wanted not in {None, self._app(part).release}:
-                    notes += await self._rollback(part, wanted)
+                    notes += await self._rollback(part, wanted, overwrite=overwrite)
             return [*notes, *self._opened(guarded, name, *parts)]
 
     async def take_back(self, name: str, copy: str, *, overwrite: bool) -> Replaced:
@@ -299,7 +304,7 @@ class Deployments:
         user = await self._data.make_user(name)
         await self._store.update(lambda document: changed(document, name, user=user))
 
-    async def _rollback(self, name: str, release: str | None) -> list[str]:
+    async def _rollback(self, name: str, release: str | None, *, overwrite: bool) -> list[str]:
         """Activate an earlier release; return remarks."""
         check_has_files(name, self._app(name))
         await self._copies.resumed(name)
@@ -307,11 +312,38 @@ class Deployments:
         wanted = earlier_release(name, self._app(name), names, release)
         with self._publishing(name, "rollback", "roll-back"):
             await self._machines.apply_user(name)
-            return await to_the_end(self._activate_earlier(name, wanted), final=True)
+            record = None if wanted is None else self.record(name, wanted)
+            if not await self._may_reshape(name, record, None):
+                return await to_the_end(self._activate_earlier(name, record), final=True)
+            return await self._activate_reshaping(name, record, overwrite)
 
-    async def _activate_earlier(self, name: str, release: str | None) -> list[str]:
+    async def _may_reshape(self, name: str, record: Release | None, order: Order | None) -> bool:
+        app, _ = on_release(name, self._app(name), record, order)
+        return self._machines.runs_here(app) and await self._reshaping.is_possible(name, app)
+
+    async def _activate_reshaping(
+        self, name: str, record: Release | None, overwrite: bool
+    ) -> list[str]:
+        """Activate an earlier release whose server may drop the columns that it doesn't know."""
         remarks: list[str] = []
-        record = None if release is None else self.record(name, release)
+        risk = f"the earlier release of {name} may drop columns as it starts"
+        try:
+            undo = await self._copies.before_rollback(name, remarks.append)
+        except OodError as error:
+            if not overwrite:
+                raise UnsafeError(f"{risk}, and no copy can be kept: {error.message}") from None
+            undo = ""
+        way_back = f"for the data from before the rollback: {undo}" if undo else "it has no copy"
+        try:
+            async with self._reshaping.watched(name, remarks.append):
+                remarks += await to_the_end(self._activate_earlier(name, record), final=True)
+        except WorkerError as error:
+            hint = "; ".join(filter(None, (error.hint, f"{risk}; {way_back}")))
+            raise WorkerError(error.message, hint, error.log) from None
+        return [*remarks, f"{risk}; {way_back}"]
+
+    async def _activate_earlier(self, name: str, record: Release | None) -> list[str]:
+        remarks: list[str] = []
         async with self._handing_over(name, remarks.append):
             if record is not None:
                 await self._share_data(name, record, None, remarks.append)
@@ -400,6 +432,10 @@ class Deployments:
         progress: DeploymentProgress,
         copy: UpdateCopy,
     ) -> None:
+        def warn(text: str) -> None:
+            progress.note(text)
+            progress.note(copy.way_back(name))
+
         try:
             progress.step(KEEPING)
             await copy.keep()
@@ -417,8 +453,10 @@ class Deployments:
                 starting = STARTING if app.overlaps else REPLACING
                 step = starting if app.running and app.has_workers else SWITCHING
                 progress.step(step)
-                with self._restart_progress(name, lambda doing: progress.step(step, doing)):
-                    await self._switch_with_data(name, record, order)
+                is_watched = await self._may_reshape(name, record, order)
+                async with self._reshaping.watched(name, warn) if is_watched else nullcontext():
+                    with self._restart_progress(name, lambda doing: progress.step(step, doing)):
+                        await self._switch_with_data(name, record, order)
         except BaseException:
             with suppress(OodError):  # the rest is removed with the next deployment
                 await self._releases.remove(name, release)

@@ -9,7 +9,8 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred, succeed
 from zope.interface import implementer
 
-from ood.errors import ConflictError, NotFoundError, UnavailableError, WorkerError
+from ood.control.reshaping import Reshaping
+from ood.errors import ConflictError, NotFoundError, UnavailableError, UnsafeError, WorkerError
 from ood.interfaces.data import ISiteCopies
 from ood.model.copies import REPLACED, UPDATE, Gap, KeptCopy, Occasion, Replaced
 from ood.model.document import App
@@ -123,6 +124,19 @@ class CopiesTests(ControllerCase):
 
     def listed(self) -> list[KeptCopy]:
         return self.successResultOf(self.controller.copies(SITE))
+
+    def test_rollback_that_may_drop_columns_needs_a_copy_or_a_confirmation(self) -> None:
+        self.patch(Reshaping, "is_possible", lambda *_: succeed(True))
+        for _ in range(3):
+            self.successResultOf(self.deploy())
+        status = self.successResultOf(self.controller.rollback(SITE, None))
+        self.assertEqual(self.listed()[0].reason, "the rollback")
+        self.assertIn(f"--copy {self.listed()[0].name}", status.replaced.notes[-1])
+        self.copies.full, release = True, self.app().release
+        self.failureResultOf(self.controller.rollback(SITE, None), UnsafeError)
+        self.assertEqual(self.app().release, release)
+        self.successResultOf(self.controller.rollback(SITE, None, overwrite=True))
+        self.assertNotEqual(self.app().release, release)
 
     def default(self) -> KeptCopy:
         (copy,) = (copy for copy in self.listed() if copy.previous)

@@ -53,6 +53,25 @@ class WarningTests(SynchronousTestCase):
             warnings = "".join(pitfalls.erasing_start(Sources(project({path: code})), "shop"))
             self.assertEqual(f"({path}, line 2)" in warnings, is_erasing, code)
 
+    def test_server_that_matches_its_tables_to_its_code_is_named_with_its_line(self) -> None:
+        for code, is_named in (
+            ("forRoot({\n synchronize: true })", True),
+            ("\ndb.sync({ alter: true })", True),
+            ("\ndb.sync()", False),
+        ):
+            notes = "".join(pitfalls.reshaping_start(Sources(project({"app.js": code}))))
+            self.assertEqual("(app.js, line 2)" in notes, is_named, code)
+
+    def test_site_may_drop_columns_by_its_orm_or_by_its_start_command(self) -> None:
+        pushing = {"package.json": package(scripts={"start": "prisma db push && node a.js"})}
+        for site, wanted in (
+            (project({}, "typeorm"), True),
+            (project({"server/package.json": package("sequelize")}), True),
+            (project(pushing), True),
+            (project({}, "knex"), False),
+        ):
+            self.assertEqual(pitfalls.may_reshape(site, "npm", None), wanted)
+
     def test_better_auth_without_an_orm_needs_its_own_command(self) -> None:
         for database, is_lacking in (("new Pool()", True), ("mongodbAdapter(db)", False)):
             site = project({"auth.js": f"betterAuth({{ database: {database} }})"})

@@ -215,6 +215,40 @@ class TablesTests(SiteCase):
         self.write({"tables.txt": "ALTER TABLE users ALTER name TYPE char USING name::char"})
         self.assertIn("converted users.name (from text to character(1))", self.update())
 
+    def test_columns_that_a_server_drops_as_it_starts_are_named_with_the_way_back(self) -> None:
+        def syncing(change: str) -> dict[str, Any]:
+            create = "CREATE TABLE IF NOT EXISTS users (name text)"
+            return {"server.js": server(f"{PSQL} sql('{create}; ALTER TABLE users {change}');")}
+
+        files = plain_site() | syncing("DROP IF EXISTS email")
+        files["package.json"]["dependencies"]["sails"] = "file:vendor/sails"
+        files["vendor/sails/package.json"] = {"name": "sails", "version": "1.0.0"}
+        self.init(files, "--database", "postgres")
+        self.ood("start", HOST)
+        self.users("ada")
+        self.write(syncing("ADD IF NOT EXISTS email text, ALTER name TYPE varchar(9)"))
+        self.assertIn("users.name (from text to character varying(9))", self.update())
+        psql = ("run", HOST, "--", "psql", "-XAtc")
+        self.ood(*psql, "UPDATE users SET email = 'ada@example.org'")
+        output = self.ood("rollback", HOST)
+        self.assertIn("users.email (removed)", output)
+        self.follow(output.replace("--copy", "--yes --copy"), "before the rollback")
+        self.assertIn("ada@example.org", self.ood(*psql, "SELECT email FROM users"))
+
+    def test_migration_that_prints_its_error_and_ends_well_fails_the_update(self) -> None:
+        first = "CREATE TABLE IF NOT EXISTS users (name text); CREATE TABLE migrations (n int);"
+        files = plain_site(migrate="cat migrations/* | psql -X")
+        files["migrations/1.sql"] = f"{first} INSERT INTO migrations VALUES (1);"
+        self.init(files, "--database", "postgres")
+        self.write(
+            {"migrations/1.sql": "SELECT 1;", "migrations/2.sql": "ALTER TABLE none ADD a int;"}
+        )
+        output = self.update(status=1)
+        self.assertIn("has not applied all migrations", output)
+        self.assertIn('relation "none" does not exist', output)
+        self.write({"migrations/2.sql": "INSERT INTO migrations VALUES (2); SELECT wrong;"})
+        self.assertIn('status 0, but printed: ERROR:  column "wrong"', self.update())
+
     def test_setup_that_has_failed_halfway_is_not_taken_for_complete(self) -> None:
         self.init(
             plain_site(**{"db:setup": f"{CREATE}; {SEED}; false"}),

@@ -69,7 +69,7 @@ _COPY = text(
 )
 _OVERWRITE = {
     "type": "boolean",
-    "description": "Restore the copy even after the error `unsafe`, which names the risk.",
+    "description": "Go on even after the error `unsafe`, which names the risk.",
 }
 ROLLBACK = Body(
     "Rollback",

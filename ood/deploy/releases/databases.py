@@ -28,6 +28,7 @@ from ood.detect.core.passwords import default_values, file_variables, is_guessab
 from ood.detect.core.pitfalls import (
     development_settings,
     erasing_start,
+    reshaping_start,
     unset_settings,
 )
 from ood.detect.core.project import Project
@@ -322,6 +323,7 @@ async def provide(
     notes += published_logins(name, env | dict(app.env))
     if app.release is None:
         notes += development_settings(sources, name, app.env)
+        notes += reshaping_start(sources)
     if new or (app.release is None and site.is_in_files()):
         notes += unset_settings(site, name, {*steps.context.env, *given})
     fixed = {engine: fixed_login(site, engine, port) for engine, port in ports.items()}

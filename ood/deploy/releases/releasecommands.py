@@ -18,7 +18,7 @@ from ood.deploy.core.commanderrors import UNEXPLAINED, UNSET
 from ood.deploy.releases import drizzle
 from ood.deploy.releases.databases import FILE, Provided
 from ood.deploy.releases.steps import Steps
-from ood.deploy.releases.tables import SiteTables
+from ood.deploy.releases.tables import THEN_REPEAT, SiteTables
 from ood.detect.core.databases import SiteDatabases, advice
 from ood.detect.core.databasetls import refused_tls
 from ood.detect.core.erasing import has_own_login
@@ -220,6 +220,13 @@ class ReleaseCommands:
             current = Project(self._current, project.directory)
             self._tables.warn_of_unapplied(new_migrations(project, current))
 
+    def _count_migrations(self, project: Project) -> tuple[int, int]:
+        """Return the number of new migrations, and that of all."""
+        total = len(Sources(project).migrations)
+        if self._current is None or self._tables.is_new:
+            return total, total
+        return len(new_migrations(project, Project(self._current, project.directory))), total
+
     def _give_up(self, project: Project, command: str, output: Sequence[str]) -> None:
         before = self._current and drizzle.schema_of(Project(self._current, project.directory))
         self._tables.give_up(command, output, is_changed=before != drizzle.schema_of(project))
@@ -298,6 +305,9 @@ class ReleaseCommands:
                         )
                     if step is None and drizzle.has_given_up(project, command, output):
                         self._give_up(project, command, output)
+                    if not is_push:
+                        numbers = self._count_migrations(project) if step else ()
+                        await self._tables.check_output(title, output, *numbers)
         except ReleaseError as error:
             raise self._explained(error, project, " && ".join(commands.values())) from None
         return output
@@ -327,7 +337,7 @@ class ReleaseCommands:
         if found is None:
             return error
         message = f"{error.message.rstrip('.')}; {found[0]}"
-        return ReleaseError(message, f"{found[1]}, then repeat the command", error.log)
+        return ReleaseError(message, f"{found[1]}{THEN_REPEAT}", error.log)
 
     def _unset(self, sources: Sources, error: ReleaseError) -> tuple[str, str] | None:
         """Return the unset variables that a failed command may need, and how to set them."""

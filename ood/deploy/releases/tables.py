@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
@@ -20,12 +21,20 @@ from ood.interfaces.data import IDatabases, IDescribingEngine
 from ood.model.logins import Login
 from ood.model.placeholders import DATABASE
 from ood.model.release import Release, Tables
+from ood.text.cutting import cut
 from ood.text.encoding import without_colours
 
 PARTS = ("url", "host", "port", "database", "user", "password")
+THEN_REPEAT = ", then repeat the command"
 NONE_CREATED = "its server has created none"
 TABLES_SHOWN = 8
 """Maximum number of tables to name."""
+ERROR_LENGTH_MAX = 200
+"""Characters of an error to show; some include a whole query."""
+_FAILURE = re.compile(
+    r"(?i)(?!.*warn).*(?:error(?: \[\w+\])?: *(?! |undefined|null|false)|\bfailed to\b"
+    r"|\bmigrations? (?:\S+ )?failed\b)"
+)
 
 
 class SiteTables:
@@ -54,6 +63,7 @@ class SiteTables:
         self._name, self._databases = name, databases
         self._earlier = None if current is None else current.tables
         self._before: Mapping[str, int] | None = None
+        self._recorded = 0  # migrations in the journal, before the last command
         engines = tuple(databases.engines(name)) if databases else ()
         logins = databases.of(name) if databases else ()
         used = [engine for engine in engines if engine in SQL]
@@ -165,6 +175,7 @@ class SiteTables:
             and cuts their values without asking.
         """
         before = await self._counts() if self._before is None else self._before
+        self._recorded = _journal_rows(before or {}) or 0
         documents = await self._counts(MONGODB)
         filled = {name for name, rows in (before or {}).items() if rows}
         types = await self._types() if filled and is_push else {}
@@ -192,9 +203,32 @@ class SiteTables:
 
     def _warn(self, loss: str, places: Sequence[str]) -> None:
         if places:
-            others = " and others" * (len(places) > TABLES_SHOWN)
-            self.notes.append(f"warning: {loss} {', '.join(places[:TABLES_SHOWN])}{others}")
+            self.notes.append(f"warning: {loss} {listed(places)}")
             self.record = structs.replace(self.record, has_losses=True)
+
+    async def check_output(
+        self, title: str, output: Sequence[str], new: int = 0, total: int = 0
+    ) -> None:
+        """Look into a command that has ended well: many scripts print their error and go on.
+
+        :param new: the number of migrations that the current release lacks.
+        :param total: that of all migrations; after a rollback, the journal has the new ones, too.
+        :raises ReleaseError: it has printed an error, and the journal lacks some of them.
+        """
+        lines = (cut(without_colours(line).strip(), ERROR_LENGTH_MAX) for line in output)
+        errors = [*filter(_FAILURE.match, lines)]
+        if not errors:
+            return
+        error = next((line for line in errors if "error" in line.lower()), errors[0])
+        recorded = _journal_rows(await self._counts() or {}) if new else None
+        if recorded is None or recorded >= min(self._recorded + new, total):
+            self.notes.append(f"warning: {title} has ended with status 0, but printed: {error}")
+            return
+        raise ReleaseError(
+            f"{title} has not applied all migrations, although it ended with status 0: {error}",
+            f"correct the migration in its sources{THEN_REPEAT}",
+            tuple(output),
+        )
 
     def warn_of_erasing(self, actor: str) -> None:
         """A seed may put back as many rows as it has removed, so that counting shows no loss."""
@@ -230,7 +264,9 @@ class SiteTables:
         """Record the failure of a step that is inferred and unproven; return whether it is."""
         if step.is_conventional or self._is_routine(step):
             return False
-        self._fail(": ".join((without_colours(error.message).rstrip("."), *_errors(error))))
+        reason = ": ".join((without_colours(error.message).rstrip("."), *_errors(error)))
+        remedy, is_remedy, _ = error.hint.partition(THEN_REPEAT)
+        self._fail(f"{reason}; {remedy}" if is_remedy else reason)
         return True
 
     async def confirm(self, step: SchemaStep) -> bool:
@@ -344,6 +380,16 @@ class SiteTables:
                 with suppress(OodError):
                     return await IDescribingEngine(server).column_types(login)
         return {}
+
+
+def listed(places: Sequence[str]) -> str:
+    return ", ".join(places[:TABLES_SHOWN]) + " and others" * (len(places) > TABLES_SHOWN)
+
+
+def _journal_rows(counts: Mapping[str, int]) -> int | None:
+    """Return the number of migrations that are recorded as applied; None without a journal."""
+    found = [rows for name, rows in counts.items() if is_journal(name) and "lock" not in name]
+    return sum(found) if found else None
 
 
 async def has_tables(databases: IDatabases, name: str) -> bool:

@@ -9,10 +9,11 @@ from itertools import islice
 from shlex import join, quote
 from typing import NamedTuple
 
-from ood.detect.core.databases import SiteDatabases
+from ood.detect.core.databases import SERVER_DIRECTORIES, SiteDatabases
 from ood.detect.core.erasing import erases, has_emptying_seeds, recreating
 from ood.detect.core.guards import CREATES, guarded_line
 from ood.detect.core.migrations import has_auth_tables, schema_step, setup_for_file
+from ood.detect.core.project import Project
 from ood.detect.core.schematools import (
     Sources,
     is_for_development,
@@ -20,7 +21,7 @@ from ood.detect.core.schematools import (
     tools_of,
     unconditional,
 )
-from ood.detect.core.scripts import COMMAND, expanded, own_files, sequence
+from ood.detect.core.scripts import COMMAND, expanded, own_files, sequence, start_command
 from ood.detect.core.sqlschema import sql_files, sqlite_schema
 from ood.detect.core.variables import unset_variables
 
@@ -40,6 +41,13 @@ _SWITCHED = re.compile(
     r"|\bif\s*\(\s*(\w+)\s*\)[^;]{0,200}\.(?:deleteMany\(\s*(?:\{\s*\})?\s*|dropDatabase\()\)"
 )
 """Code that erases a database if a constant says so."""
+_RESHAPING = (
+    *("typeorm", "sequelize", "sequelize-typescript", "@sequelize/core", "@mikro-orm/core"),
+    *("@strapi/strapi", "sails"),
+)
+"""Packages with which a server can make its tables match its models, whatever that drops."""
+_PUSHES = re.compile(r"push|schema:|sync")
+_ALTERS = re.compile(r"(?:\.sync\(\s*\{[^{}]{0,100}\b(alter)|\b(synchronize))\s*:\s*true\b")
 _SEEDS = re.compile(r"\.seed\s*\.run\(")
 _IN_MEMORY = re.compile(
     r"""(?:\b(?:filename|storage|database|dbName|url)["']?\s*:|\b(?:Database(?:Sync)?|Sequelize)\()"""
@@ -75,6 +83,27 @@ def erasing_start(sources: Sources, app: str) -> Iterator[str]:
                 f"warning: it {loss} each time it starts ({path}, line {line}); in its sources, "
                 f"{remedy} there, then: ood update {quote(app)}"
             )
+
+
+def may_reshape(project: Project, interpreter: str, script: str | None) -> bool:
+    """Whether a site has the means to drop columns as it starts.
+
+    Its settings aren't examined, because variables may turn that on.
+    """
+    nested = (Project(project.files, project.path(name)) for name in SERVER_DIRECTORIES)
+    if any(package.uses(*_RESHAPING) for package in (project, *nested)):
+        return True
+    return _PUSHES.search(start_command(project, interpreter, script or "")) is not None
+
+
+def reshaping_start(sources: Sources) -> Iterator[str]:
+    """Yield a note if the server makes its tables match its models."""
+    for path, match in islice(_in_server(sources, _ALTERS), 1):
+        yield (
+            f"it makes its tables match its code at each start ({path}, line "
+            f"{line_of(match, match.lastindex or 0)}), so an update or rollback can delete the "
+            "values of a column that differs. ood keeps a copy first; migrations would be safer"
+        )
 
 
 def empties_tables(sources: Sources, command: str) -> bool:

@@ -175,7 +175,7 @@ ERRORS: tuple[KnownError, ...] = (
     ),
     _error(
         NO_COLUMN,
-        r"column \\?\"?([\w.]+)\\?\"?(?: of relation \S+)? does not exist"
+        r"column \\?\"?([\w.]+)\\?\"?(?: of relation \S+)? does not exist(?!, skipping)"
         r"|Unknown column '([\w.]+)' in|(?:no such column:|has no column named) ([\w.]+)"
         r"|The column `([\w.]+)` does not exist",
         "its database lacks a column",
@@ -183,7 +183,8 @@ ERRORS: tuple[KnownError, ...] = (
     ),
     _error(
         NO_TABLE,
-        r"relation \\?\"([^\"\\\n]+)\\?\" does not exist|Table '([^'\n]+)' doesn't exist"
+        r"relation \\?\"([^\"\\\n]+)\\?\" does not exist(?!, skipping)"
+        r"|Table '([^'\n]+)' doesn't exist"
         r"|no such table: ([\w.]+)|The table `([^`\n]+)` does not exist",
         "its database lacks a table",
         _SET_UP_TABLES,

@@ -1,0 +1,70 @@
+"""Protects the data of sites whose servers may change their tables as they start.
+
+An ORM that makes the tables match its models drops each column that the models lack, so even a
+return to earlier code can destroy data.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable, Mapping
+from contextlib import asynccontextmanager, suppress
+from pathlib import Path
+
+from ood.control.parts import Parts
+from ood.deploy.releases.tables import listed
+from ood.detect.core.databases import SQL
+from ood.detect.core.pitfalls import may_reshape
+from ood.detect.core.project import BrokenPackageError, Project
+from ood.detect.directory import Directory
+from ood.errors import OodError
+from ood.interfaces.data import IDescribingEngine
+from ood.model.document import App
+
+Types = Mapping[tuple[str, str], str]
+
+
+class Reshaping:
+    def __init__(self, parts: Parts) -> None:
+        self._releases, self._databases = parts.releases, parts.databases
+        self._in_thread = parts.in_thread
+
+    async def is_possible(self, name: str, app: App) -> bool:
+        """Whether an app may do so with these settings, which name its release."""
+        if not app.is_program:
+            return False
+        cwd = self._releases.placed(name, app).cwd
+        project = Project(Directory(Path(cwd), confined=True))
+        with suppress(BrokenPackageError):
+            return bool(await self._in_thread(may_reshape, project, app.interpreter, app.script))
+        return False
+
+    @asynccontextmanager
+    async def watched(self, name: str, warn: Callable[[str], None]) -> AsyncIterator[None]:
+        """Warn of the columns that are removed or converted in the block, if they had rows."""
+        before = await self._types(name, only_filled=True)
+        yield
+        after = await self._types(name) if before else None
+        changed = [
+            f"{table}.{column} ({f'from {kind} to {now}' if now else 'removed'})"
+            for (table, column), kind in (before or {}).items()
+            if after is not None and (now := after.get((table, column))) != kind
+        ]
+        if changed:
+            warn(
+                "warning: as it started, its server has changed columns, which may have lost "
+                f"their values: {listed(changed)}"
+            )
+
+    async def _types(self, name: str, *, only_filled: bool = False) -> Types | None:
+        """Return the types by table and column; None if they can't be known."""
+        for login in self._databases.of(name) if self._databases else ():
+            assert self._databases is not None, "it has a login"
+            engine = self._databases.engine(login.engine)
+            if login.engine in SQL and IDescribingEngine.providedBy(engine):
+                with suppress(OodError):
+                    types = await IDescribingEngine(engine).column_types(login)
+                    if not only_filled:
+                        return types
+                    rows = await engine.counts(login)
+                    return {place: kind for place, kind in types.items() if rows.get(place[0])}
+        return None
