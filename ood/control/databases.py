@@ -23,6 +23,7 @@ from ood.data.databases import Databases, RemoteDatabase
 from ood.data.engines.alterations import undisturbed
 from ood.data.logins import parse_url
 from ood.data.unpacking import DumpUnpacker
+from ood.detect.core.connections import MONGODB
 from ood.detect.core.databases import SQL, SiteDatabases
 from ood.detect.core.loginadvice import bypasses, login_warnings, redirections
 from ood.detect.core.migrations import (
@@ -149,7 +150,7 @@ class DatabaseAdmin:
             await self._configure(app, new)
         notes = (*self._databases.remarks(app, login), *warnings)
         added = msgspec.structs.replace(self._describe(app, login), notes=notes)
-        return self._with_tables_step(added) if login.engine in SQL else added
+        return self._with_tables_step(added) if login.engine in {*SQL, MONGODB} else added
 
     def _with_tables_step(self, added: Database) -> Database:
         """Say how a new database gets its tables."""
@@ -158,10 +159,12 @@ class DatabaseAdmin:
         depth = len(Path(site.directory).parts) if site.release else 0
         files = Directory(cwd.parents[depth - 1] if depth else cwd)
         project = Project(files, site.directory if depth else "")
-        commands, (_, step) = release_commands(project), find_step(project, "", added.engine)
+        engine = added.engine if added.engine in SQL else ""
+        commands, (_, step) = release_commands(project), find_step(project, "", engine)
         if not commands and start_migrates(project, site.interpreter, site.script or ""):
             return added
-        is_lacking = not (commands or step or added.external) and lacks_schema(project)
+        is_judged = engine and not (commands or step or added.external)
+        is_lacking = bool(is_judged) and lacks_schema(project)
         # A build records that the tables are missing, which is no reason to replace a running site.
         if is_lacking and (site.running or site.release is None):
             warning = no_schema(Sources(project), added.app)

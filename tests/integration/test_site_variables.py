@@ -170,7 +170,7 @@ class SiteVariableTests(SynchronousTestCase):
         self.said("update", NAME)
         self.assertNotIn("not ready", self.said("start", NAME))
 
-    def test_documents_that_a_release_command_deletes_are_named(self) -> None:
+    def test_release_command_fills_an_added_mongodb_and_its_deletions_are_named(self) -> None:
         if NO_MONGODB:
             raise SkipTest(NO_MONGODB)
         change = (
@@ -182,7 +182,9 @@ class SiteVariableTests(SynchronousTestCase):
             "server.js": LISTEN % "(_, out) => out.end()",
             "Procfile": "release: node change.js\n",
         }
-        self.init({**files, "change.js": change % "insertOne"}, "--database", "mongodb")
+        files["change.js"] = f"if (process.env.MONGODB_URI) {{ {change % 'insertOne'} }}"
+        self.init(files, "--database", "none")
+        self.said("database", "add", NAME, "mongodb")  # it runs the release command again
         self.write({"change.js": change % "deleteMany"})
         self.assertIn("users (from 1 to 0)", self.said("update", NAME))
 
