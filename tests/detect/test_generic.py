@@ -123,6 +123,7 @@ class StartTests(SynchronousTestCase):
              "U=http://a.b/ node a.js"),
             (built + "FROM nginx\nCOPY --from=build /app/dist /srv", "node server.js"),
             ("FROM node\nCMD node dist/gone.js", "node server.js"),
+            ("FROM node\nCMD npm start", "node server.js"),
             ("FROM node\nCMD [1, {", "node server.js"),
             ("FROM node\nCMD npx x migrate && node a.js", "npx x migrate && node a.js"),
             ("FROM node\nCMD npm ci --omit=dev && node a.js", "node a.js"),

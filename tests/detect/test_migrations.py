@@ -71,7 +71,7 @@ class ChoiceTests(SynchronousTestCase):
 
     def test_sequelize_cli_is_fetched_for_a_script_that_lacks_it(self) -> None:
         found = chosen(orms.ORMS["sequelize-mariadb"], **{"db:migrate": "sequelize db:migrate"})
-        self.assertIn("npx --yes sequelize-cli@6 db:migrate", found)
+        self.assertIn("npx sequelize-cli@6 db:migrate", found)
 
     def test_each_orm_migrates_if_it_has_migrations_and_pushes_otherwise(self) -> None:
         typeorm = "ts-node node_modules/typeorm/cli.js -d src/data-source.ts"
@@ -84,7 +84,7 @@ class ChoiceTests(SynchronousTestCase):
                 "prisma": "prisma migrate deploy",
                 "knex": "knex migrate:latest --knexfile db/knexfile.js",
                 "sequelize-models-mariadb": "the models of sequelize",
-                "sequelize-mariadb": "npx --yes sequelize-cli@6 db:migrate"
+                "sequelize-mariadb": "npx sequelize-cli@6 db:migrate"
                 " --config config/config.json --migrations-path migrations",
                 "typeorm-entities": "the models of typeorm",
                 "typeorm-sync": f"{typeorm} schema:sync",

@@ -51,6 +51,8 @@ _OPENSSL = re.compile(r"ERR_OSSL_EVP_UNSUPPORTED|digital envelope routines::unsu
 OLD_OPENSSL = "--openssl-legacy-provider"
 """Node's option that enables old algorithms of OpenSSL, which webpack 4 needs."""
 TYPE_ERRORS = "its TypeScript has type errors: building without that check"
+UNCHECKED = {"TS_NODE_TRANSPILE_ONLY": "true"}
+"""Lets migrations run in spite of those errors."""
 LENIENT = {"npm_config_legacy_peer_deps": "true"}
 
 
@@ -293,6 +295,7 @@ class Installation:
                 self.type_errors = error  # the compiler may have written all files nevertheless
             if TYPE_ERRORS not in self.warnings:
                 self._warn(TYPE_ERRORS)
+            self._steps.context = self._steps.context.with_variables(UNCHECKED)
 
     def _warn(self, text: str) -> None:
         self.warnings = (*self.warnings, text)

@@ -72,7 +72,8 @@ TYPEORM_ENTITIES = (
     ".initialize().then((source) => source.destroy())"
 )
 """Creates the tables of compiled entities, for NestJS sites, whose options no tool can load."""
-FETCHED_SEQUELIZE = "npx --yes sequelize-cli@6"
+FETCHED_SEQUELIZE = "npx sequelize-cli@6"
+"""Without a terminal, npx doesn't ask; that of npm 6 misreads ``--yes``."""
 SEQUELIZE_MODELS = (
     "import(require('path').resolve(process.argv[1])).then(async (all) => {"
     " await (all.sequelize || all.default.sequelize).sync(); process.exit() })"

@@ -194,6 +194,8 @@ def _start_of_container(project: Project, line: str) -> Start:
     command = "&&".join(parts).strip()
     if (start := start_of_command(project, command)) is not None:
         return start
+    if command == "npm start" and "start" not in project.scripts:
+        return NOTHING
     watching = (part.strip(" \t'\"") for part in parts if _WATCHES.search(part))
     is_for_developers = any(start_of_command(project, part) == NOTHING for part in watching)
     return NOTHING if is_for_developers or not _AS_WRITTEN.fullmatch(command) else by_shell(command)
