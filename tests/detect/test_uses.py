@@ -442,6 +442,21 @@ class SecretTests(SynchronousTestCase):
         }
         self.assertEqual(site(files).doubtful_passwords(), [*names[:2]])
 
+    def test_values_outside_the_list_of_placeholders_are_doubtful_by_their_use(self):
+        for code, env, wanted in (
+            ("given === process.env.EDITOR_PASSWORD", "letmein", ["EDITOR_PASSWORD"]),
+            ("given === process.env.EDITOR_PASSWORD", "k8Zq0vX2k8Zq0vX2", []),
+            ("use(process.env.EDITOR_PASSWORD)", "letmein", []),
+            ("hmac(process.env.SIGN || 'dev-secret-do-not-use-in-prod')", "", ["SIGN"]),
+            ("read(process.env.PLACE || '/run/secret-files')", "", []),
+        ):
+            files = {".env": f"EDITOR_PASSWORD={env}", "app.js": code}
+            self.assertEqual(site(files).doubtful_passwords(), wanted, code)
+
+    def test_secret_that_is_fixed_in_the_code_is_found(self):
+        self.assertEqual(site(JWT + "jwt.sign(a, 'members')").code.signing.fixed.line, 2)
+        self.assertIsNone(site(JWT + "jwt.sign(a, process.env.A || 'b')").code.signing.fixed)
+
 
 class OtherServicesTests(SynchronousTestCase):
     POOL = "new (require('pg').Pool)({{ connectionString: process.env.{} }});"

@@ -172,6 +172,12 @@ async def provide_variables(
         await steps.run(("mkdir", "-p", "--", *directories), MKDIR_SECONDS_MAX)
     if is_new:
         notes += _missing_variables(project, {*env, *app.env, *site.own_variables}, steps)
+    if is_new and (fixed := site.code.signing.fixed):
+        notes.append(
+            f"warning: the secret that signs its logins is in its code ({fixed.path}, line "
+            f"{fixed.line}), so whoever reads that may forge them. In its sources, write "
+            f"process.env.SIGNING_SECRET there, without quotes, then: ood update {quote(own_name)}"
+        )
     if is_new and (cookie := site.code.secure_cookie):
         notes.append(
             f"its cookies need HTTPS ({cookie.path}, line {cookie.line}), so visitors may stay "

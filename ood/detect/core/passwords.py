@@ -19,6 +19,10 @@ _GUESSABLE = re.compile(
 )
 GUESSABLE_LENGTH_MAX = 100
 """Longer values are no placeholders."""
+PASSWORD_LENGTH_MIN = 12
+"""Characters. Shorter passwords in the sources are mostly words that developers can remember."""
+_SAYS_SECRET = re.compile(r"(?i)\A(?![\w.-]*[/:])(?:[a-z]+[ _-])*secret[ _-][a-z _-]+\Z")
+"""A default such as ``dev-secret-do-not-use``, but not a path or a URL."""
 _ENDINGS = r"(?:PASS|PASSWORD|PASSWD|PWD|PW|PASSCODE|PASSPHRASE)"
 _OWN = re.compile(
     r"(?:(?:ACCESS|ADMIN|APP|AUTH|BASIC|DASHBOARD|DEFAULT|FIRST|INITIAL|LOGIN|MASTER|OWNER|PANEL"
@@ -102,10 +106,10 @@ def guessable_passwords(
 
     :param databases: the site's database variables.
     """
-    weak = _weak_credentials(project, code)
+    weak = _weak_credentials(_written_values(project, code))
     if not weak:
         return
-    compared = {left or right for text in code for left, right in _COMPARED.findall(text)}
+    compared = _compared(code)
     others = _of_services(code, databases)
     for name in weak:
         if name in compared or (_OWN.fullmatch(name) and name not in others):
@@ -119,17 +123,31 @@ def doubtful_passwords(
 
     Those that :func:`guessable_passwords` lacks may let somebody in, or be needed elsewhere.
     """
-    weak = _weak_credentials(project, code)
+    values, defaults = _written_values(project, code), default_values(code)
+    weak = _weak_credentials(values)
+    short = [name for name in values if 0 < len(values[name]) < PASSWORD_LENGTH_MIN]
+    if credentials := [name for name in short if _is_credential(name, "")]:
+        weak += filter(_compared(code).__contains__, credentials)
+    worded = (name for name in defaults if _SAYS_SECRET.search(values[name]))
+    weak = [*dict.fromkeys((*weak, *(name for name in worded if not _NO_SECRET.search(name))))]
     others = _of_services(code, databases) if weak else ()
     return [name for name in weak if name not in others and any(name in text for text in code)]
 
 
-def _weak_credentials(project: Project, code: Sequence[str]) -> list[str]:
+def _compared(code: Sequence[str]) -> set[str]:
+    return {left or right for text in code for left, right in _COMPARED.findall(text)}
+
+
+def _written_values(project: Project, code: Sequence[str]) -> dict[str, str]:
+    """Return the values that the sources have for variables."""
     names = project.settings("config/custom-environment-variables.json")
     values = default_values(code)
     for file in ("config/default.json", "config/production.json"):
         values |= _mapped_defaults(names, project.settings(file))
-    values |= in_other_files(project, code) | file_variables(project)
+    return values | in_other_files(project, code) | file_variables(project)
+
+
+def _weak_credentials(values: Mapping[str, str]) -> list[str]:
     return [
         name
         for name, value in values.items()

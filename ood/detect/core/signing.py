@@ -48,10 +48,12 @@ class Signing:
     """:ivar secrets: variables that can be any random string.
     :ivar lifetimes: variables with the lifetime of a token, without which signing throws, each with
         the unit that the code appends to it.
+    :ivar fixed: a secret that no variable can replace.
     """
 
     secrets: list[str] = field(default_factory=list)
     lifetimes: dict[str, str] = field(default_factory=dict)
+    fixed: Text | None = None
 
 
 def signing(flow: Flow) -> Signing:
@@ -59,6 +61,9 @@ def signing(flow: Flow) -> Signing:
     for script in flow.scripts(_RELEVANT):
         for secret in _secrets(flow, script):
             found.secrets += _variables(secret)
+            texts = [value for value in secret if isinstance(value, Text) and value.text]
+            if texts and len(texts) == len(secret):
+                found.fixed = found.fixed or texts[0]
         for literal, _ in script.objects:
             match flow.member((Record(script, literal),), "expiresIn"):
                 case (Variable(name, is_converted=False),):
