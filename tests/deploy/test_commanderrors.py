@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.deploy.core.commanderrors import LINES_KEPT, CommandErrors
+from ood.deploy.core.commanderrors import LINES_KEPT, CommandErrors, PrintedError
 
 
 def heard(lines: Iterable[str]) -> CommandErrors:
@@ -54,6 +54,17 @@ class CommandErrorsTests(SynchronousTestCase):
         ):
             self.assertIn(reason, heard(["first", line]).explain()[0])
         self.assertEqual(heard(["first", "boom"]).explain(), ("", "see the lines above"))
+
+    def test_error_is_found_in_the_output_of_a_command_that_ends_well(self) -> None:
+        for lines, wanted in (
+            (["failed to migrate", "Error: no type", "cause: error: other"], "Error: no type"),
+            (["Migration failed.", "done"], "Migration failed."),
+            (["{ error: undefined }", "prisma:warn failed to detect libssl", "errors.js"], ""),
+        ):
+            printed = PrintedError()
+            for line in lines:
+                printed.take(line)
+            self.assertEqual(printed.text, wanted)
 
     def test_long_stack_trace_does_not_push_out_the_error_line(self) -> None:
         told = heard(

@@ -248,6 +248,8 @@ class TablesTests(SiteCase):
         self.assertIn('relation "none" does not exist', output)
         self.write({"migrations/2.sql": "INSERT INTO migrations VALUES (2); SELECT wrong;"})
         self.assertIn('status 0, but printed: ERROR:  column "wrong"', self.update())
+        self.write({"migrations/2.sql": "SELECT 2;", "migrations/3.sql": "SELECT 3;"})
+        self.assertIn("has recorded none of its new migrations", self.update())
 
     def test_setup_that_has_failed_halfway_is_not_taken_for_complete(self) -> None:
         self.init(

@@ -7,6 +7,9 @@ import shlex
 from collections import deque
 from collections.abc import Iterable
 
+from ood.errors import without_logins
+from ood.text.cutting import cut
+from ood.text.encoding import without_colours
 from ood.text.phrases import UNSET_VARIABLE
 
 LINES_KEPT = 20
@@ -121,6 +124,10 @@ _ERROR = re.compile(r"npm (error|ERR!)|fatal:|error[: ]|\w+Error: |\S+:\d+:\d+: 
 """Beginning of lines with errors."""
 _THROWN = re.compile(r"\s*(?:Uncaught )?(\w*Error(?: \[\w+\])?: \S.{,200})")
 """An exception as Node writes it."""
+_NAMES_ERROR = re.compile(r"(?i)error(?: \[\w+\])?: *(?! |undefined|null|false)")
+_REPORTS_FAILURE = re.compile(r"(?i)\bfailed to\b|\bmigrations? (?:\S+ )?failed\b")
+PRINTED_LENGTH_MAX = 200
+"""Characters of such a line to show; some include a whole query."""
 _STACK = re.compile(r"\s+at \S")
 STACK_LINES_KEPT = 3
 """Lines to keep of each stack trace; a full trace would hide the error above it."""
@@ -190,6 +197,25 @@ class CommandErrors:
             node = _NODE.search(text)
             hint = hint.replace("VERSION>", f"{node[1].strip() if node else 'lts'}>")
         return reason, _SETTING.sub(lambda found: _way_to_set(app, found[1], found[2]), hint)
+
+
+class PrintedError:
+    """Finds an error in the output of a command, which may end well nevertheless.
+
+    :ivar text: the first line that names one, or else the first that reports a failure.
+    """
+
+    def __init__(self) -> None:
+        self.text = ""
+        self._is_named = False
+
+    def take(self, line: str) -> None:
+        text = cut(without_colours(line).strip(), PRINTED_LENGTH_MAX)
+        if self._is_named or "warn" in text.lower():
+            return
+        self._is_named = _NAMES_ERROR.search(text) is not None
+        if self._is_named or (not self.text and _REPORTS_FAILURE.search(text)):
+            self.text = cut(without_logins(without_colours(line)).strip(), PRINTED_LENGTH_MAX)
 
 
 def names_log_file(line: str) -> bool:

@@ -14,7 +14,7 @@ from contextlib import (
 from shlex import join, quote
 
 from ood.common.rights import check_rights
-from ood.deploy.core.commanderrors import UNEXPLAINED, UNSET
+from ood.deploy.core.commanderrors import UNEXPLAINED, UNSET, PrintedError
 from ood.deploy.releases import drizzle
 from ood.deploy.releases.databases import FILE, Provided
 from ood.deploy.releases.steps import Steps
@@ -47,7 +47,7 @@ from ood.detect.core.pitfalls import (
 )
 from ood.detect.core.plan import Plan, Server
 from ood.detect.core.project import BrokenPackageError, Files, Project
-from ood.detect.core.schematools import Sources, new_migrations
+from ood.detect.core.schematools import Sources, all_migrations, new_migrations
 from ood.detect.core.scripts import expanded, needs_tools, start_command
 from ood.detect.core.sqlschema import Schema
 from ood.detect.core.variables import unset_variables
@@ -222,7 +222,7 @@ class ReleaseCommands:
 
     def _count_migrations(self, project: Project) -> tuple[int, int]:
         """Return the number of new migrations, and that of all."""
-        total = len(Sources(project).migrations)
+        total = len(all_migrations(Sources(project)))
         if self._current is None or self._tables.is_new:
             return total, total
         return len(new_migrations(project, Project(self._current, project.directory))), total
@@ -299,15 +299,20 @@ class ReleaseCommands:
                 for title, command in commands.items():
                     check_rights()
                     steps.begin(f"{MIGRATING} ({title})")
+                    printed = PrintedError()
                     with _input(step.schema if step else None) as stdin:
                         output = await steps.run(
-                            ("sh", "-c", command), directory=project.directory, env=env, stdin=stdin
+                            ("sh", "-c", command),
+                            directory=project.directory,
+                            env=env,
+                            stdin=stdin,
+                            watch=printed.take,
                         )
                     if step is None and drizzle.has_given_up(project, command, output):
                         self._give_up(project, command, output)
                     if not is_push:
                         numbers = self._count_migrations(project) if step else ()
-                        await self._tables.check_output(title, output, *numbers)
+                        await self._tables.check_result(title, printed.text, *numbers)
         except ReleaseError as error:
             raise self._explained(error, project, " && ".join(commands.values())) from None
         return output

@@ -184,6 +184,7 @@ class Steps:
         stdin: int | None = None,
         account: SystemUser | None = None,
         installing: bool = False,
+        watch: Callable[[str], None] = lambda _: None,
     ) -> tuple[str, ...]:
         """Run a command of the current step; return its last lines of output.
 
@@ -192,6 +193,7 @@ class Steps:
         :param env: additional variables.
         :param account: a different user to run it as, without the app's environment.
         :param installing: whether it may run the scripts of dependencies.
+        :param watch: gets each line of its output.
         :raises ReleaseError: it failed.
         """
         context, errors = self.context, CommandErrors()
@@ -204,6 +206,7 @@ class Steps:
             nonlocal was_refused
             was_refused = was_refused or is_refused_write(line)
             errors.take(line)
+            watch(line)
             if not names_log_file(line):
                 self.progress(self._step, line)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
@@ -21,7 +20,6 @@ from ood.interfaces.data import IDatabases, IDescribingEngine
 from ood.model.logins import Login
 from ood.model.placeholders import DATABASE
 from ood.model.release import Release, Tables
-from ood.text.cutting import cut
 from ood.text.encoding import without_colours
 
 PARTS = ("url", "host", "port", "database", "user", "password")
@@ -29,12 +27,6 @@ THEN_REPEAT = ", then repeat the command"
 NONE_CREATED = "its server has created none"
 TABLES_SHOWN = 8
 """Maximum number of tables to name."""
-ERROR_LENGTH_MAX = 200
-"""Characters of an error to show; some include a whole query."""
-_FAILURE = re.compile(
-    r"(?i)(?!.*warn).*(?:error(?: \[\w+\])?: *(?! |undefined|null|false)|\bfailed to\b"
-    r"|\bmigrations? (?:\S+ )?failed\b)"
-)
 
 
 class SiteTables:
@@ -206,29 +198,28 @@ class SiteTables:
             self.notes.append(f"warning: {loss} {listed(places)}")
             self.record = structs.replace(self.record, has_losses=True)
 
-    async def check_output(
-        self, title: str, output: Sequence[str], new: int = 0, total: int = 0
-    ) -> None:
+    async def check_result(self, title: str, error: str, new: int = 0, total: int = 0) -> None:
         """Look into a command that has ended well: many scripts print their error and go on.
 
+        :param error: the one that it has printed, if any.
         :param new: the number of migrations that the current release lacks.
         :param total: that of all migrations; after a rollback, the journal has the new ones, too.
         :raises ReleaseError: it has printed an error, and the journal lacks some of them.
         """
-        lines = (cut(without_colours(line).strip(), ERROR_LENGTH_MAX) for line in output)
-        errors = [*filter(_FAILURE.match, lines)]
-        if not errors:
-            return
-        error = next((line for line in errors if "error" in line.lower()), errors[0])
         recorded = _journal_rows(await self._counts() or {}) if new else None
-        if recorded is None or recorded >= min(self._recorded + new, total):
+        is_short = recorded is not None and recorded < min(self._recorded + new, total)
+        if error and is_short:
+            raise ReleaseError(
+                f"{title} has not applied all migrations, although it ended with status 0: {error}",
+                f"correct the migration in its sources{THEN_REPEAT}",
+            )
+        if error:
             self.notes.append(f"warning: {title} has ended with status 0, but printed: {error}")
-            return
-        raise ReleaseError(
-            f"{title} has not applied all migrations, although it ended with status 0: {error}",
-            f"correct the migration in its sources{THEN_REPEAT}",
-            tuple(output),
-        )
+        elif is_short and recorded == self._recorded and not self.is_new:
+            self.notes.append(
+                f"warning: {title} has recorded none of its new migrations, so the site may fail. "
+                f"To return to the previous release: ood rollback {quote(self._name)}"
+            )
 
     def warn_of_erasing(self, actor: str) -> None:
         """A seed may put back as many rows as it has removed, so that counting shows no loss."""

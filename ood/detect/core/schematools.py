@@ -378,8 +378,11 @@ def new_migrations(project: Project, current: Project) -> list[str]:
     servers = (path for path in server_files(sources, _APPLIES) if path not in sources.migrations)
     if any(not sources.is_script(path) for path in servers):
         return []
-    found = sorted({*sources.migrations, *sources.named(_NUMBERED_SQL)})
-    return [path for path in found if not current.has(path)]
+    return [path for path in all_migrations(sources) if not current.has(path)]
+
+
+def all_migrations(sources: Sources) -> list[str]:
+    return sorted({*sources.migrations, *sources.named(_NUMBERED_SQL)})
 
 
 def server_files(sources: Sources, pattern: re.Pattern[str]) -> Iterator[str]:
