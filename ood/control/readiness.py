@@ -17,7 +17,7 @@ from ood.detect.core.databases import SQL, SiteDatabases, advice
 from ood.detect.core.databasetls import required_tls, tls_demands
 from ood.detect.core.loginadvice import bypasses, fixed_login, login_warnings, old_mongodb_driver
 from ood.detect.core.migrations import lacks_schema
-from ood.detect.core.pitfalls import empty_sqlite, no_schema
+from ood.detect.core.pitfalls import empty_sqlite, no_schema, sqlite_file
 from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.core.schematools import Sources
 from ood.detect.directory import Directory
@@ -104,8 +104,10 @@ def _sqlite_faults(name: str, placed: App) -> list[str]:
     if any(value.startswith("libsql:") for value in values):
         return []
     named = (value for value in values if value.startswith("/") and Path(value).suffix)
-    file = empty_database(filter(None, (*named, placed.cwd, placed.env.get("HOME"))))
     sources = Sources(site.project)
+    opened = sqlite_file(sources) if site.is_in_files() else ""
+    places = filter(None, (*named, placed.cwd, placed.env.get("HOME")))
+    file = empty_database(places, opened and f"{placed.cwd}/{opened}")
     if not file or not (site.is_in_files() or any(sources.containing("node:sqlite"))):
         return []
     if not lacks_schema(site.project):

@@ -21,10 +21,11 @@ _SKIPPED = re.compile(r"node_modules|\.git|\.npm|\.cache|.*session.*", re.IGNORE
 """A store of sessions creates its own table."""
 
 
-def empty_database(places: Iterable[str]) -> str:
+def empty_database(places: Iterable[str], expected: str = "") -> str:
     """Return a SQLite file without tables, unless another one has some.
 
     :param places: files, and directories to search.
+    :param expected: a file that counts as empty if it is missing: some sites open it on demand.
     """
     empty = ""
     for path in _databases(places):
@@ -35,7 +36,7 @@ def empty_database(places: Iterable[str]) -> str:
         if (head and not is_blank) or _head(f"{path}-wal"):
             return ""
         empty = empty or path
-    return empty
+    return empty or ("" if not expected or userfiles.exists(expected) else expected)
 
 
 def _databases(places: Iterable[str]) -> Iterator[str]:

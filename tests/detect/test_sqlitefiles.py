@@ -10,7 +10,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.core.migrations import step_for_file
-from ood.detect.core.pitfalls import empty_sqlite
+from ood.detect.core.pitfalls import empty_sqlite, sqlite_file
 from ood.detect.core.project import Project
 from ood.detect.core.schematools import Sources
 from ood.detect.directory import Directory
@@ -36,6 +36,15 @@ class EmptyFileTests(SynchronousTestCase):
             self.assertEqual(self.empty(), str(self.file))
             database.execute("CREATE TABLE a (b)")
             self.assertEqual(self.empty(), "")
+
+    def test_file_that_the_server_has_not_opened_yet_counts_as_empty(self) -> None:
+        self.file.unlink()
+        (self.site / "db.js").write_text("open({ filename: './app.db' })")
+        expected = str(self.site / sqlite_file(Sources(self.project)))
+        self.assertEqual(empty_database([str(self.site)], expected), str(self.file))
+        with closing(sqlite3.connect(self.site / "other.db")) as database:
+            database.execute("CREATE TABLE a (b)")
+        self.assertEqual(empty_database([str(self.site)], expected), "")
 
     def test_advised_command_creates_the_tables(self) -> None:
         advice = empty_sqlite(Sources(self.project), "shop", "app.db")

@@ -56,6 +56,9 @@ _IN_MEMORY = re.compile(
 _SQLITE_FILE = re.compile(
     r"""(__dirname[,+ ]{1,3})?["'`]([\w./-]{1,200})/[\w.-]{1,100}\.(?:db|sqlite3?)["'`]"""
 )
+_OPENS = re.compile(
+    r"""(?:\bfilename\s*:|\bDatabase(?:Sync)?\()\s*["'`](?:\./)?(\w[\w/-]{0,200}\.(?:db|sqlite3?))["'`]"""
+)
 _SQLITE_CLIENT = (
     "import fileinput, sqlite3, sys; "
     'sqlite3.connect(sys.argv.pop(1)).executescript("".join(fileinput.input()))'
@@ -176,6 +179,14 @@ def sqlite_directory(sources: Sources) -> str:
             if not found.startswith(("/", "..")) and not sources.project.has_directory(found):
                 return found
     return ""
+
+
+def sqlite_file(sources: Sources) -> str:
+    """Return the SQLite file that the code opens by a fixed name, if there is exactly one."""
+    names = {
+        name for path in sources.containing(_OPENS) for name in _OPENS.findall(sources.code[path])
+    }
+    return names.pop() if len(names) == 1 else ""
 
 
 def development_settings(sources: Sources, app: str, known: Container[str]) -> Iterator[str]:
