@@ -126,9 +126,9 @@ def decode_line(data: bytes) -> str:
     return _LINE_END.split(decode(data), maxsplit=1)[0]
 
 
-_COLOURS = re.compile(r"\x1b\[[0-9;:]*m")
+_COLOURS = re.compile(r"\x1b\[[0-9;:?]*[mGKhl]")
 
 
 def without_colours(text: str) -> str:
-    """Return ``text`` without escape sequences for colours."""
+    """Return ``text`` without escape sequences for colours, and those that redraw a line."""
     return _COLOURS.sub("", text)

@@ -108,6 +108,11 @@ class StartTests(SynchronousTestCase):
             _, found = served(files)
             self.assertEqual(found.serving.command(), command, files)
 
+    def test_program_that_nodemon_has_for_a_files_ending_is_used(self) -> None:
+        files = {"package.json": package(scripts={"start": "nodemon a.js"}), "a.js": ""}
+        _, found = served({**files, "nodemon.json": {"execMap": {"js": "node -r ./b"}}})
+        self.assertEqual(found.serving.command(), "node -r ./b a.js")
+
     def test_command_of_the_last_dockerfile_stage_is_used(self) -> None:
         """The last stage's command is used with its variables, if its file exists."""
         built = "FROM node:22 AS build\nRUN npm ci && \\\n  npm run build\nCMD node no.js\n"

@@ -69,6 +69,16 @@ class ChoiceTests(SynchronousTestCase):
         in_place = {**drizzle, "drizzle/migrations/meta/_journal.json": "{}"}
         self.assertEqual(chosen(in_place), "drizzle-kit migrate")
 
+    def test_compiled_models_are_synced_if_nothing_else_creates_tables(self) -> None:
+        files = {
+            "package.json": package("sequelize"),
+            "src/user.ts": "import { Model } from 'sequelize'\nUser.init({})",
+            "src/index.ts": "import './user'; app.listen(1)",
+            "dist/user.js": "",
+        }
+        self.assertTrue(step_of(files).command.endswith(" ./dist/user.js"))
+        self.assertEqual(chosen({**files, "db.sql": "CREATE TABLE a (b int)"}), "db.sql")
+
     def test_sequelize_cli_is_fetched_for_a_script_that_lacks_it(self) -> None:
         found = chosen(orms.ORMS["sequelize-mariadb"], **{"db:migrate": "sequelize db:migrate"})
         self.assertIn("npx sequelize-cli@6 db:migrate", found)

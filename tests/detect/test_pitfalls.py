@@ -72,6 +72,13 @@ class WarningTests(SynchronousTestCase):
         ):
             self.assertEqual(pitfalls.may_reshape(site, "npm", None), wanted)
 
+    def test_mikro_orm_can_create_its_tables_without_a_superuser(self) -> None:
+        site = project({"main.ts": "await orm.updateSchema(); app.listen(1)"}, "@mikro-orm/core")
+        self.assertFalse(lacks_schema(site))
+        name = "MIKRO_ORM_SCHEMA_GENERATOR_DISABLE_FOREIGN_KEYS"
+        self.assertEqual(SiteDatabases(site).variables("postgres")[name], "false")
+        self.assertNotIn(name, SiteDatabases(site).variables("mariadb"))
+
     def test_better_auth_without_an_orm_needs_its_own_command(self) -> None:
         for database, is_lacking in (("new Pool()", True), ("mongodbAdapter(db)", False)):
             site = project({"auth.js": f"betterAuth({{ database: {database} }})"})

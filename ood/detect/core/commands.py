@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 
 from ood.detect.core.framework import package_program
 from ood.detect.core.plan import Server, Serving, Site
-from ood.detect.core.project import Project
+from ood.detect.core.project import Project, texts
 from ood.detect.core.scripts import DEPTH_MAX as EXPANDED_DEPTH
 from ood.detect.core.scripts import expanded
 from ood.model.placeholders import PORT
@@ -359,6 +359,9 @@ def _nodemon_start(project: Project, words: list[str], depth: int) -> Start | No
     is_configured = project.has("nodemon.json") or "nodemonConfig" in project.package
     if not (program or rest or is_configured) and project.script_file("."):
         rest = ["."]
+    if not program and rest:
+        ending = posixpath.splitext(rest[0])[1].removeprefix(".")
+        program = texts(project.settings("nodemon.json").get("execMap")).get(ending, "")
     if not program:
         return plain_node(project, rest)
     return start_of_command(project, f"{program} {shlex.join(rest)}", depth)

@@ -139,6 +139,11 @@ ALWAYS: Mapping[str, Mapping[str, str]] = {
     }
 }
 """Variables that drivers read themselves."""
+MIKRO_ORM = {
+    "MIKRO_ORM_MIGRATIONS_DISABLE_FOREIGN_KEYS": "false",
+    "MIKRO_ORM_SCHEMA_GENERATOR_DISABLE_FOREIGN_KEYS": "false",
+}
+"""Before it changes tables, MikroORM 5 turns foreign keys off, which only a superuser may do."""
 USUAL: Mapping[str, str] = {
     POSTGRES: "DATABASE_URL",
     MARIADB: "DATABASE_URL",
@@ -251,7 +256,8 @@ class SiteDatabases:
         """Return the variables that point the site to a database, with placeholders."""
         parts = self._read_parts(engine).items()
         placeholders = {name: _placeholder(engine, part) for name, part in parts}
-        return {**placeholders, **dict(self._dialects(engine))}
+        is_mikro_orm = engine == POSTGRES and self.project.uses("@mikro-orm/core")
+        return placeholders | dict(self._dialects(engine)) | (MIKRO_ORM if is_mikro_orm else {})
 
     def _read_parts(self, engine: str) -> dict[str, str]:
         """Like :meth:`_parts`, with the variables that libraries read themselves."""

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import re
 
-CREATES = re.compile(r"(?i)migrat|\.sync\(|synchronize|\bcreate\s*table|\.sql\b")
+CREATES = re.compile(
+    r"(?i)migrat|\.sync\(|synchronize|\bcreate\s*table|\.sql\b"
+    r"|\.(?:update|create)Schema\(\s*[){]|\bschema\.(?:update|create)\("
+)
 """Code that may create tables."""
 
 _MODE = (

@@ -84,6 +84,7 @@ SEQUELIZE_FILES = (
     " for (const one of all) await one.sync(); process.exit() })()"
 )
 """Creates the tables of models that have no index."""
+_CREATES = re.compile(r"(?i)CREATE\s+TABLE")
 _MODEL = re.compile(r"\.(?:define|init|belongsTo|belongsToMany|hasOne|hasMany)\(")
 _MODEL_FILE = re.compile(r"(?i)sequelize|\.(?:belongsTo|hasOne|hasMany)")
 _NESTED = re.compile(r"\A\s|=>|\bfunction\b")
@@ -359,17 +360,26 @@ def _sequelize(sources: Sources) -> Tool | None:
 
 
 def _sync_of_files(sources: Sources) -> str:
-    """Return a command that does the server's ``sync()``, if loading files defines all models."""
-    paths = [*sources.containing(_MODEL, _MODEL_FILE)]
-    if not paths or not any(server_files(sources, _SYNC)):
+    """Return a command that calls ``sync()``, if loading files defines all models.
+
+    Unless the server calls it, too, the project's SQL is the better guide.
+    """
+    paths, project = [*sources.containing(_MODEL, _MODEL_FILE)], sources.project
+    has_sql = any(sources.named(r"\.sql\Z")) or any(
+        map(_CREATES.search, (project.readme, *sources.code.values()))
+    )
+    if not paths or (
+        not any(server_files(sources, _SYNC)) and (has_sql or any(sources.containing(_SYNC)))
+    ):
         return ""
+    files = [path if path.endswith("js") else _compiled(project, path) for path in paths]
     for path in paths:
         code = sources.code[path]
-        if not path.endswith("js") or ".listen(" in code or sources.is_script(path):
+        if not all(files) or ".listen(" in code or sources.is_script(path):
             return ""
         if any(_MODEL.search(line) and _NESTED.search(line) for line in code.splitlines()):
             return ""
-    return join(("node", "-e", SEQUELIZE_FILES, *(f"./{path}" for path in paths)))
+    return join(("node", "-e", SEQUELIZE_FILES, *(f"./{file}" for file in files)))
 
 
 def new_migrations(project: Project, current: Project) -> list[str]:
