@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from dataclasses import replace
 from functools import cache
+from zlib import crc32
 
 from twisted.plugin import IPlugin
 from zope.interface import classImplements
@@ -19,6 +20,7 @@ from ood.detect.core.framework import Framework
 from ood.detect.core.migrations import migration_at_start
 from ood.detect.core.plan import Plan, Question, Result, Server, Site
 from ood.detect.core.project import BrokenPackageError, Files, Project
+from ood.detect.core.schematools import Sources, all_migrations
 from ood.detect.interfaces import IDetector
 
 classImplements(Framework, IPlugin, IDetector)
@@ -84,17 +86,29 @@ def with_migration(files: Files, found: Result) -> Result:
     if not command or has_placeholders or not SiteDatabases(project).is_in_files():
         return found
     # One worker at a time: tools refuse to wait for each other.
-    line = f"flock {COMMAND_FILE} {command} && exec {replace(server, env={}).command()}"
+    step, start = f"flock {COMMAND_FILE} {command}", f"exec {replace(server, env={}).command()}"
     shell = replace(
         server,
         script=COMMAND_FILE,
         interpreter="sh",
         args=(),
         node_args=(),
-        command_line=line,
+        command_line=f"{step}{_unless_applied(project)} && {start}",
+        summary=f"{step} && {start}",
         makes_database=True,
     )
     return replace(found, serving=shell, prune=False)
+
+
+def _unless_applied(project: Project) -> str:
+    """Return the shell code that lets a step fail once it has applied the same migrations.
+
+    knex and Kysely refuse a database that a later release has migrated, as after a rollback or a
+    failed update.
+    """
+    names = "\n".join(all_migrations(Sources(project))).encode(errors="replace")
+    mark = f'"$HOME/.ood-applied-{crc32(names):08x}"'
+    return f" && (touch {mark} || true) || test -e {mark}" if names else ""
 
 
 def pages_beside(files: Files, found: Result) -> str:

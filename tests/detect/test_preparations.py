@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import os
+import subprocess
+from pathlib import Path
 from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -121,6 +124,26 @@ class DataTests(SynchronousTestCase):
             files["migrations/1_a.js"] = ""
             found = with_migration(Tree(files), served(files)[1])
             self.assertEqual(found.serving.command(), wanted)
+
+    def test_start_passes_a_refusal_only_of_migrations_that_it_has_applied_before(self) -> None:
+        home = Path(self.mktemp()).absolute()
+        home.mkdir()
+        (home / "ood-start.sh").touch()
+
+        def starts(migration: str, knex: str) -> bool:
+            own = package("knex", "sqlite3", scripts={"start": "node index.js"})
+            files = {"package.json": own, "index.js": "", "knexfile.js": "", migration: ""}
+            line = with_migration(Tree(files), served(files)[1]).serving.command_line
+            line = line.replace("knex", knex).replace("exec node", "true")
+            env = {**os.environ, "HOME": str(home)}
+            return (
+                subprocess.run(("sh", "-c", line), cwd=home, env=env, check=False).returncode == 0
+            )
+
+        self.assertFalse(starts("migrations/1_a.js", "false"))
+        self.assertTrue(starts("migrations/1_a.js", "true"))
+        self.assertTrue(starts("migrations/1_a.js", "false"))
+        self.assertFalse(starts("migrations/2_b.js", "false"))
 
     def test_sqlite_is_migrated_before_a_script_whose_server_only_loads_the_knexfile(self) -> None:
         migrating = "flock ood-start.sh knex migrate:latest && exec npm run start"

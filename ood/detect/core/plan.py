@@ -24,6 +24,7 @@ class Server:
     :ivar makes_database: whether its first start takes long, because it creates a database.
     :ivar health: a page that exists only once it is ready, if it listens earlier.
     :ivar command_line: the shell command for ood to write to ``script``.
+    :ivar summary: what people are shown in its place, if that has details for ood alone.
     """
 
     script: str
@@ -35,6 +36,7 @@ class Server:
     makes_database: bool = False
     health: str = ""
     command_line: str = ""
+    summary: str = ""
 
     def settings(self) -> dict[str, Any]:
         """Return the server as app settings, omitting defaults."""
@@ -54,7 +56,7 @@ class Server:
     def command(self) -> str:
         """Return the command as a person would type it."""
         if self.command_line:
-            return self.command_line
+            return self.summary or self.command_line
         if self.interpreter == "npm":
             extra = ("--", *self.args) if self.args else ()
             return shlex.join(("npm", "run", self.script, *extra))

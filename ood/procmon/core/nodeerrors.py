@@ -174,6 +174,14 @@ ERRORS: tuple[KnownError, ...] = (
         "in its sources, remove that name and its dot from the queries, then: ood update {app}",
     ),
     _error(
+        "database-ahead",
+        r"The migration directory is corrupt|previously executed migration \S+ is missing",
+        "its database has migrations that this release lacks, which its start refuses",
+        "deploy a version that has them: ood update {app}. Or return to the earlier data: "
+        "ood rollback {app} --data",
+        anywhere=True,
+    ),
+    _error(
         NO_COLUMN,
         r"column \\?\"?([\w.]+)\\?\"?(?: of relation \S+)? does not exist(?!, skipping)"
         r"|Unknown column '([\w.]+)' in|(?:no such column:|has no column named) ([\w.]+)"
