@@ -58,6 +58,7 @@ class CommandErrorsTests(SynchronousTestCase):
     def test_error_is_found_in_the_output_of_a_command_that_ends_well(self) -> None:
         for lines, wanted in (
             (["failed to migrate", "Error: no type", "cause: error: other"], "Error: no type"),
+            (["002_a: Success", "003_b: Error"], "003_b: Error"),
             (["Migration failed.", "done"], "Migration failed."),
             (["{ error: undefined }", "prisma:warn failed to detect libssl", "errors.js"], ""),
         ):

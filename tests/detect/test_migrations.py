@@ -18,6 +18,7 @@ from ood.detect.core.migrations import (
     seed_command,
 )
 from ood.detect.core.project import Project
+from ood.detect.core.schematools import count_migrations
 from ood.detect.core.scripts import needs_tools
 from tests.detect.support import Tree, package
 from tests.integration import orms
@@ -78,6 +79,10 @@ class ChoiceTests(SynchronousTestCase):
         }
         self.assertTrue(step_of(files).command.endswith(" ./dist/user.js"))
         self.assertEqual(chosen({**files, "db.sql": "CREATE TABLE a (b int)"}), "db.sql")
+
+    def test_files_of_one_migration_count_once_and_helpers_not_at_all(self) -> None:
+        paths = ("m/01-a.js", "m/sqls/01-a-down.sql", "m/02_b/migration.sql", "m/Migration03.ts")
+        self.assertEqual(count_migrations((*paths, "m/index.js", "m/seeds/04.js")), 3)
 
     def test_sequelize_cli_is_fetched_for_a_script_that_lacks_it(self) -> None:
         found = chosen(orms.ORMS["sequelize-mariadb"], **{"db:migrate": "sequelize db:migrate"})

@@ -249,7 +249,7 @@ class TablesTests(SiteCase):
         self.write({"migrations/2.sql": "INSERT INTO migrations VALUES (2); SELECT wrong;"})
         self.assertIn('status 0, but printed: ERROR:  column "wrong"', self.update())
         self.write({"migrations/2.sql": "SELECT 2;", "migrations/3.sql": "SELECT 3;"})
-        self.assertIn("has recorded none of its new migrations", self.update())
+        self.assertIn("has recorded only 2 of its 3 migrations", self.update())
 
     def test_setup_that_has_failed_halfway_is_not_taken_for_complete(self) -> None:
         self.init(

@@ -125,7 +125,9 @@ _ERROR = re.compile(r"npm (error|ERR!)|fatal:|error[: ]|\w+Error: |\S+:\d+:\d+: 
 _THROWN = re.compile(r"\s*(?:Uncaught )?(\w*Error(?: \[\w+\])?: \S.{,200})")
 """An exception as Node writes it."""
 _NAMES_ERROR = re.compile(r"(?i)error(?: \[\w+\])?: *(?! |undefined|null|false)")
-_REPORTS_FAILURE = re.compile(r"(?i)\bfailed to\b|\bmigrations? (?:\S+ )?failed\b")
+_REPORTS_FAILURE = re.compile(
+    r"(?i)\bfailed to\b|\bmigrations? (?:\S+ )?failed\b|[: ] (?:error|failed)\W*\Z"
+)
 PRINTED_LENGTH_MAX = 200
 """Characters of such a line to show; some include a whole query."""
 _STACK = re.compile(r"\s+at \S")

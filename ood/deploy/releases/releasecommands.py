@@ -47,7 +47,7 @@ from ood.detect.core.pitfalls import (
 )
 from ood.detect.core.plan import Plan, Server
 from ood.detect.core.project import BrokenPackageError, Files, Project
-from ood.detect.core.schematools import Sources, all_migrations, new_migrations
+from ood.detect.core.schematools import Sources, all_migrations, count_migrations, new_migrations
 from ood.detect.core.scripts import expanded, needs_tools, start_command
 from ood.detect.core.sqlschema import Schema
 from ood.detect.core.variables import unset_variables
@@ -222,10 +222,11 @@ class ReleaseCommands:
 
     def _count_migrations(self, project: Project) -> tuple[int, int]:
         """Return the number of new migrations, and that of all."""
-        total = len(all_migrations(Sources(project)))
+        total = count_migrations(all_migrations(Sources(project)))
         if self._current is None or self._tables.is_new:
             return total, total
-        return len(new_migrations(project, Project(self._current, project.directory))), total
+        current = Project(self._current, project.directory)
+        return count_migrations(new_migrations(project, current)), total
 
     def _give_up(self, project: Project, command: str, output: Sequence[str]) -> None:
         before = self._current and drizzle.schema_of(Project(self._current, project.directory))

@@ -215,10 +215,11 @@ class SiteTables:
             )
         if error:
             self.notes.append(f"warning: {title} has ended with status 0, but printed: {error}")
-        elif is_short and recorded == self._recorded and not self.is_new:
+        elif is_short and recorded is not None and (recorded or not self.is_new):
+            back = f". To return to the previous release: ood rollback {quote(self._name)}"
             self.notes.append(
-                f"warning: {title} has recorded none of its new migrations, so the site may fail. "
-                f"To return to the previous release: ood rollback {quote(self._name)}"
+                f"warning: {title} has recorded only {recorded} of its {total} migrations, so the "
+                f"site may fail{'' if self.is_new else back}"
             )
 
     def warn_of_erasing(self, actor: str) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from shlex import join, quote
@@ -34,6 +34,8 @@ _ALTERS = re.compile(
     r"(?i)\b(?:create|alter|add|drop|remove|rename|change) ?(?:table|column|index)"
 )
 _NUMBERED_SQL = re.compile(r"(?i)(?:^|/)v?\d(?![^/]*(?:seed|down|undo))[^/]*\.sql\Z")
+_NUMBER = re.compile(r"(?i)(?:^|/)(?:migration|v)?[_-]?(\d{1,20})[^/]*(?:/\w+\.\w+)?\Z")
+_NO_STEP = re.compile(r"(?i)(?:^|/)(?:seed|fixture|old|archive|backup)\w*/")
 _APPLIES = re.compile(r"(?i)migrat|umzug")
 _COMMENT = re.compile(r"^[ \t]*(?://|/?\*).*", re.MULTILINE)
 _BLOCK_COMMENT = re.compile(r"^[ \t]*/\*(?:[^*]|\*(?!/))*(?:\*/|\Z)", re.MULTILINE)
@@ -389,6 +391,15 @@ def new_migrations(project: Project, current: Project) -> list[str]:
     if any(not sources.is_script(path) for path in servers):
         return []
     return [path for path in all_migrations(sources) if not current.has(path)]
+
+
+def count_migrations(paths: Iterable[str]) -> int:
+    """Return the least number of rows that these files add to a journal.
+
+    Files with one number, as for up and down, count once; those without one are helpers.
+    """
+    numbers = (_NUMBER.search(path) for path in paths if not _NO_STEP.search(path))
+    return len({int(found[1]) for found in numbers if found})
 
 
 def all_migrations(sources: Sources) -> list[str]:
