@@ -79,6 +79,16 @@ class WarningTests(SynchronousTestCase):
         self.assertEqual(SiteDatabases(site).variables("postgres")[name], "false")
         self.assertNotIn(name, SiteDatabases(site).variables("mariadb"))
 
+    def test_guessable_password_in_the_code_is_named_with_its_line(self) -> None:
+        for path, code, is_named in (
+            ("app.js", "const ADMIN_PASSWORD = 'admin123'", True),
+            ("migrations/1.js", "insert({ password: bcrypt.hashSync('admin123', 9) })", True),
+            ("seeds/1.js", "bcrypt.hashSync('admin123', 9)", False),
+            ("app.js", "crypto.hash('sha256', a)", False),
+        ):
+            notes = "".join(pitfalls.written_passwords(Sources(project({path: code}))))
+            self.assertEqual(f"({path}, line 1)" in notes, is_named, code)
+
     def test_better_auth_without_an_orm_needs_its_own_command(self) -> None:
         for database, is_lacking in (("new Pool()", True), ("mongodbAdapter(db)", False)):
             site = project({"auth.js": f"betterAuth({{ database: {database} }})"})

@@ -30,6 +30,7 @@ from ood.detect.core.pitfalls import (
     erasing_start,
     reshaping_start,
     unset_settings,
+    written_passwords,
 )
 from ood.detect.core.project import Project
 from ood.detect.core.schematools import Sources
@@ -330,6 +331,7 @@ async def provide(
     if app.release is None:
         notes += development_settings(sources, name, app.env)
         notes += reshaping_start(sources)
+        notes += written_passwords(sources)
     if new or (app.release is None and site.is_in_files()):
         notes += unset_settings(site, name, {*steps.context.env, *given})
     fixed = {engine: fixed_login(site, engine, port) for engine, port in ports.items()}

@@ -13,6 +13,7 @@ from ood.detect.core.databases import SERVER_DIRECTORIES, SiteDatabases
 from ood.detect.core.erasing import erases, has_emptying_seeds, recreating
 from ood.detect.core.guards import CREATES, guarded_line
 from ood.detect.core.migrations import has_auth_tables, schema_step, setup_for_file
+from ood.detect.core.passwords import is_guessable
 from ood.detect.core.project import Project
 from ood.detect.core.schematools import (
     Sources,
@@ -52,6 +53,9 @@ _SEEDS = re.compile(r"\.seed\s*\.run\(")
 _IN_MEMORY = re.compile(
     r"""(?:\b(?:filename|storage|database|dbName|url)["']?\s*:|\b(?:Database(?:Sync)?|Sequelize)\()"""
     r"""\s*["'`](?:sqlite:|file:)?(:memory:)"""
+)
+_PASSWORD = re.compile(
+    r"""(?:\bhash(?:Sync)?\(|\b(?i:admin_?pass(?:word)?)\s*=)\s*["']([^"'\n]{1,100})["']"""
 )
 _SQLITE_FILE = re.compile(
     r"""(__dirname[,+ ]{1,3})?["'`]([\w./-]{1,200})/[\w.-]{1,100}\.(?:db|sqlite3?)["'`]"""
@@ -106,6 +110,17 @@ def reshaping_start(sources: Sources) -> Iterator[str]:
             f"it makes its tables match its code at each start ({path}, line "
             f"{line_of(match, match.lastindex or 0)}), so an update or rollback can delete the "
             "values of a column that differs. ood keeps a copy first; migrations would be safer"
+        )
+
+
+def written_passwords(sources: Sources) -> Iterator[str]:
+    """Yield a warning if the server or a migration has a password that anybody could guess."""
+    paths = (path for path in sources.containing(_PASSWORD) if "seed" not in path.lower())
+    found = ((path, match) for path in paths for match in _PASSWORD.finditer(sources.code[path]))
+    for path, match in islice((one for one in found if is_guessable(one[1][1])), 1):
+        yield (
+            f"warning: its code has a password that anybody could guess ({path}, line "
+            f"{line_of(match, 1)}); change it before the site is public"
         )
 
 
