@@ -338,7 +338,7 @@ class Deployments:
             async with self._reshaping.watched(name, remarks.append):
                 remarks += await to_the_end(self._activate_earlier(name, record), final=True)
         except WorkerError as error:
-            hint = "; ".join(filter(None, (error.hint, f"{risk}; {way_back}")))
+            hint = "; ".join(filter(None, (error.hint, *remarks, f"{risk}; {way_back}")))
             raise WorkerError(error.message, hint, error.log) from None
         return [*remarks, f"{risk}; {way_back}"]
 

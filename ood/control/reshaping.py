@@ -42,7 +42,14 @@ class Reshaping:
     async def watched(self, name: str, warn: Callable[[str], None]) -> AsyncIterator[None]:
         """Warn of the columns that are removed or converted in the block, if they had rows."""
         before = await self._types(name, only_filled=True)
-        yield
+        try:
+            yield
+        except OodError:  # a server may sync its tables, and then fail
+            await self._compare(name, before, warn)
+            raise
+        await self._compare(name, before, warn)
+
+    async def _compare(self, name: str, before: Types | None, warn: Callable[[str], None]) -> None:
         after = await self._types(name) if before else None
         changed = [
             f"{table}.{column} ({f'from {kind} to {now}' if now else 'removed'})"

@@ -59,6 +59,8 @@ class CommandErrorsTests(SynchronousTestCase):
         for lines, wanted in (
             (["failed to migrate", "Error: no type", "cause: error: other"], "Error: no type"),
             (["002_a: Success", "003_b: Error"], "003_b: Error"),
+            (["Error running migrations: x"], "Error running migrations: x"),
+            (["> a || echo failed", "0 failed", "ran 01-error-log.js", "ENUM('failed')"], ""),
             (["Migration failed.", "done"], "Migration failed."),
             (["{ error: undefined }", "prisma:warn failed to detect libssl", "errors.js"], ""),
         ):

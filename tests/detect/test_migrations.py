@@ -84,6 +84,10 @@ class ChoiceTests(SynchronousTestCase):
         paths = ("m/01-a.js", "m/sqls/01-a-down.sql", "m/02_b/migration.sql", "m/Migration03.ts")
         self.assertEqual(count_migrations((*paths, "m/index.js", "m/seeds/04.js")), 3)
 
+    def test_typeorm_is_run_with_the_ts_node_that_ts_node_dev_brings(self) -> None:
+        files = {**orms.ORMS["typeorm"], "package.json": package("typeorm", dev=["ts-node-dev"])}
+        self.assertRegex(chosen(files), "^ts-node .* migration:run$")
+
     def test_sequelize_cli_is_fetched_for_a_script_that_lacks_it(self) -> None:
         found = chosen(orms.ORMS["sequelize-mariadb"], **{"db:migrate": "sequelize db:migrate"})
         self.assertIn("npx sequelize-cli@6 db:migrate", found)

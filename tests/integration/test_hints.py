@@ -32,6 +32,7 @@ NOT_FOLLOWED = {
     "the user must supply a name, or change the code": (
         "{}, then: ood update",
         "put a line such as",
+        "deploy a version that has them",
         "in its sources, remove that name",
         "in package.json of its sources, change the version",
     ),

@@ -170,7 +170,7 @@ class SiteVariableTests(SynchronousTestCase):
         self.said("update", NAME)
         self.assertNotIn("not ready", self.said("start", NAME))
 
-    def test_release_command_fills_an_added_mongodb_and_its_deletions_are_named(self) -> None:
+    def test_added_mongodb_is_migrated_and_later_deletions_are_named(self) -> None:
         if NO_MONGODB:
             raise SkipTest(NO_MONGODB)
         change = (
@@ -178,14 +178,16 @@ class SiteVariableTests(SynchronousTestCase):
             "client.db().collection('users').%s({}).then(() => client.close())"
         )
         files = {
-            "package.json": {"dependencies": {"mongodb": "6.10.0"}},
+            "package.json": {
+                "dependencies": {"mongodb": "6.10.0"},
+                "scripts": {"migrate:up": "node change.js"},
+            },
             "server.js": LISTEN % "(_, out) => out.end()",
-            "Procfile": "release: node change.js\n",
         }
         files["change.js"] = f"if (process.env.MONGODB_URI) {{ {change % 'insertOne'} }}"
         self.init(files, "--database", "none")
-        self.said("database", "add", NAME, "mongodb")  # it runs the release command again
-        self.write({"change.js": change % "deleteMany"})
+        self.said("database", "add", NAME, "mongodb")
+        self.write({"change.js": change % "deleteMany", "Procfile": "release: node change.js\n"})
         self.assertIn("users (from 1 to 0)", self.said("update", NAME))
 
     def test_site_is_not_ready_until_its_sqlite_file_has_a_directory(self) -> None:

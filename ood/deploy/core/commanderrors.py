@@ -126,8 +126,10 @@ _THROWN = re.compile(r"\s*(?:Uncaught )?(\w*Error(?: \[\w+\])?: \S.{,200})")
 """An exception as Node writes it."""
 _NAMES_ERROR = re.compile(r"(?i)error(?: \[\w+\])?: *(?! |undefined|null|false)")
 _REPORTS_FAILURE = re.compile(
-    r"(?i)\bfailed to\b|\bmigrations? (?:\S+ )?failed\b|[: ] (?:error|failed)\W*\Z"
+    r"""(?i)(?<![\w"'`./-])(?<!\bno )(?<!\b0 )(?<!without )(?:erro?r?|exception|failed|failure)"""
+    r"""(?![\w"'`/-]|\.\w|: *(?:undefined|null|false|0\b))"""
 )
+"""One of these words by itself: not as a name, and not negated."""
 PRINTED_LENGTH_MAX = 200
 """Characters of such a line to show; some include a whole query."""
 _STACK = re.compile(r"\s+at \S")
@@ -205,19 +207,23 @@ class PrintedError:
     """Finds an error in the output of a command, which may end well nevertheless.
 
     :ivar text: the first line that names one, or else the first that reports a failure.
+    :ivar last: the last line that isn't empty.
     """
 
     def __init__(self) -> None:
-        self.text = ""
+        self.text = self.last = ""
         self._is_named = False
 
     def take(self, line: str) -> None:
-        text = cut(without_colours(line).strip(), PRINTED_LENGTH_MAX)
-        if self._is_named or "warn" in text.lower():
+        text = cut(without_logins(without_colours(line)).strip(), PRINTED_LENGTH_MAX)
+        if text.startswith(("> ", "npm notice")) or "warn" in text.lower():  # npm shows the script
+            return
+        self.last = text or self.last
+        if self._is_named:
             return
         self._is_named = _NAMES_ERROR.search(text) is not None
         if self._is_named or (not self.text and _REPORTS_FAILURE.search(text)):
-            self.text = cut(without_logins(without_colours(line)).strip(), PRINTED_LENGTH_MAX)
+            self.text = text
 
 
 def names_log_file(line: str) -> bool:

@@ -312,8 +312,9 @@ class ReleaseCommands:
                     if step is None and drizzle.has_given_up(project, command, output):
                         self._give_up(project, command, output)
                     if not is_push:
-                        numbers = self._count_migrations(project) if step else ()
-                        await self._tables.check_result(title, printed.text, *numbers)
+                        migrates = step or "migrat" in expanded(project, command)
+                        numbers = self._count_migrations(project) if migrates else ()
+                        await self._tables.check_result(title, printed, *numbers)
         except ReleaseError as error:
             raise self._explained(error, project, " && ".join(commands.values())) from None
         return output

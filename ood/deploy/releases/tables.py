@@ -9,6 +9,7 @@ from shlex import quote
 
 from msgspec import structs
 
+from ood.deploy.core.commanderrors import PrintedError
 from ood.detect.core.addresses import leads_to
 from ood.detect.core.connections import MONGODB
 from ood.detect.core.databases import SQL
@@ -24,6 +25,8 @@ from ood.text.encoding import without_colours
 
 PARTS = ("url", "host", "port", "database", "user", "password")
 THEN_REPEAT = ", then repeat the command"
+MONGODB_JOURNAL = "changelog"
+"""The collection in which migrate-mongo records its migrations."""
 NONE_CREATED = "its server has created none"
 TABLES_SHOWN = 8
 """Maximum number of tables to name."""
@@ -63,6 +66,12 @@ class SiteTables:
             wanted is None or bool(leading_elsewhere(env, wanted, used[0], logins))
         )
         self.engine = used[0] if len(used) == 1 and not self._is_bypassed else ""
+        self._uses_mongodb = bool(
+            MONGODB in engines
+            and not used
+            and wanted is not None
+            and not leading_elsewhere(env, wanted, MONGODB, logins)
+        )
         self.is_new = is_added or current is None or not all(map(current.is_prepared_for, used))
         self._is_added = is_added
         if wanted is None and self.is_new:  # left to the first release whose code uses it
@@ -97,6 +106,7 @@ class SiteTables:
 
     def bypass(self) -> None:
         """Record that the step has a login of its own."""
+        self._uses_mongodb = False
         if self.engine:
             self.engine, self._is_bypassed = "", True
 
@@ -108,6 +118,11 @@ class SiteTables:
             self._before = await self._counts()
         if self._is_routine(step):
             return True
+        if self._uses_mongodb and step.effect is Effect.MIGRATES:
+            counts = await self._counts(MONGODB)
+            return counts is not None and (
+                not any(counts.values()) or MONGODB_JOURNAL in counts or step.suits(counts)
+            )
         if self._before is None or (step.effect is Effect.UNKNOWN and not self.is_new):
             return False
         return step.suits(self._before)
@@ -152,7 +167,7 @@ class SiteTables:
         if self._is_bypassed:
             why = "it may change a database other than the one that ood has for the site"
             why += ", and could drop its data" if step.effect is Effect.UNKNOWN else ""
-        elif self._before is not None:
+        elif self._before is not None or self._uses_mongodb:
             why = "its database has tables from elsewhere"
         offer = "" if step.title else f". To run it: ood run {quote(self._name)} -- {command}"
         self.notes.append(f"ood doesn't apply {step.title or step.command}, because {why}{offer}")
@@ -198,14 +213,16 @@ class SiteTables:
             self.notes.append(f"warning: {loss} {listed(places)}")
             self.record = structs.replace(self.record, has_losses=True)
 
-    async def check_result(self, title: str, error: str, new: int = 0, total: int = 0) -> None:
+    async def check_result(
+        self, title: str, printed: PrintedError, new: int = 0, total: int = 0
+    ) -> None:
         """Look into a command that has ended well: many scripts print their error and go on.
 
-        :param error: the one that it has printed, if any.
         :param new: the number of migrations that the current release lacks.
         :param total: that of all migrations; after a rollback, the journal has the new ones, too.
         :raises ReleaseError: it has printed an error, and the journal lacks some of them.
         """
+        error = printed.text
         recorded = _journal_rows(await self._counts() or {}) if new else None
         is_short = recorded is not None and recorded < min(self._recorded + new, total)
         if error and is_short:
@@ -220,6 +237,11 @@ class SiteTables:
             self.notes.append(
                 f"warning: {title} has recorded only {recorded} of its {total} migrations, so the "
                 f"site may fail{'' if self.is_new else back}"
+            )
+        elif new and recorded is None and not self.is_new and printed.last:
+            self.notes.append(
+                f"ood found no journal that confirms its new migrations; {title} printed last: "
+                f"{printed.last}"
             )
 
     def warn_of_erasing(self, actor: str) -> None:

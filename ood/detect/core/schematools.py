@@ -468,7 +468,7 @@ def _typeorm_program(project: Project, file: str) -> str:
     if not file.endswith("ts"):
         return f"typeorm -d {quote(file)}"
     options = f"node_modules/typeorm/cli.js -d {quote(file)}"
-    if project.uses("ts-node") and project.package.get("type") != "module":
+    if project.uses("ts-node", "ts-node-dev") and project.package.get("type") != "module":
         aliases = " -r tsconfig-paths/register" if project.uses("tsconfig-paths") else ""
         return f"ts-node{aliases} {options}"
     if compiled := _compiled(project, file):

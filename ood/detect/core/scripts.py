@@ -26,7 +26,7 @@ _SHELL_COMMENT = re.compile(r"^[ \t]*#.*", re.MULTILINE)
 _SHELL_FILE = re.compile(r"(?:\b(?:ba)?sh +|(?<!\S)\./)([\w./-]{1,200}\.sh)\b")
 _WORD = re.compile(r"[\w@./-]+")
 _CODE = re.compile(r"\.[cm]?[jt]s\Z")
-_TYPESCRIPT_RUNNERS = frozenset({"ts-node", "tsx", "typescript"})
+_TYPESCRIPT_RUNNERS = frozenset({"ts-node", "ts-node-dev", "tsx", "typescript"})
 
 
 def expanded(project: Project, command: str, kept: Container[str] = ()) -> str:
