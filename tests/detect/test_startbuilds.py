@@ -40,6 +40,12 @@ class StartBuildTests(SynchronousTestCase):
             files = workspace(start=f"{command} && npm start -w api", pages="cd pages; yarn build")
             self.assertEqual(builds(files), PAGES, command)
 
+    def test_tool_is_run_only_with_the_arguments_that_the_start_gives_it(self):
+        scripts = {"start": "vite build web && node server.js"}
+        own = package("express", dev=["vite"], scripts=scripts)
+        found = builds({"package.json": own, "server.js": "listen()"})
+        self.assertEqual(found, [("", "exec --no -- vite build web")])
+
     def test_start_that_installs_and_builds_a_front_end_is_left_to_the_build(self):
         ui = "cd ui && npm install && npm run build"
         for before, is_built in (

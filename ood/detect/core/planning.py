@@ -81,7 +81,8 @@ def plan(
     own = (*(() if packed or contained else _preparations(project, manager, build)), *build)
     builds = (*before, *own)
     if not packed and not contained:
-        builds += tuple(start_builds(root, project, manager, builds))
+        started = tuple(start_builds(root, project, manager, builds))
+        builds = (*(one for one in builds if not _is_refined(one, started)), *started)
     return Plan(
         title,
         directory,
@@ -101,6 +102,17 @@ def plan(
         else frontends.separate_frontend(root, project, detectors),
         expected=expected,
         lacking=serving.lacking(project, programs),
+    )
+
+
+def _is_refined(guess: Build, started: Sequence[Build]) -> bool:
+    """Whether the start script runs a build tool's plain command with arguments of its own."""
+    length = len(guess.arguments)
+    return guess.arguments[0] != "run" and any(
+        one.directory == guess.directory
+        and one.arguments[length:]
+        and one.arguments[:length] == guess.arguments
+        for one in started
     )
 
 
