@@ -10,6 +10,8 @@ from msgspec.structs import replace
 
 from ood.control.interruptions import Note
 from ood.data.core.copies import before_failures, before_last_update, fuller_retry
+from ood.deploy.releases.tables import listed
+from ood.detect.core.migrations import has_own_tables
 from ood.errors import NotFoundError, OodError
 from ood.interfaces import IStore
 from ood.interfaces.data import ISiteCopies
@@ -183,10 +185,30 @@ class UpdateCopy:
         return f"if that wasn't intended, get the earlier data back: {command}"
 
     async def succeeded(self) -> None:
+        await self._warn_of_fallen()
         await self._conclude(UPDATE, "the update")
+
+    async def _warn_of_fallen(self) -> None:
+        """Name the tables in SQLite that have lost rows, by a release command or a start."""
+        if self._copies is None or self._occasion is None:
+            return
+        for app in self._kept or ():
+            with suppress(OodError):
+                tables = [
+                    f"{table} (from {before} to {after})"
+                    for table, (before, after) in (
+                        await self._copies.fallen(app, self._occasion.name)
+                    ).items()
+                    if has_own_tables([table]) and not table.startswith("sqlite_")
+                ]
+                if tables:
+                    loss = "during the update, the number of rows has fallen in"
+                    self._note(f"warning: {loss} {listed(tables)}")
+                    self._note(self.way_back(app))
 
     async def failed(self) -> None:
         """Say how to get the data back, which the new code may have changed."""
+        await self._warn_of_fallen()
         kind = FAILED if self._migrated else UNSTARTED
         await self._conclude(kind, "the failed update")
         if self._copies is None or self._kept is None or self._occasion is None:

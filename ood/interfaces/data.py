@@ -338,6 +338,12 @@ class ISiteCopies(IOccasions):
     def conclude(app: str, occasion: Occasion) -> Awaitable[None]:
         """Give an occasion's copy its final kind and reason, and remove expired copies."""
 
+    def fallen(app: str, copy: str) -> Awaitable[Mapping[str, tuple[int, int]]]:
+        """Return the tables in SQLite files that have fewer rows than in a copy, with both numbers.
+
+        :raises NotFoundError: there is no such copy.
+        """
+
     def doubt_next(app: str) -> None:
         """Record that a migration has failed without a copy, so that the next copy says so."""
 

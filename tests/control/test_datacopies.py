@@ -61,6 +61,9 @@ class MemoryCopies:
         self.kept[app][0] = replace(self.kept[app][0], kind=occasion.kind, reason=occasion.reason)
         return succeed(None)
 
+    def fallen(self, app: str, copy: str) -> Deferred[dict[str, tuple[int, int]]]:
+        return succeed({})
+
     def doubt_next(self, app: str) -> None:
         self._doubted.add(app)
 

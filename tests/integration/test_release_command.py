@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import shlex
 import shutil
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -64,6 +65,18 @@ class ReleaseCommandTests(SynchronousTestCase):
         self.assert_files("/b", "/a+1/b")
         self.update(MIGRATION.format(2))
         self.assert_files("/c", "/a+1/b+2/c")
+
+    def test_rows_that_an_update_removes_from_sqlite_are_named_with_the_way_back(self) -> None:
+        def run(sql: str) -> str:
+            code = "import sqlite3, sys; sqlite3.connect('uploads/a.db').executescript(sys.argv[1])"
+            return self.update(shlex.join(("python3", "-c", code, sql)))
+
+        run("CREATE TABLE posts (a); INSERT INTO posts VALUES (1), (2)")
+        self.assertNotIn("fallen", run("INSERT INTO posts VALUES (3)"))
+        output = run("DELETE FROM posts WHERE a > 1")
+        self.assertIn("has fallen in posts (from 3 to 1)", output)
+        self.service.ood("rollback", HOST, "--copy", output.split("--copy ")[1].split()[0], "--yes")
+        self.assertIn("posts (from 3 to 0)", run("DROP TABLE posts"))
 
     def test_printed_command_undoes_a_failed_migration(self) -> None:
         output = self.update(f"{MIGRATION.format(1)}; exit 1", 1)

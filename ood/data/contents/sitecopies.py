@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
+from urllib.parse import unquote_to_bytes
 
 from msgspec.structs import replace
 from zope.interface import implementer
 
 from ood.common.atomic import remedy
 from ood.common.background import to_the_end
+from ood.common.userfiles import Identity
+from ood.data.contents import sqlite
 from ood.data.contents.copying import NoRoomError
 from ood.data.contents.journal import COMMITTED, PREPARING, Replacement
 from ood.data.contents.loads import Load, Loads
@@ -18,13 +22,26 @@ from ood.data.contents.operations import DataService, operation
 from ood.data.contents.replacing import settings_of
 from ood.data.contents.restoring import Target
 from ood.data.contents.saved import SavedDirectory
-from ood.data.inventory import Inventory, borrowed_gaps
+from ood.data.inventory import Inventory, borrowed_gaps, site_trees
 from ood.errors import ConflictError, OodError, UnavailableError
 from ood.interfaces.data import ISiteCopies
 from ood.model.apptypes import PROXY
 from ood.model.copies import Gap, KeptCopy, Occasion, Replaced, rollback_command
 from ood.model.document import App, to_plain
 from ood.model.logins import Login
+from ood.system.accounts import find
+
+
+def _fallen(
+    saved: SavedDirectory, trees: Mapping[str, str], user: Identity
+) -> dict[str, tuple[int, int]]:
+    found: dict[str, tuple[int, int]] = {}
+    for tree in (tree for tree in trees if saved.tree(tree).is_dir()):
+        for key in saved.copied(tree).databases:
+            path = os.fsdecode(unquote_to_bytes(key))
+            with suppress(OodError):  # the release may have no such file
+                found |= sqlite.fallen(f"{saved.tree(tree)}/{path}", f"{trees[tree]}/{path}", user)
+    return found
 
 
 @implementer(ISiteCopies)
@@ -85,6 +102,17 @@ class SiteCopies(DataService):
         async with self._locks[name]:
             self._copies.label(self._copies.find(name, occasion.name), occasion)
             await self._in_thread(self._copies.prune, name)
+
+    async def fallen(self, name: str, copy: str) -> Mapping[str, tuple[int, int]]:
+        app = self._store.document.app(name)
+        saved, trees = (
+            SavedDirectory(self._copies.find(name, copy)),
+            site_trees(self._files, name, app),
+        )
+        found: dict[str, tuple[int, int]] = await self._in_thread(
+            _fallen, saved, trees, find(app.user, app.group).identity
+        )
+        return found
 
     def doubt_next(self, app: str) -> None:
         with suppress(OSError):

@@ -1,12 +1,13 @@
 """A program that reads SQLite databases, switching to the site's user before it reads any data.
 
 It starts as ood's user, to open files that only that user can access. It prints an error, or after
-a check a JSON object with the number of rows by table.
+a check or a count a JSON object with the number of rows by table.
 """
 
 from __future__ import annotations
 
 import json
+import os
 import sqlite3
 import sys
 from contextlib import closing, suppress
@@ -26,6 +27,10 @@ LOCKED_STATUS = frozenset({5, 6})
 """SQLITE_BUSY and SQLITE_LOCKED, which Python 3.10 doesn't name."""
 LOCKED_SECONDS = 0.1
 """Retry interval while the site locks its database."""
+COUNTED_BYTES_MAX = 100_000_000
+"""Size of a live database without a WAL whose rows are counted, in a few tenths of a second."""
+IMMUTABLE = "immutable=1"
+"""Opens a database without the files that SQLite would create beside it."""
 UNKNOWN_SYNTAX = "malformed database schema"
 """Beginning of the error for a definition that only a newer SQLite can parse."""
 
@@ -64,14 +69,16 @@ class ProgressCheck:
 def main(action: str, path: str, *others: str) -> int:
     """Read a database; return the exit status.
 
-    :param action: ``copy`` or ``check``.
-    :param path: the new copy, or the database to check.
+    :param action: ``copy``, ``check``, or ``count`` for a database that is in use.
+    :param path: the new copy, or the database to read.
     :param others: for a copy, the database, and the number of attempts if it is locked; then the
         user, as ``UID:GID:GROUP,GROUP``.
     """
     *copied, user = others
     try:
-        with closing(_created(path) if action == "copy" else _immutable(path)) as database:
+        if action == "count":
+            return _count(path, user)
+        with closing(_created(path) if action == "copy" else _opened(path, IMMUTABLE)) as database:
             if user:
                 become(user)
             if copied:
@@ -90,6 +97,26 @@ def main(action: str, path: str, *others: str) -> int:
     return 0
 
 
+def _count(path: str, user: str) -> int:
+    if user:
+        become(user)
+    try:
+        if not _has_log(path) and os.path.getsize(path) > COUNTED_BYTES_MAX:
+            print("counting its rows would keep its writers waiting")
+            return FAILED
+    except OSError as error:
+        print(error)
+        return FAILED
+    with closing(_opened(path, "mode=ro")) as database:
+        print(json.dumps(_counts(database)))
+    return 0
+
+
+def _has_log(path: str) -> bool:
+    with open(path, "rb") as file:
+        return file.read(20)[18:] == HAS_LOG
+
+
 def _created(path: str) -> sqlite3.Connection:
     database = sqlite3.connect(path, isolation_level=None)
     database.execute("PRAGMA journal_mode=OFF")
@@ -97,9 +124,8 @@ def _created(path: str) -> sqlite3.Connection:
     return database
 
 
-def _immutable(path: str) -> sqlite3.Connection:
-    """Open a database without the files that SQLite would create beside it."""
-    uri = f"file:{quote_from_bytes(path.encode(errors='surrogateescape'))}?immutable=1"
+def _opened(path: str, option: str) -> sqlite3.Connection:
+    uri = f"file:{quote_from_bytes(path.encode(errors='surrogateescape'))}?{option}"
     database = sqlite3.connect(uri, uri=True)
     database.text_factory = lambda data: data.decode(errors="replace")
     database.execute("PRAGMA trusted_schema=OFF")
@@ -108,8 +134,7 @@ def _immutable(path: str) -> sqlite3.Connection:
 
 def _copy(copy: sqlite3.Connection, source: str, tries: str) -> None:
     """Copy a snapshot of a database."""
-    with open(source, "rb") as file:
-        has_log = file.read(20)[18:] == HAS_LOG
+    has_log = _has_log(source)
     with closing(sqlite3.connect(source, timeout=0, isolation_level=None)) as live:
         if not has_log:
             with suppress(ChangingError):
