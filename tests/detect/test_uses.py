@@ -337,6 +337,7 @@ class SecretTests(SynchronousTestCase):
     def test_constant_is_not_taken_for_a_variable(self):
         constant = "export const SECRET = 'fixed'\n"
         self.assertEqual(site(constant).secrets(), ())
+        self.assertEqual(site("const SECRET = process.env.OTHER").secrets(), ())
         self.assertEqual(
             site(f"{constant}use(process.env.SECRET || SECRET)").secrets(), ("SECRET",)
         )
@@ -452,6 +453,15 @@ class SecretTests(SynchronousTestCase):
         ):
             files = {".env": f"EDITOR_PASSWORD={env}", "app.js": code}
             self.assertEqual(site(files).doubtful_passwords(), wanted, code)
+
+    def test_secret_in_a_file_that_is_loaded_from_the_root_is_no_variable(self):
+        code = JWT + "jwt.sign(a, require('config.json').secret)"
+        found = site({"a/b.js": code, "config.json": '{"secret": "USE YOUR OWN SECRET"}'})
+        self.assertEqual((found.code.signing.fixed.path, found.secrets()), ("config.json", ()))
+
+    def test_argument_of_an_unknown_method_is_no_fixed_name(self):
+        code = "mysql.createPool({ database: new URL(process.env.A).pathname.slice(1) })"
+        self.assertIsNone(fixed_login(site(MYSQL + code), "mariadb"))
 
     def test_secret_that_is_fixed_in_the_code_is_found(self):
         self.assertEqual(site(JWT + "jwt.sign(a, 'members')").code.signing.fixed.line, 2)

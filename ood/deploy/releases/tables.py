@@ -238,7 +238,7 @@ class SiteTables:
                 f"warning: {title} has recorded only {recorded} of its {total} migrations, so the "
                 f"site may fail{'' if self.is_new else back}"
             )
-        elif new and recorded is None and not self.is_new and printed.last:
+        elif new and recorded is None and self.engine and not self.is_new and printed.last:
             self.notes.append(
                 f"ood found no journal that confirms its new migrations; {title} printed last: "
                 f"{printed.last}"

@@ -47,6 +47,8 @@ _EXTENSION = re.compile(r"(?:/index)?(?:\.(?:[cm]?[jt]sx?|json))?$")
 _ENVIRONMENT_MODULES = re.compile(r"\$env/static/\w+|astro:env/server")
 _SAME_TEXT = frozenset({"toString", "trim", "replace", "replaceAll", "split"})
 """Methods whose result serves the same purpose as the text itself."""
+_CONVERTS = frozenset({"encode", "from", "parse", "parseInt", "createSecretKey"})
+"""Methods of which the same is true for a text that they get."""
 _OF_VARIABLES = re.compile(
     r"default|required|description|example|as(?:Url)?String|(?P<number>asPortNumber|asInt\w*)"
 )
@@ -328,6 +330,8 @@ class Flow:
         if packages and name != "createSecretKey":
             settings = self._any(script, arguments[-1:]) if name in _WRAPPERS else ()
             return settings or packages
+        if callee == UNKNOWN and "." in path and name not in _CONVERTS:  # such as slice(1)
+            first = tuple(Other.UNKNOWN if isinstance(one, Text) else one for one in first)
         if callee == UNKNOWN or any(isinstance(value, Variable) for value in first):
             return _converted(first) or UNKNOWN
         return callee
@@ -380,6 +384,8 @@ class Flow:
         elif specifier == "config":
             paths = (self._ending_with(f"config/{name}") for name in _NODE_CONFIG)
             return _merged(map(self._exports, filter(None, paths))) or (Imported(specifier),)
+        elif f"/{stem}" in self._modules and ("/" in specifier or stem != specifier):
+            path = self._modules[f"/{stem}"]  # from the root, by NODE_PATH or baseUrl
         else:
             return (Imported(specifier.removeprefix("node:")),)
         return UNKNOWN if path is None else self._exports(path)

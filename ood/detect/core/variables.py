@@ -190,14 +190,25 @@ def secrets_in(
     :param signing: variables that are known to be such, whatever their names.
     """
     own = own_variables(project)
-    named = (name for name in names if is_secret(name) and not _is_constant(name, code))
+    named = (
+        name
+        for name in names
+        if is_secret(name) and not _is_constant(name, code) and not _is_prose(name, code)
+    )
     found = dict.fromkeys((*named, *signing))
     return tuple(name for name in found if name not in own and not _is_switch(name, code))
 
 
+def _is_prose(name: str, code: Sequence[str]) -> bool:
+    """Whether the code has a name only as a word in a sentence, as in ``USE YOUR OWN SECRET``."""
+    word = re.compile(rf"([A-Z] )?\b{name}\b")
+    before = [found for text in code if name in text for found in word.findall(text)]
+    return bool(before) and all(before)
+
+
 def _is_constant(name: str, code: Sequence[str]) -> bool:
-    """Whether a name only stands for a text in the code, which no variable replaces."""
-    declared = re.compile(rf"""\b(?:const|let|var)\s+{name}\s*=\s*["']""")
+    """Whether a name only stands for a text in the code, or for a variable of another name."""
+    declared = re.compile(rf"""\b(?:const|let|var)\s+{name}\s*=\s*(?:["']|process\.env\.)""")
     read = re.compile(
         rf"""[eE]nv\.{name}\b|["']{name}["']|\b{name}\b[^}}]{{0,200}}\}}\s*=\s*process"""
     )
