@@ -20,6 +20,7 @@ SINGLE_WORKER: Mapping[str, str] = {
     "ueberdb2": "ueberDB keeps its data in memory",
     "node-persist": "node-persist keeps its data in memory",
     "node-json-db": "node-json-db keeps its data in memory",
+    "@electric-sql/pglite": "PGlite doesn't lock its files, so a second process damages them",
     "level": "only one process can open a LevelDB database",
     "classic-level": "only one process can open a LevelDB database",
     "leveldown": "only one process can open a LevelDB database",
