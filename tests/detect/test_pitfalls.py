@@ -89,6 +89,18 @@ class WarningTests(SynchronousTestCase):
             notes = "".join(pitfalls.written_passwords(Sources(project({path: code}))))
             self.assertEqual(f"({path}, line 1)" in notes, is_named, code)
 
+    def test_server_that_takes_the_settings_for_development_is_named(self) -> None:
+        knexfile = "module.exports = { development: {}, production: {} }"
+        for chosen, wanted in (
+            (".development", "write production there"),
+            ("[process.env.DB_ENV || 'development']", "-s env.DB_ENV production"),
+            ("[process.env.SET || 'development']", ""),
+            ("[process.env.NODE_ENV || 'development']", ""),
+        ):
+            files = {"knexfile.js": knexfile, "db.js": f"require('./knexfile'){chosen}"}
+            found = [*pitfalls.development_login(Sources(project(files, "knex")), "a", {"SET"})]
+            self.assertEqual([wanted in text for text in found], [True] * bool(wanted), chosen)
+
     def test_better_auth_without_an_orm_needs_its_own_command(self) -> None:
         for database, is_lacking in (("new Pool()", True), ("mongodbAdapter(db)", False)):
             site = project({"auth.js": f"betterAuth({{ database: {database} }})"})

@@ -449,6 +449,8 @@ class SecretTests(SynchronousTestCase):
             ("given === process.env.EDITOR_PASSWORD", "k8Zq0vX2k8Zq0vX2", []),
             ("use(process.env.EDITOR_PASSWORD)", "letmein", []),
             ("hmac(process.env.SIGN || 'dev-secret-do-not-use-in-prod')", "", ["SIGN"]),
+            ("createHmac('sha256', process.env.A || 'dev')", "", ["A"]),
+            ("app.set('superSecret', process.env.A || 'scotch')", "", ["A"]),
             ("read(process.env.PLACE || '/run/secret-files')", "", []),
         ):
             files = {".env": f"EDITOR_PASSWORD={env}", "app.js": code}
@@ -462,6 +464,10 @@ class SecretTests(SynchronousTestCase):
     def test_argument_of_an_unknown_method_is_no_fixed_name(self):
         code = "mysql.createPool({ database: new URL(process.env.A).pathname.slice(1) })"
         self.assertIsNone(fixed_login(site(MYSQL + code), "mariadb"))
+
+    def test_secret_is_traced_through_a_constructor(self):
+        code = "class T { constructor(key) { this.key = key } make() { jwt.sign(a, this.key) } }"
+        self.assertEqual(site(f"{JWT}{code}\nnew T(process.env.CLE || 'a')").secrets(), ("CLE",))
 
     def test_secret_that_is_fixed_in_the_code_is_found(self):
         self.assertEqual(site(JWT + "jwt.sign(a, 'members')").code.signing.fixed.line, 2)

@@ -26,6 +26,7 @@ from ood.detect.core.loginadvice import (
 )
 from ood.detect.core.passwords import default_values, file_variables, is_guessable, prefers_env_file
 from ood.detect.core.pitfalls import (
+    development_login,
     development_settings,
     erasing_start,
     reshaping_start,
@@ -332,6 +333,8 @@ async def provide(
         notes += development_settings(sources, name, app.env)
         notes += reshaping_start(sources)
         notes += written_passwords(sources)
+    if app.release is None or new:
+        notes += development_login(sources, name, {*app.env, *file_variables(site.project)})
     if new or (app.release is None and site.is_in_files()):
         notes += unset_settings(site, name, {*steps.context.env, *given})
     fixed = {engine: fixed_login(site, engine, port) for engine, port in ports.items()}

@@ -109,7 +109,7 @@ class ReleaseCommands:
         """Copy the site's data before build or install scripts that may change it."""
         if self._steps.before_migration is not None:
             await self._steps.before_migration()
-        async with self._tables.watched("a script of its build", is_push=False):
+        async with self._tables.watched("a script of its build", with_types=False):
             yield
         sources = Sources(project)
         with suppress(BrokenPackageError):
@@ -295,8 +295,9 @@ class ReleaseCommands:
         env = {**self._env, **login, "HOME": steps.context.home}
         output: Sequence[str] = ()
         is_push = drizzle.pushes(project, commands.values())
+        converts = is_push or project.uses("typeorm")
         try:
-            async with data, self._tables.watched("the release command", is_push=is_push):
+            async with data, self._tables.watched("the release command", with_types=converts):
                 for title, command in commands.items():
                     check_rights()
                     steps.begin(f"{MIGRATING} ({title})")

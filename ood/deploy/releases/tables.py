@@ -174,24 +174,24 @@ class SiteTables:
         return bool(offer)
 
     @asynccontextmanager
-    async def watched(self, actor: str, *, is_push: bool) -> AsyncIterator[None]:
+    async def watched(self, actor: str, *, with_types: bool) -> AsyncIterator[None]:
         """Tell the user of the tables that lose rows in the block.
 
         :param actor: describes the command that runs in it.
-        :param is_push: whether to name converted columns, too. In PostgreSQL, Drizzle's push rounds
-            and cuts their values without asking.
+        :param with_types: whether to name converted columns, too. In PostgreSQL, Drizzle's push
+            rounds and cuts their values without asking; TypeORM's migrations empty them.
         """
         before = await self._counts() if self._before is None else self._before
         self._recorded = _journal_rows(before or {}) or 0
         documents = await self._counts(MONGODB)
         filled = {name for name, rows in (before or {}).items() if rows}
-        types = await self._types() if filled and is_push else {}
+        types = await self._types() if filled and with_types else {}
         yield
         for what, engine, counts in (("rows", "", before), ("documents", MONGODB, documents)):
             loss = f"while {actor} ran, the number of {what} has fallen in"
             self._warn(loss, await self._fallen(engine, counts))
         self._warn(
-            "the push may have rounded or cut values, because it has converted",
+            f"{actor} may have cut or lost values, because it has converted",
             [
                 f"{table}.{column} (from {types[table, column]} to {kind})"
                 for (table, column), kind in (await self._types() if types else {}).items()

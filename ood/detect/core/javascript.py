@@ -9,6 +9,7 @@ import re
 from collections import defaultdict
 from collections.abc import Container, Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import pairwise
 from typing import NamedTuple
 
 EXPRESSION_TOKENS_MAX = 80
@@ -185,6 +186,8 @@ class Script:
                 self._read_module_statement(tokens[index + 1 : index + EXPRESSION_TOKENS_MAX])
             elif token.text == "function" and text_at(tokens, index + 2) == "(":
                 self._bind(tokens[index + 1].text, _expression(tokens, index))
+            elif token.text == "class":
+                self._read_class(tokens[index + 1 : index + EXPRESSION_TOKENS_MAX])
             elif token.text == "(" and (callee := _callee_before(tokens, index)):
                 self.calls.append(Call(callee, split(token.inner, {","})))
             if token.inner and len(above) < NESTING_MAX:
@@ -216,6 +219,14 @@ class Script:
             listed = next((token.inner for token in value[:3] if token.text == "("), [first])
             for position, parameter in enumerate(split(listed, {","})):
                 self.parameters[parameter[0].text].append((name, position))
+
+    def _read_class(self, rest: Tokens) -> None:
+        """Read the parameters of a constructor from what follows ``class``."""
+        body = next((token.inner for token in rest if token.text == "{"), ())
+        for name, listed in pairwise(body):
+            if (name.text, listed.text) == ("constructor", "("):
+                for position, parameter in enumerate(split(listed.inner, {","})):
+                    self.parameters[parameter[0].text].append((rest[0].text, position))
 
     def _destructure(self, pattern: Token, whole: Binding) -> None:
         for key, target in entries(pattern) if len(whole.keys) < NESTING_MAX else ():

@@ -55,6 +55,11 @@ _DEFAULTS = (
 _ENV_FILE = re.compile(r"""([\w-][\w./-]{0,100}\.env|\.env\.[\w.]{1,30})["'`]""")
 """The path of an env file with a name of its own, without what leads to the project."""
 _COMPARED = re.compile(rf"[!=]==?\s*(?:process\.)?{_READ}|{_READ}\s*[!=]==?\s*(?!undefined|null)\w")
+_KEY_WITH_DEFAULT = re.compile(
+    r"""(?:\bcreateHmac\([^,\n]{1,40}|\.set\(\s*["'][\w-]{0,40}(?i:secret)[\w-]{0,40}["'])"""
+    rf"""\s*,\s*(?:process\.)?{_READ}\s*(?:\|\||\?\?)\s*["'][^"']"""
+)
+"""A key that may be another service's, but whose default in the code is no secret."""
 _FOR_MAIL = re.compile(rf"\bpass\s*:\s*(?:process\.)?{_READ}")
 _NO_SECRET = re.compile(
     r"HASH|_FILE|(?:USER|NAME|MAIL|LOGIN|MODE|TYPE|METHOD|ID|URL)\Z", re.IGNORECASE
@@ -129,7 +134,10 @@ def doubtful_passwords(
     if credentials := [name for name in short if _is_credential(name, "")]:
         weak += filter(_compared(code).__contains__, credentials)
     worded = (name for name in defaults if _SAYS_SECRET.search(values[name]))
-    weak = [*dict.fromkeys((*weak, *(name for name in worded if not _NO_SECRET.search(name))))]
+    weak += (name for name in worded if not _NO_SECRET.search(name))
+    keys = (name for text in code for name in _KEY_WITH_DEFAULT.findall(text))
+    weak += (name for name in keys if values.get(name) == defaults.get(name))
+    weak = [*dict.fromkeys(weak)]
     others = _of_services(code, databases) if weak else ()
     return [name for name in weak if name not in others and any(name in text for text in code)]
 

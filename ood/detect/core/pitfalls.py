@@ -57,6 +57,9 @@ _IN_MEMORY = re.compile(
 _PASSWORD = re.compile(
     r"""(?:\bhash(?:Sync)?\(|\b(?i:admin_?pass(?:word)?)\s*=)\s*["']([^"'\n]{1,100})["']"""
 )
+_TAKES_DEVELOPMENT = re.compile(
+    r"""\benv\.(\w+)\s*(?:\|\||\?\?)\s*["']development["']|\.development\b|\[["']development["']\]"""
+)
 _SQLITE_FILE = re.compile(
     r"""(__dirname[,+ ]{1,3})?["'`]([\w./-]{1,200})/[\w.-]{1,100}\.(?:db|sqlite3?)["'`]"""
 )
@@ -219,6 +222,29 @@ def development_settings(sources: Sources, app: str, known: Container[str]) -> I
                 "use those, although its error pages may then show visitors details of its code: "
                 f"ood config -a {quote(app)} -s env.NODE_ENV development"
             )
+
+
+def development_login(sources: Sources, app: str, known: Container[str]) -> Iterator[str]:
+    """Yield a warning if the server takes other settings than its migrations do.
+
+    :param known: variables that a user has set.
+    """
+    for settings in filter(None, (tool.settings for tool in tools_of(sources))):
+        if {"development", "production"} - {*SECTION.findall(sources.project.text(settings))}:
+            continue
+        stem = re.escape(posixpath.basename(settings).partition(".")[0])
+        paths = sources.containing(rf"""/{stem}["'.]""", _TAKES_DEVELOPMENT)
+        for path in islice((path for path in paths if "NODE_ENV" not in sources.code[path]), 1):
+            use = next(_TAKES_DEVELOPMENT.finditer(sources.code[path]))
+            remedy = f"write production there in its sources, then: ood update {quote(app)}"
+            if use[1]:
+                remedy = f"run: ood config -a {quote(app)} -s {quote(f'env.{use[1]}')} production"
+            if not use[1] or use[1] not in known:
+                yield (
+                    f"warning: its server takes the settings for development from {settings} "
+                    f"({path}, line {line_of(use)}), and its migrations those for production. "
+                    f"Unless both lead to the same database, {remedy}"
+                )
 
 
 def no_schema(sources: Sources, app: str, client: str = "") -> str:
