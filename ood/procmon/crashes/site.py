@@ -13,7 +13,7 @@ from ood.common import userfiles
 from ood.common.clock import wall_time
 from ood.detect.core.aliases import aliases, resolving_script
 from ood.detect.core.databases import SiteDatabases
-from ood.detect.core.loginadvice import fixed_login
+from ood.detect.core.loginadvice import fixed_login, refused_login
 from ood.detect.core.pitfalls import sqlite_directory
 from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.core.schematools import Sources
@@ -137,7 +137,10 @@ def _login_in_code(
     if not elsewhere and not _REFUSED_LOGIN.search(text):
         return None
     site = SiteDatabases(Project(Directory(Path(app.cwd))))
-    found = (fixed_login(site, engine, port) for engine, port in ports.items())
+    found = (
+        fixed_login(site, engine, port) or refused_login(site, engine, text)
+        for engine, port in ports.items()
+    )
     return next(filter(None, found), None)
 
 
