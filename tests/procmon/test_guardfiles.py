@@ -1,9 +1,11 @@
 """Installing the guard's files: world-readable, and written only when needed."""
 
+import shutil
 import stat
+import subprocess
 from pathlib import Path
 
-from twisted.trial.unittest import SynchronousTestCase
+from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from ood.errors import StartupError
 from ood.procmon.monitor import GUARD_ENTRY, install_guard
@@ -25,6 +27,18 @@ class Installing(SynchronousTestCase):
         self.assertEqual(entry.name, GUARD_ENTRY)
         self.assertEqual(stat.S_IMODE(entry.stat().st_mode), 0o644)
         self.assertEqual(stat.S_IMODE(entry.parent.stat().st_mode), 0o755)
+
+    def test_only_a_link_to_a_database_of_pglite_passes_for_a_directory(self):
+        if not shutil.which("node"):
+            raise SkipTest("it needs node")
+        for name in ("pgdata", "uploads"):
+            (self.run_directory / f"shared-{name}").mkdir()
+            (self.run_directory / name).symlink_to(f"shared-{name}")
+        (self.run_directory / "pgdata/PG_VERSION").touch()
+        module = str(self.install().with_name("pglite.cjs"))
+        code = "['pgdata', 'uploads'].map((name) => fs.lstatSync(name).isDirectory()).join()"
+        found = subprocess.check_output(("node", "-r", module, "-p", code), cwd=self.run_directory)
+        self.assertEqual(found, b"true,false\n")
 
     def test_a_full_disk_does_not_keep_a_service_from_starting_again(self):
         """Intact files are not rewritten."""

@@ -28,6 +28,7 @@ if (process.env.OOD_JOIN) {
   // By default, nodemon outlives a server that has crashed, and so ood wouldn't replace the worker.
   if (/\/nodemon(\.js)?$/.test(process.argv[1])) process.argv.splice(2, 0, '--exitcrash');
   try {
+    require('./pglite.cjs');
     require('./start.cjs').start(process.env);
   } catch (error) {
     reportUnfit(error, process.env);
