@@ -10,6 +10,7 @@ import os
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, nullcontext, suppress
 from functools import partial
+from shlex import join
 
 import msgspec
 from twisted.internet.task import deferLater
@@ -177,7 +178,14 @@ class Deployments:
                 if wanted is None and self._app(name).release and self._app(part).release:
                     notes.append(f"{part} was not rolled back: it has no release of that time")
                 elif wanted not in {None, self._app(part).release}:
-                    notes += await self._rollback(part, wanted, overwrite=overwrite)
+                    try:
+                        notes += await self._rollback(part, wanted, overwrite=overwrite)
+                    except UnsafeError as error:  # a repeated command would move the site again
+                        again = join(("ood", "rollback", part, wanted or "", "--overwrite"))
+                        raise ConflictError(
+                            f"{name} was rolled back, but {part} wasn't: {error.message}",
+                            f"to do it anyway: {again}",
+                        ) from None
             return [*notes, *self._opened(guarded, name, *parts)]
 
     async def take_back(self, name: str, copy: str, *, overwrite: bool) -> Replaced:

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred, succeed
 from zope.interface import implementer
 
+from ood.control import deployments
 from ood.control.reshaping import Reshaping
 from ood.errors import ConflictError, NotFoundError, UnavailableError, UnsafeError, WorkerError
 from ood.interfaces.data import ISiteCopies
@@ -191,6 +192,17 @@ class CopiesTests(ControllerCase):
         (copy,) = self.listed()
         self.successResultOf(self.controller.rollback(SITE, None, copy.name))
         self.assertEqual(self.copies.taken_back, [(SITE, copy.name), (PART, copy.name)])
+
+    def test_part_that_needs_a_confirmation_does_not_make_its_site_roll_back_twice(self) -> None:
+        self.add_part()
+        self.patch(deployments, "of_same_source", lambda *_: [PART])
+        self.patch(Reshaping, "is_possible", lambda _, name, __: succeed(name == PART))
+        for _ in range(2):
+            self.successResultOf(self.deploy())
+        self.copies.full = True
+        error = self.failureResultOf(self.controller.rollback(SITE, None), ConflictError).value
+        self.assertNotIsInstance(error, UnsafeError)
+        self.assertRegex(error.hint, rf"ood rollback {PART} \S+ --overwrite")
 
     def test_undo_touches_no_part_that_the_command_left_alone(self) -> None:
         self.add_part()
