@@ -465,6 +465,15 @@ class SecretTests(SynchronousTestCase):
         code = "mysql.createPool({ database: new URL(process.env.A).pathname.slice(1) })"
         self.assertIsNone(fixed_login(site(MYSQL + code), "mariadb"))
 
+    def test_secret_is_traced_through_the_settings_of_express(self):
+        code = "app.set('clave', process.env.CLE || 'a'); jwt.sign(a, request.app.get('clave'))"
+        self.assertEqual(site(JWT + code).secrets(), ("CLE",))
+
+    def test_secret_of_a_few_words_can_be_found_by_trying(self):
+        for value, wanted in (("mi_firma_secreta", ["CLE"]), ("k8Zq0vX2k8Zq0vX2", [])):
+            files = {".env": f"CLE={value}", "app.js": JWT + "jwt.sign(a, process.env.CLE)"}
+            self.assertEqual(site(files).short_secrets(), wanted)
+
     def test_secret_is_traced_through_a_constructor(self):
         code = "class T { constructor(key) { this.key = key } make() { jwt.sign(a, this.key) } }"
         self.assertEqual(site(f"{JWT}{code}\nnew T(process.env.CLE || 'a')").secrets(), ("CLE",))

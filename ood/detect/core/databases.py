@@ -159,6 +159,8 @@ _WEB_URL = re.compile(r"""\b([A-Z]\w{1,60})["'\] ]{0,3}(?:[=:]|\|\||\?\?)[\s"'`]
 """A variable whose value or default shows that it is for a web service, like ``MOVIE_DB_URL``."""
 SECRET_LENGTH_MIN = 16
 """Characters. Any visitor has a signed token, against which shorter secrets can be tried."""
+_PHRASE = re.compile(r"[a-z]{1,20}(?:[ _.-][a-z]{1,20}){1,3}\d{0,5}")
+"""A few words, as developers type them."""
 LIFETIMES = {"": "1d", "d": "1", "h": "24", "m": "1440", "s": "86400"}
 """A day by unit, for a site that can't sign a token without one, and whose examples name none."""
 
@@ -347,7 +349,7 @@ class SiteDatabases:
     def short_secrets(self) -> list[str]:
         """Return the signing secrets that aren't placeholders, but can be found by trying."""
         own = file_variables(self.project)
-        short = (name for name in self._signing if 0 < len(own.get(name, "")) < SECRET_LENGTH_MIN)
+        short = (name for name in self._signing if _can_be_tried(own.get(name, "")))
         return [name for name in short if not is_guessable(own[name]) and "$" not in own[name]]
 
     @cached_property
@@ -486,6 +488,10 @@ class SiteDatabases:
     def _code(self) -> tuple[str, ...]:
         """The site's sources."""
         return tuple(self.code.files.values())
+
+
+def _can_be_tried(secret: str) -> bool:
+    return 0 < len(secret) < SECRET_LENGTH_MIN or _PHRASE.fullmatch(secret) is not None
 
 
 def _placeholder(engine: str, part: str) -> str:

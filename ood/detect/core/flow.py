@@ -41,6 +41,7 @@ VALUES_MAX = 12
 
 _UPPER_CASE = re.compile(r"[A-Z][A-Z0-9_]+")
 _GETTER = re.compile(r"env|^get$|^getOrThrow$", re.IGNORECASE)
+_SETS = re.compile(r"\bapp\.set\(")
 _INTERPOLATION = re.compile(r"\$\{([^{}]*)\}")
 _ALIAS = re.compile(r"[@~]/|#|\$lib/|(?=src/)")
 _EXTENSION = re.compile(r"(?:/index)?(?:\.(?:[cm]?[jt]sx?|json))?$")
@@ -322,7 +323,9 @@ class Flow:
         if len(first) == 1 and isinstance(first[0], Text):
             if path in {"require", "import"}:
                 return self._imported(script, first[0].text)
-            if setting := self._setting(path, first[0].text):
+            key, is_of_app = first[0].text, path.split(".")[-2:] == ["app", "get"]
+            stored = _merged(self._set_on_app(key)) if is_of_app and not arguments[1:] else ()
+            if setting := stored or self._setting(path, key):
                 return (*setting, *_texts(self._any(script, arguments[1:2])))
         packages = tuple(value for value in callee if isinstance(value, Imported))
         if Other.ENVIRONMENT in first:
@@ -335,6 +338,15 @@ class Flow:
         if callee == UNKNOWN or any(isinstance(value, Variable) for value in first):
             return _converted(first) or UNKNOWN
         return callee
+
+    def _set_on_app(self, key: str) -> Iterator[Values]:
+        """Yield the values that Express's ``app.set`` gets for a key."""
+        self._steps -= SEARCH_STEPS
+        for script in self.scripts(_SETS) if self._steps > 0 else ():
+            self._steps -= len(script.calls)
+            for callee, arguments in script.calls:
+                if callee[-1].text == "set" and arguments[1:] and arguments[0][0].word == key:
+                    yield self.values(script, arguments[1])
 
     def _method(self, method: str, receiver: Values, argument: Values) -> Values:
         """Evaluate a method of texts, env-var, convict or config; empty for others."""
