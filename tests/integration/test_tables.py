@@ -215,6 +215,14 @@ class TablesTests(SiteCase):
         self.write({"tables.txt": "ALTER TABLE users ALTER name TYPE char USING name::char"})
         self.assertIn("converted users.name (from text to character(1))", self.update())
 
+    def test_table_of_sessions_that_a_push_drops_is_created_again(self) -> None:
+        files = plain_site() | {"Procfile": f"release: echo drizzle-kit push; {CREATE}"}
+        files["store.js"] = "require('connect-pg-simple')"
+        self.init(files, "--database", "postgres")
+        self.write({"tables.txt": "DROP TABLE session"})
+        self.update()
+        self.ood("run", HOST, "--", "psql", "-Xc", "SELECT FROM session")
+
     def test_columns_that_a_server_drops_as_it_starts_are_named_with_the_way_back(self) -> None:
         def syncing(change: str) -> dict[str, Any]:
             create = "CREATE TABLE IF NOT EXISTS users (name text)"

@@ -161,15 +161,17 @@ class ReleaseCommands:
         elif tables.is_new and tables.engine:
             self._offer_seed(plan, project, line, after_start=True)
         is_set_up = not (tables.record.failure or tables.record.lacks_schema or is_left_to_start)
-        if tables.engine == "postgres" and tables.may_be_empty and is_set_up:
+        if tables.engine == "postgres" and (tables.may_be_empty or tables.dropped) and is_set_up:
             await self._add_sessions(plan, project, shared)
         if tables.engine and tables.is_new and is_set_up and has_auth_tables(Sources(project)):
             advice = creating_auth_tables(self._steps.context.env["OOD_APP"])
             tables.notes.append(f"Better Auth needs tables of its own. {advice}")
 
     async def _add_sessions(self, plan: Plan, project: Project, shared: Sequence[str]) -> None:
-        """This comes last, because other steps may refuse a database that has a table."""
-        if step := sessions_step(project):
+        """This comes last: other steps may refuse a database that has a table, or drop it."""
+        step, tables = sessions_step(project), self._tables
+        script = step.schema.script if step and step.schema else ""
+        if step and (tables.may_be_empty or any(f'"{name}"' in script for name in tables.dropped)):
             await self._run(plan, project, {step.title: step.command}, shared, step)
 
     async def _run_step(self, plan: Plan, project: Project, shared: Sequence[str]) -> None:

@@ -43,6 +43,7 @@ class SiteTables:
     :ivar is_new: whether no earlier release has created its tables.
     :ivar record: for the new release.
     :ivar notes: for the user.
+    :ivar dropped: the tables that a push has removed.
     """
 
     def __init__(
@@ -78,6 +79,7 @@ class SiteTables:
             engines = tuple(engine for engine in engines if engine not in used)
         self.record = Tables(engines=engines, step=self._earlier.step if self._earlier else "")
         self.notes: list[str] = []
+        self.dropped: set[str] = set()
 
     @property
     def login(self) -> dict[str, str]:
@@ -187,6 +189,8 @@ class SiteTables:
         filled = {name for name, rows in (before or {}).items() if rows}
         types = await self._types() if filled and with_types else {}
         yield
+        if before and with_types and (after := await self._counts()) is not None:
+            self.dropped |= before.keys() - after.keys()
         for what, engine, counts in (("rows", "", before), ("documents", MONGODB, documents)):
             loss = f"while {actor} ran, the number of {what} has fallen in"
             self._warn(loss, await self._fallen(engine, counts))
