@@ -76,7 +76,7 @@ class Deployments:
         self._clock, self._events = parts.clock, parts.events
         self._machines = machines
         self._copies = copies
-        self._reshaping = Reshaping(parts)
+        self._reshaping = Reshaping(parts, copies)
         self._busy: set[str] = set()
         self._tidying: set[str] = set()
         self._unlocked = Waiters()
@@ -321,34 +321,17 @@ class Deployments:
         with self._publishing(name, "rollback", "roll-back"):
             await self._machines.apply_user(name)
             record = None if wanted is None else self.record(name, wanted)
-            if not await self._may_reshape(name, record, None):
+
+            async def activate() -> list[str]:
                 return await to_the_end(self._activate_earlier(name, record), final=True)
-            return await self._activate_reshaping(name, record, overwrite)
+
+            if await self._may_reshape(name, record, None):
+                return await self._reshaping.roll_back(name, activate, overwrite=overwrite)
+            return await activate()
 
     async def _may_reshape(self, name: str, record: Release | None, order: Order | None) -> bool:
         app, _ = on_release(name, self._app(name), record, order)
         return self._machines.runs_here(app) and await self._reshaping.is_possible(name, app)
-
-    async def _activate_reshaping(
-        self, name: str, record: Release | None, overwrite: bool
-    ) -> list[str]:
-        """Activate an earlier release whose server may drop the columns that it doesn't know."""
-        remarks: list[str] = []
-        risk = f"the earlier release of {name} may drop columns as it starts"
-        try:
-            undo = await self._copies.before_rollback(name, remarks.append)
-        except OodError as error:
-            if not overwrite:
-                raise UnsafeError(f"{risk}, and no copy can be kept: {error.message}") from None
-            undo = ""
-        way_back = f"for the data from before the rollback: {undo}" if undo else "it has no copy"
-        try:
-            async with self._reshaping.watched(name, remarks.append):
-                remarks += await to_the_end(self._activate_earlier(name, record), final=True)
-        except WorkerError as error:
-            hint = "; ".join(filter(None, (error.hint, *remarks, f"{risk}; {way_back}")))
-            raise WorkerError(error.message, hint, error.log) from None
-        return [*remarks, f"{risk}; {way_back}"]
 
     async def _activate_earlier(self, name: str, record: Release | None) -> list[str]:
         remarks: list[str] = []

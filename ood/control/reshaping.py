@@ -6,17 +6,18 @@ return to earlier code can destroy data.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
+from ood.control.datacopies import DataCopies
 from ood.control.parts import Parts
 from ood.deploy.releases.tables import listed
 from ood.detect.core.databases import SQL
 from ood.detect.core.pitfalls import may_reshape
 from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.directory import Directory
-from ood.errors import OodError
+from ood.errors import OodError, UnsafeError, WorkerError
 from ood.interfaces.data import IDescribingEngine
 from ood.model.document import App
 
@@ -24,7 +25,8 @@ Types = Mapping[tuple[str, str], str]
 
 
 class Reshaping:
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, parts: Parts, copies: DataCopies) -> None:
+        self._copies = copies
         self._releases, self._databases = parts.releases, parts.databases
         self._in_thread = parts.in_thread
 
@@ -37,6 +39,27 @@ class Reshaping:
         with suppress(BrokenPackageError):
             return bool(await self._in_thread(may_reshape, project, app.interpreter, app.script))
         return False
+
+    async def roll_back(
+        self, name: str, activate: Callable[[], Awaitable[list[str]]], *, overwrite: bool
+    ) -> list[str]:
+        """Activate an earlier release whose server may drop the columns that it doesn't know."""
+        remarks: list[str] = []
+        risk = f"the earlier release of {name} may drop columns as it starts"
+        try:
+            undo = await self._copies.before_rollback(name, remarks.append)
+        except OodError as error:
+            if not overwrite:
+                raise UnsafeError(f"{risk}, and no copy can be kept: {error.message}") from None
+            undo = ""
+        way_back = f"for the data from before the rollback: {undo}" if undo else "it has no copy"
+        try:
+            async with self.watched(name, remarks.append):
+                remarks += await activate()
+        except WorkerError as error:
+            hint = "; ".join(filter(None, (error.hint, *remarks, f"{risk}; {way_back}")))
+            raise WorkerError(error.message, hint, error.log) from None
+        return [*remarks, f"{risk}; {way_back}"]
 
     @asynccontextmanager
     async def watched(self, name: str, warn: Callable[[str], None]) -> AsyncIterator[None]:

@@ -450,7 +450,6 @@ class SecretTests(SynchronousTestCase):
             ("use(process.env.EDITOR_PASSWORD)", "letmein", []),
             ("hmac(process.env.SIGN || 'dev-secret-do-not-use-in-prod')", "", ["SIGN"]),
             ("createHmac('sha256', process.env.A || 'dev')", "", ["A"]),
-            ("app.set('superSecret', process.env.A || 'scotch')", "", ["A"]),
             ("read(process.env.PLACE || '/run/secret-files')", "", []),
         ):
             files = {".env": f"EDITOR_PASSWORD={env}", "app.js": code}

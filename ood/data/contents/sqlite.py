@@ -55,7 +55,10 @@ def counts(path: str) -> Mapping[str, int]:
 
     :raises OodError: it is damaged, or can't be read.
     """
-    answer = _run(Identity(NOBODY, NOBODY, ()), "check", path)
+    return _rows(_run(Identity(NOBODY, NOBODY, ()), "check", path))
+
+
+def _rows(answer: str) -> dict[str, int]:
     return msgspec.json.decode(answer, type=dict[str, int])  # noqa: TID251 - our program's answer
 
 
@@ -65,8 +68,7 @@ def fallen(snapshot: str, live: str, user: Identity) -> dict[str, tuple[int, int
     :param live: its path, which is only resolved as ``user``.
     :raises OodError: one of them can't be read.
     """
-    answer = _run(user, "count", live, seconds=COUNT_SECONDS_MAX)
-    now = msgspec.json.decode(answer, type=dict[str, int])  # noqa: TID251 - our program's answer
+    now = _rows(_run(user, "count", live, seconds=COUNT_SECONDS_MAX))
     pairs = {table: (rows, now.get(table, 0)) for table, rows in counts(snapshot).items()}
     return {table: pair for table, pair in pairs.items() if pair[1] < pair[0]}
 

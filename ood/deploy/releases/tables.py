@@ -43,7 +43,7 @@ class SiteTables:
     :ivar is_new: whether no earlier release has created its tables.
     :ivar record: for the new release.
     :ivar notes: for the user.
-    :ivar dropped: the tables that a push has removed.
+    :ivar dropped: the tables that its commands have removed.
     """
 
     def __init__(
@@ -189,11 +189,11 @@ class SiteTables:
         filled = {name for name, rows in (before or {}).items() if rows}
         types = await self._types() if filled and with_types else {}
         yield
-        if before and with_types and (after := await self._counts()) is not None:
-            self.dropped |= before.keys() - after.keys()
         for what, engine, counts in (("rows", "", before), ("documents", MONGODB, documents)):
-            loss = f"while {actor} ran, the number of {what} has fallen in"
-            self._warn(loss, await self._fallen(engine, counts))
+            if counts and (after := await self._counts(engine)) is not None:
+                self.dropped |= counts.keys() - after.keys()
+                loss = f"while {actor} ran, the number of {what} has fallen in"
+                self._warn(loss, _fallen(counts, after))
         self._warn(
             f"{actor} may have cut or lost values, because it has converted",
             [
@@ -202,15 +202,6 @@ class SiteTables:
                 if table in filled and types.get((table, column), kind) != kind
             ],
         )
-
-    async def _fallen(self, engine: str, before: Mapping[str, int] | None) -> list[str]:
-        if not before or not any(before.values()) or (after := await self._counts(engine)) is None:
-            return []
-        return [
-            f"{name} (from {rows} to {after.get(name, 0)})"
-            for name, rows in before.items()
-            if after.get(name, 0) < rows and not is_journal(name)
-        ]
 
     def _warn(self, loss: str, places: Sequence[str]) -> None:
         if places:
@@ -402,6 +393,14 @@ class SiteTables:
 
 def listed(places: Sequence[str]) -> str:
     return ", ".join(places[:TABLES_SHOWN]) + " and others" * (len(places) > TABLES_SHOWN)
+
+
+def _fallen(before: Mapping[str, int], after: Mapping[str, int]) -> list[str]:
+    return [
+        f"{name} (from {rows} to {after.get(name, 0)})"
+        for name, rows in before.items()
+        if after.get(name, 0) < rows and not is_journal(name)
+    ]
 
 
 def _journal_rows(counts: Mapping[str, int]) -> int | None:

@@ -56,8 +56,7 @@ _ENV_FILE = re.compile(r"""([\w-][\w./-]{0,100}\.env|\.env\.[\w.]{1,30})["'`]"""
 """The path of an env file with a name of its own, without what leads to the project."""
 _COMPARED = re.compile(rf"[!=]==?\s*(?:process\.)?{_READ}|{_READ}\s*[!=]==?\s*(?!undefined|null)\w")
 _KEY_WITH_DEFAULT = re.compile(
-    r"""(?:\bcreateHmac\([^,\n]{1,40}|\.set\(\s*["'][\w-]{0,40}(?i:secret)[\w-]{0,40}["'])"""
-    rf"""\s*,\s*(?:process\.)?{_READ}\s*(?:\|\||\?\?)\s*["'][^"']"""
+    rf"""\bcreateHmac\([^,\n]{{1,40}},\s*(?:process\.)?{_READ}\s*(?:\|\||\?\?)\s*["'][^"']"""
 )
 """A key that may be another service's, but whose default in the code is no secret."""
 _FOR_MAIL = re.compile(rf"\bpass\s*:\s*(?:process\.)?{_READ}")
