@@ -158,7 +158,7 @@ async def _create_tables(session: CommandContext, app: str) -> None:
         raise
     assert steps.result is not None, "it succeeded"
     if not steps.result["running"]:
-        await show_readiness(session, app)
+        await show_readiness(session, steps.result)
     elif session.output.json:
         note_readiness(session, steps.result)
     else:

@@ -15,6 +15,7 @@ from ood.cli.session import CommandContext, Invocation
 from ood.cli.status.describe import job_sentence
 from ood.detect.core.databases import SQL, TITLES
 from ood.model.logins import ASK, DATABASE
+from ood.model.remarks import IN_PART
 
 
 def init_from_source(
@@ -61,24 +62,34 @@ async def _init(session: CommandContext, app: str, order: Mapping[str, Any]) -> 
     if output.json:
         output.value({**steps.result, "changed": steps.changed, "notes": steps.notes})
         if not steps.result["running"] and steps.result["job"] is None:
-            await show_readiness(session, app)
+            await show_readiness(session, steps.result)
     elif steps.result["job"] is not None:
         output.say(f"{app} is ready: {job_sentence(steps.result)}")
     elif steps.result["running"]:
         output.say(f"{app} is running: {' '.join(steps.result['urls'][:1])}")
     else:
         await offer_sleep(session, app, steps.result)
-        await show_readiness(session, app)
+        await show_readiness(session, steps.result)
 
 
-async def show_readiness(session: CommandContext, app: str) -> None:
+async def show_readiness(session: CommandContext, status: Mapping[str, Any]) -> None:
     """Say whether a stopped app can be started, or what its database lacks.
 
     A missing database leaves the exit status at 0: scripts go on with ``&& ood database add``.
     """
+    app, parts = status["name"], status.get("parts", ())
+    start = f"ood start {quote(app)}"
+    states = [await _lack(session, name, start, is_part=name != app) for name in (*parts, app)]
+    if not session.output.json:
+        for state in [*filter(None, states)] or [f"ready. Next: {start}"]:
+            session.output.advise(f"{app} is {state}")
+
+
+async def _lack(session: CommandContext, app: str, start: str, *, is_part: bool) -> str:
+    """Describe what the build of an app has found missing; empty if nothing."""
     releases = (await session.client.ask("GET", app_path(app, "releases")))["releases"]
     current: Mapping[str, Any] = next((record for record in releases if record["current"]), {})
-    start = f"ood start {quote(app)}"
+    lead = f"not ready: {IN_PART.format(app) if is_part else ''}"
     # SQL comes last, because adding it builds the app, which may need the others.
     missing = sorted(current.get("missingDatabases", ()), key=lambda engine: engine in SQL)
     if missing:
@@ -88,15 +99,12 @@ async def show_readiness(session: CommandContext, app: str) -> None:
     if missing:
         titles = " and ".join(TITLES[engine] for engine in missing)
         adding = " && ".join(f"ood database add {quote(app)} {quote(engine)}" for engine in missing)
-        state = f"not ready: it needs {titles}. Next: {adding} && {start}"
-    elif (current.get("tables") or {}).get("failure"):
-        state = f"not ready: its tables are not set up. If it creates them itself: {start}"
+        return f"{lead}it needs {titles}. Next: {adding} && {start}"
+    if (current.get("tables") or {}).get("failure"):
         session.invocation.is_incomplete = True
-    elif (current.get("tables") or {}).get("lacksSchema"):
-        state = f"not ready: its database has no tables. Once it has them: {start}"
-    elif current.get("unusedDatabases"):
-        state = f"not ready: it doesn't use its database. Once that is corrected: {start}"
-    else:
-        state = f"ready. Next: {start}"
-    if not session.output.json:
-        session.output.advise(f"{app} is {state}")
+        return f"{lead}its tables are not set up. If it creates them itself: {start}"
+    if (current.get("tables") or {}).get("lacksSchema"):
+        return f"{lead}its database has no tables. Once it has them: {start}"
+    if current.get("unusedDatabases"):
+        return f"{lead}it doesn't use its database. Once that is corrected: {start}"
+    return ""

@@ -20,6 +20,7 @@ from ood.problems.sources.fatalities import Fatalities
 from ood.problems.sources.health import Health
 from ood.problems.sources.machine import Memory, Processors
 from ood.problems.sources.spinning import spinning
+from ood.problems.sources.unready import Unready
 from ood.procmon.app import NodeApp
 from ood.system import machine
 from ood.system.runner import Runner
@@ -66,6 +67,9 @@ class Watching:
                 problems,
                 fatalities=fatalities,
                 home_pages=parts.home_pages,
+            ),
+            "the sites' tables": Unready(
+                clock, store, parts.traffic, parts.controller, problems, masked=parts.masking.masked
             ),
             "the sites' health": Health(clock, store, asker, problems),
             "the workers' event loops": partial(spinning, programs),

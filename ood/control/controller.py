@@ -39,10 +39,9 @@ from ood.control.notifications import add_target, remove_target
 from ood.control.parts import Parts, changed
 from ood.control.progress import DeploymentProgress
 from ood.control.pushes import push_hook
-from ood.control.readiness import empty_databases, failed_tables, unreadiness, unusable_databases
 from ood.control.securityupdates import SecurityUpdates
 from ood.control.statuses import AppStatuses
-from ood.control.symptoms import failing_inserts, logged_faults
+from ood.control.verdicts import Verdicts
 from ood.errors import ConflictError, OodError, WorkerError
 from ood.interfaces import IController, ILogs, Notified
 from ood.model.apptypes import NODE, PROXY
@@ -69,6 +68,7 @@ class Controller:
     :ivar machines: the machines that run apps.
     :ivar locked: excludes deployments of an app during a block.
     :ivar security: closes known holes.
+    :ivar verdicts: says which sites can't use their databases.
     """
 
     log = Logger()
@@ -85,6 +85,7 @@ class Controller:
         self.security = SecurityUpdates(
             parts, self.machines, self._deployments, self._nodes, self.deploy
         )
+        self.verdicts = Verdicts(parts, self.machines)
         self._statuses = AppStatuses(parts, self.machines)
         self._configuration = Configuration(parts, self.machines, self._deployments)
         self._initial = InitialDeployments(
@@ -112,27 +113,16 @@ class Controller:
     @deferred
     async def start(self, name: str) -> AppStatus:
         warnings: list[str] = []
+        if not self._app(name).running:
+            self.verdicts.note_version(name)
         try:
             status = await self._with_parts(name, "start", partial(self._start, warnings=warnings))
         except WorkerError as error:
-            if causes := await unreadiness(self._parts, name):
+            causes = await self.verdicts.needs(name)
+            if causes and not (error.hint and error.hint in causes[0]):
                 error.hint = "; ".join(filter(None, (f"{NOT_READY}: {causes[0]}", error.hint)))
             raise
-        warnings += await unusable_databases(self._parts, name)
-        return await self._with_readiness(status, *warnings, reads_log=True)
-
-    async def _with_readiness(
-        self, status: AppStatus, *warnings: str, reads_log: bool = False
-    ) -> AppStatus:
-        """:param reads_log: False after a replacement, when the log has the old workers' errors."""
-        causes = await (unreadiness if status.running else failed_tables)(self._parts, status.name)
-        lacking = [f"{NOT_READY}: {cause}" for cause in causes]
-        if not lacking:
-            lacking += await logged_faults(self._parts, status.name) if reads_log else ()
-            lacking += await failing_inserts(self._parts, status.name)
-        if reads_log and not lacking and not warnings:
-            lacking += await empty_databases(self._parts, status.name)
-        return structs.replace(status, trouble=(*status.trouble, *lacking, *warnings))
+        return await self.verdicts.after_start(status, *warnings)
 
     async def _start(self, name: str, warnings: list[str] | None = None) -> None:
         await self._copies.resumed(name)
@@ -162,7 +152,11 @@ class Controller:
 
     @deferred
     async def restart(self, name: str) -> AppStatus:
-        return await self._with_readiness(await self._with_parts(name, "restart", self._restart))
+        apps = (name, *self._store.document.parts(name))
+        if not any(self._app(app).running for app in apps):
+            return await self.start(name)
+        status = await self._with_parts(name, "restart", self._restart)
+        return await self.verdicts.after_replacement(status)
 
     async def _restart(self, name: str) -> None:
         app = self._app(name)
@@ -297,7 +291,7 @@ class Controller:
         async def work(report: OnStep) -> AppStatus:
             deploy = self.security.update if order.security else self._deployments.deploy
             await deploy(name, order, report)
-            return await self._with_readiness(self._status_after(name))
+            return await self.verdicts.after_replacement(self._status_after(name))
 
         return self._recorded(name, order, report, work)
 
@@ -321,7 +315,8 @@ class Controller:
             replaced = Replaced(notes=tuple(notes)) if notes else None
         else:
             replaced = await self._deployments.take_back(name, copy, overwrite=overwrite)
-        return structs.replace(self._status_after(name), replaced=replaced)
+        status = await self.verdicts.after_replacement(self._status_after(name))
+        return structs.replace(status, replaced=replaced)
 
     @deferred
     async def copies(self, name: str) -> list[KeptCopy]:
@@ -528,12 +523,11 @@ class Controller:
 
     @deferred
     async def unreadiness(self, name: str) -> list[str]:
-        return await unreadiness(self._parts, name)
+        return await self.verdicts.needs(name)
 
     @deferred
     async def symptoms(self, name: str) -> list[str]:
-        logged = await logged_faults(self._parts, name, with_any=True)
-        return logged + await failing_inserts(self._parts, name)
+        return await self.verdicts.symptoms(name)
 
     def tail(self, name: str, lines: int, stream: str | None) -> Deferred[list[LogLine]]:
         return self._log_of(name, stream).tail(name, lines, stream)

@@ -325,9 +325,11 @@ class Deployments:
             async def activate() -> list[str]:
                 return await to_the_end(self._activate_earlier(name, record), final=True)
 
+            earlier, _ = on_release(name, self._app(name), record)
+            ahead = await self._reshaping.kept_migrations(name, self._app(name), earlier)
             if await self._may_reshape(name, record, None):
-                return await self._reshaping.roll_back(name, activate, overwrite=overwrite)
-            return await activate()
+                return await self._reshaping.roll_back(name, activate, overwrite=overwrite) + ahead
+            return await activate() + ahead
 
     async def _may_reshape(self, name: str, record: Release | None, order: Order | None) -> bool:
         app, _ = on_release(name, self._app(name), record, order)

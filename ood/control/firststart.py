@@ -145,10 +145,10 @@ class FirstStart:
             found += _missing_frontend(name, placed)
         return found + await self._missing_files(placed.main_host(name), app, page)
 
-    async def workers_log(self, name: str, app: IApp) -> list[str]:
-        """Return what an app has written since its youngest worker started."""
+    async def workers_log(self, name: str, app: IApp, since: str = "") -> list[str]:
+        """Return what an app has written since a time, or since its youngest worker started."""
         uptimes = [worker.uptime_ms for worker in app.status().workers if worker.uptime_ms]
-        since = stamp(wall_time() - timedelta(milliseconds=min(uptimes, default=0)))
+        since = since or stamp(wall_time() - timedelta(milliseconds=min(uptimes, default=0)))
         lines = await self._logs.tail(name, EARLIER_LINES_READ)
         return [line.text for line in lines if line.time >= since and line.stream != "ood"]
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
+from shlex import join
 
 from ood.control.datacopies import DataCopies
 from ood.control.parts import Parts
@@ -16,10 +17,12 @@ from ood.deploy.releases.tables import listed
 from ood.detect.core.databases import SQL
 from ood.detect.core.pitfalls import may_reshape
 from ood.detect.core.project import BrokenPackageError, Project
+from ood.detect.core.schematools import Sources, all_migrations
 from ood.detect.directory import Directory
 from ood.errors import OodError, UnsafeError, WorkerError
 from ood.interfaces.data import IDescribingEngine
 from ood.model.document import App
+from ood.model.release import OWN_DIRECTORY
 
 Types = Mapping[tuple[str, str], str]
 
@@ -34,11 +37,33 @@ class Reshaping:
         """Whether an app may do so with these settings, which name its release."""
         if not app.is_program:
             return False
-        cwd = self._releases.placed(name, app).cwd
-        project = Project(Directory(Path(cwd), confined=True))
+        project = self._project(name, app)
         with suppress(BrokenPackageError):
             return bool(await self._in_thread(may_reshape, project, app.interpreter, app.script))
         return False
+
+    def _project(self, name: str, app: App) -> Project:
+        return Project(Directory(Path(self._releases.placed(name, app).cwd), confined=True))
+
+    async def kept_migrations(self, name: str, current: App, earlier: App) -> list[str]:
+        """Warn of the migrations that an earlier release doesn't know, and that stay applied."""
+        if not (current.is_program and earlier.is_program):
+            return []
+        now, then = self._project(name, current), self._project(name, earlier)
+        later: list[str] = await self._in_thread(
+            lambda: [path for path in all_migrations(Sources(now)) if not then.has(path)]
+        )
+        if not later:
+            return []
+        ways = [f"return: {join(('ood', 'rollback', name, current.release or OWN_DIRECTORY))}"]
+        copies = self._copies.listed(name)
+        if any(copy.release == (earlier.release or "") and not copy.partial for copy in copies):
+            command = join(("ood", "rollback", name, earlier.release or OWN_DIRECTORY, "--data"))
+            ways.append(f"go back to its data of that time, too: {command}")
+        return [
+            f"warning: the database of {name} keeps the changes of later migrations: "
+            f"{listed(later)}. If this release fails with them, {'; or '.join(ways)}"
+        ]
 
     async def roll_back(
         self, name: str, activate: Callable[[], Awaitable[list[str]]], *, overwrite: bool

@@ -19,12 +19,13 @@ from ood.errors import OodError
 from ood.interfaces.data import IDescribingEngine
 from ood.model.document import App
 from ood.model.logins import Login
-from ood.model.remarks import NOT_READY
-from ood.procmon.core.causes import last_error
+from ood.procmon.core.causes import Cause, explain_page, last_error
 from ood.procmon.core.nodeerrors import NO_COLUMN, NO_SQLITE, NO_TABLE
 
 LOGGED = "it runs, but its log shows that"
 """Beginning of the warning of an error that an app has survived."""
+IMPLIED = frozenset({"createdat", "updatedat", "deletedat"})
+"""Columns that an ORM uses although no model names them."""
 INSERTS_SHOWN = 3
 """Statements to name; further ones usually have the same cause."""
 
@@ -42,13 +43,52 @@ async def logged_faults(parts: Parts, name: str, *, with_any: bool = False) -> l
     if cause is None:
         error = last_error(log) if with_any else ""
         return [f"its last error (see: ood log {quote(name)}): {error}"] if error else []
-    is_missing = True if cause.kind == NO_SQLITE else None
-    if cause.kind in (NO_TABLE, NO_COLUMN) and (login := _sql_login(parts, name)):
-        columns = await _columns(parts, login)
-        is_missing = None if columns is None else _lacks(columns, cause.kind, cause.text)
-    if is_missing is False:
+    is_mended = await _is_missing(parts, name, cause) is False
+    return [] if is_mended else [f"{LOGGED} {cause.text}; {cause.advice}"]
+
+
+async def missed_in_log(parts: Parts, name: str, since: str) -> list[str]:
+    """Return the table, column or SQLite file that an app's log names, if it is still missing.
+
+    :param since: the first time to read of; if empty, the start of the app's youngest worker.
+    """
+    placed, first_start = _running(parts, name), parts.first_start
+    if placed is None or first_start is None:
         return []
-    return [f"{f'{NOT_READY}:' if is_missing else LOGGED} {cause.text}; {cause.advice}"]
+    app = parts.apps.find(name)
+    cause = explain_page(name, await first_start.workers_log(name, app, since))
+    if cause is not None and cause.kind == NO_SQLITE:  # only new workers can show its repair
+        cause = first_start.logged_cause(name, placed, await first_start.workers_log(name, app))
+    if cause is None or not await _is_missing(parts, name, cause):
+        return []
+    return [f"{cause.text}; {cause.advice}"]
+
+
+async def _is_missing(parts: Parts, name: str, cause: Cause) -> bool | None:
+    """Whether an app lacks what an error names; None if that can't be known."""
+    if cause.kind not in (NO_TABLE, NO_COLUMN):
+        return True if cause.kind == NO_SQLITE else None
+    placed, login = _running(parts, name), _sql_login(parts, name)
+    if placed is None or login is None or (columns := await _columns(parts, login)) is None:
+        return None
+    is_lacking = _lacks(columns, cause.kind, cause.text)
+    if is_lacking and cause.kind == NO_COLUMN:
+        column = cause.text.rpartition(": ")[2].rpartition(".")[2]
+        return await parts.in_thread(_is_in_sources, placed, column) or None
+    return is_lacking
+
+
+def _is_in_sources(placed: App, column: str) -> bool:
+    """Whether a column is one of the site's own; a visitor can ask to sort by any other."""
+    sources, word = _sources(placed), column.replace("_", "").lower()
+    texts = (*sources.code.values(), *map(sources.project.text, sources.named(r"\.prisma\Z")))
+    return word in IMPLIED or any(
+        word.removesuffix("id") in text.replace("_", "").lower() for text in texts
+    )
+
+
+def _sources(placed: App) -> Sources:
+    return Sources(Project(Directory(Path(placed.cwd), confined=True)), with_nested=False)
 
 
 def _lacks(columns: Columns, kind: str, text: str) -> bool | None:
@@ -63,32 +103,31 @@ def _lacks(columns: Columns, kind: str, text: str) -> bool | None:
     return False if outer and outer[-1] in tables else None
 
 
-async def failing_inserts(parts: Parts, name: str) -> list[str]:
+async def failing_inserts(parts: Parts, name: str) -> tuple[list[str], list[str]]:
     """Say if a site's code writes to tables or columns that its database lacks.
 
-    Once the database has rows, that is only a warning: the code may never run.
+    :return: causes, and warnings: once the database has rows, the code may never run.
     """
     placed, login = _running(parts, name), _sql_login(parts, name)
     if placed is None or login is None or login.external:
-        return []
-    sources = Sources(Project(Directory(Path(placed.cwd), confined=True)), with_nested=False)
+        return [], []
     places: dict[str, str] = {}
     with suppress(BrokenPackageError):
-        inserts: Inserts = await parts.in_thread(Inserts, sources, login.engine)
+        inserts: Inserts = await parts.in_thread(Inserts, _sources(placed), login.engine)
         if inserts.are_known and (columns := await _columns(parts, login)) is not None:
             places = await parts.in_thread(inserts.failing, login.database, columns)
     named = [f"{what} ({place})" for what, place in islice(places.items(), INSERTS_SHOWN)]
     if not named:
-        return []
+        return [], []
     remedy = f"change its tables by hand: ood database shell {quote(name)}"
     statements = [renaming(what, login.engine) for what in places]
     if all(statements):
         remedy = f"rename: echo {quote('; '.join(statements))} | ood database shell {quote(name)}"
-    grade = "warning" if await _has_rows(parts, login) else NOT_READY
-    return [
-        f"{grade}: saving will fail, because its code writes to {', and to '.join(named)}. "
+    cause = (
+        f"saving will fail, because its code writes to {', and to '.join(named)}. "
         f"Correct its sources, or {remedy}"
-    ]
+    )
+    return ([], [f"warning: {cause}"]) if await _has_rows(parts, login) else ([cause], [])
 
 
 async def _has_rows(parts: Parts, login: Login) -> bool:

@@ -16,6 +16,7 @@ require('http').createServer(async (request, response) => {{
     const rows = name === undefined ? [] : await all();
     response.end(JSON.stringify(rows.map((row) => row.name)));
   }} catch (error) {{
+    console.error(error);
     response.writeHead(500).end(String(error));
   }}
 }}).listen(process.env.PORT);

@@ -53,9 +53,10 @@ def plain_site(**scripts: str) -> dict[str, Any]:
 
 class SiteCase(SynchronousTestCase):
     skip = NO_POSTGRES or (THIS_MACHINES if os.geteuid() == 0 and SYSTEMD.is_dir() else None)
+    environment: Mapping[str, str] = FOR_REGISTRY
 
     def setUp(self) -> None:
-        self.service = RunningOod(environment=FOR_REGISTRY)
+        self.service = RunningOod(environment=self.environment)
         self.addCleanup(self.service.close)
         self.service.start()
         self.source = self.service.directory / "source"

@@ -17,7 +17,7 @@ from ood.cli.status.problems import Problem, ask_problems, concerning, show_prob
 from ood.cli.status.tables import warn_of_unreachable
 from ood.cli.text import count, duration, one_line, size
 from ood.model.findings import INTRUSION
-from ood.model.remarks import NOT_READY
+from ood.model.remarks import NOT_READY, UNREADY
 
 Death: TypeAlias = Mapping[str, Any]
 """A death, from the API."""
@@ -62,7 +62,7 @@ async def _of_one(session: CommandContext, app: str, number: int) -> None:
     if output.json:
         output.value({**found, "deaths": deaths, "signs": signs, "problems": problems})
         return
-    _show_problems(output, problems)
+    _show_problems(output, [problem for problem in problems if problem["kind"] != UNREADY])
     _show_signs(output, app, signs)
     _show_resizings(output, app, found.get("resizings", ())[:number])
     _show_refusals(output, app, found.get("refusals", ()))

@@ -87,11 +87,13 @@ class Running:
     """The release that a site has so far.
 
     :ivar unused: see :class:`Provided`.
+    :ivar missing: likewise.
     """
 
     site: SiteDatabases
     variables: Mapping[str, str]
     unused: Sequence[str]
+    missing: Sequence[str]
 
 
 DESCRIPTION_LENGTH_MAX = 120
@@ -294,8 +296,9 @@ async def provide(
     if wanted in {"", ASK} and (app.release is None or running):
         absent = await absent_databases(site, databases, app.user, {*USUAL} - {*existing})
         needs = site.needs(given, absent)
-        if running:  # what it has done without is no news
-            needs = needs.beyond(running.site.needs(given, absent))
+        if running:  # what the user has declined is no news
+            still = [engine for engine in running.missing if site.reads(engine)]
+            needs = needs.beyond(running.site.needs(given, absent), still)
         missing = tuple(engine for engine in needs.engines if engine not in existing)
         if missing and wanted == ASK and app.release is None:
             asked = question(missing)

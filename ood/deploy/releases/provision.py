@@ -58,7 +58,8 @@ class Provision:
         if current is not None and current.names(""):
             so_far = await self._examined(Project(current, project.directory))
             unused = record.unused_databases if record else ()
-            running = Running(so_far, texts(before.get("env")), unused)
+            missing = record.missing_databases if record else ()
+            running = Running(so_far, texts(before.get("env")), unused, missing)
         site = await self._examined(project)
         variables = earlier.get("env", {})
         oldest_first = (texts(each.found.get("env")) for each in reversed(records))

@@ -184,9 +184,10 @@ class Needs:
     usual_redis: bool = False
     usual_mongodb: bool = False
 
-    def beyond(self, earlier: Needs) -> Needs:
+    def beyond(self, earlier: Needs, unmet: Container[str]) -> Needs:
+        """:param unmet: the engines that count although they aren't new."""
         return Needs(
-            tuple(engine for engine in self.engines if engine not in earlier.engines),
+            tuple(one for one in self.engines if one in unmet or one not in earlier.engines),
             self.usual_redis and not earlier.usual_redis,
             self.usual_mongodb and not earlier.usual_mongodb,
         )

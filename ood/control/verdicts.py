@@ -1,0 +1,120 @@
+"""Judges whether a site can use its database, for commands and the list of problems alike."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from msgspec import structs
+
+from ood.common.clock import stamp, wall_time
+from ood.control.machines import Machines
+from ood.control.parts import Parts
+from ood.control.readiness import empty_databases, failed_tables, unreadiness, unusable_databases
+from ood.control.symptoms import failing_inserts, logged_faults, missed_in_log
+from ood.model.remarks import IN_PART, NOT_READY
+from ood.model.status import AppStatus
+
+
+class _Version(NamedTuple):
+    """:ivar since: the time from which only this version has written to the app's log."""
+
+    release: str | None
+    env: Mapping[str, str]
+    since: str
+
+
+class _Verdict(NamedTuple):
+    """:ivar causes: why an app is not ready."""
+
+    causes: list[str]
+    warnings: list[str]
+
+
+class Verdicts:
+    """:ivar unready: the cause for each running app that wasn't ready at the last look."""
+
+    def __init__(self, parts: Parts, machines: Machines) -> None:
+        self._parts, self._store, self._machines = parts, parts.store, machines
+        self._versions: dict[str, _Version] = {}
+        self.unready: dict[str, str] = {}
+
+    def note_version(self, site: str) -> None:
+        """Record that no workers of an earlier release, or with other variables, are left."""
+        apps = self._store.document.apps
+        self._versions = {name: self._versions[name] for name in self._versions if name in apps}
+        for name in self._labels(site):
+            app, known = apps[name], self._versions.get(name)
+            is_same = known is not None and (known.release, known.env) == (app.release, app.env)
+            if not is_same or app.release is None:  # its own directory may have other code now
+                self._versions[name] = _Version(app.release, app.env, stamp(wall_time()))
+
+    async def after_start(self, status: AppStatus, *warnings: str) -> AppStatus:
+        """Add the verdict on a site and its parts to its status."""
+        found: list[str] = []
+        for name, label in self._labels(status.name).items():
+            causes, others = await self.judge(name)
+            others += () if causes else await logged_faults(self._parts, name)
+            others += await unusable_databases(self._parts, name)
+            if not (causes or others or warnings):
+                others += await empty_databases(self._parts, name)
+            found += _remarks(label, _Verdict(causes, others))
+        return structs.replace(status, trouble=(*status.trouble, *found, *warnings))
+
+    async def after_replacement(self, status: AppStatus) -> AppStatus:
+        """The same after a restart or a switch, during which old workers may have logged errors."""
+        self.note_version(status.name)
+        found: list[str] = []
+        for name, label in self._labels(status.name).items():
+            if status.running:
+                found += _remarks(label, await self.judge(name))
+            else:
+                found += _remarks(label, _Verdict(await failed_tables(self._parts, name), []))
+        return structs.replace(status, trouble=(*status.trouble, *found))
+
+    async def needs(self, site: str) -> list[str]:
+        """Return why a site or one of its parts is not ready."""
+        return [
+            label + cause
+            for name, label in self._labels(site).items()
+            for cause in (await self.judge(name)).causes
+        ]
+
+    async def symptoms(self, site: str) -> list[str]:
+        """Return the lesser signs that a site or one of its parts can't save."""
+        found: list[str] = []
+        for name, label in self._labels(site).items():
+            warnings = await logged_faults(self._parts, name, with_any=True)
+            warnings += (await failing_inserts(self._parts, name))[1]
+            found += _remarks(label, _Verdict([], warnings))
+        return found
+
+    async def judge(self, name: str) -> _Verdict:
+        """Look at one app, and remember whether it is ready."""
+        causes = await unreadiness(self._parts, name) or await self.missed(name)
+        verdict = _Verdict(*((causes, []) if causes else await failing_inserts(self._parts, name)))
+        app = self._store.document.apps.get(name)
+        if verdict.causes and app is not None and app.running:
+            self.unready[name] = verdict.causes[0]
+        else:
+            self.unready.pop(name, None)
+        return verdict
+
+    async def missed(self, name: str) -> list[str]:
+        """Return what an app's present version has missed in its database, if it still would."""
+        app, known = self._store.document.apps.get(name), self._versions.get(name)
+        since = known.since if app and known and known.release == app.release else ""
+        return await missed_in_log(self._parts, name, since)
+
+    def _labels(self, site: str) -> dict[str, str]:
+        """Return a site and its parts on this machine, with the words that introduce each."""
+        document = self._store.document
+        if site not in document.apps:
+            return {}
+        here = (p for p in document.parts(site) if self._machines.runs_here(document.apps[p]))
+        return {site: ""} | {part: IN_PART.format(part) for part in here}
+
+
+def _remarks(label: str, verdict: _Verdict) -> list[str]:
+    causes = [f"{NOT_READY}: {label}{cause}" for cause in verdict.causes]
+    return causes + [label + warning for warning in verdict.warnings]

@@ -1,0 +1,93 @@
+"""Finds sites that show their pages, but can't save anything."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from shlex import quote
+
+from twisted.internet.interfaces import IReactorTime
+
+from ood.control.controller import Controller
+from ood.errors import NotFoundError
+from ood.interfaces import IStore
+from ood.model.problems import Trouble, sentence
+from ood.model.remarks import UNREADY
+from ood.problems.probe import Probe
+from ood.problems.service import Problems
+from ood.problems.sources.errors import responses
+from ood.problems.sources.looking import Errands
+from ood.traffic.traffic import Traffic
+
+LOOK_SECONDS = 60.0
+"""A look at such a site reads its sources, which can take a second."""
+LEAD = " is not ready: "
+
+
+class Unready(Probe):
+    """Reports the verdicts of commands, and renews them.
+
+    A site that was ready is only looked at after a visitor has got an error.
+
+    :param masked: returns a text without an app's secrets.
+    """
+
+    def __init__(
+        self,
+        clock: IReactorTime,
+        store: IStore,
+        traffic: Traffic,
+        controller: Controller,
+        problems: Problems,
+        *,
+        masked: Callable[[str, str], str],
+    ) -> None:
+        super().__init__(clock, LOOK_SECONDS, self._survey)
+        self._store, self._traffic, self._problems = store, traffic, problems
+        self._verdicts, self._is_locked = controller.verdicts, controller.is_locked
+        self._masked = masked
+        self._errands: Errands[str, None] = Errands(clock, self._background)
+        self._failed: dict[str, int] = {}
+        for problem in (problem for problem in problems.lasting() if problem.kind == UNREADY):
+            self._verdicts.unready[problem.subject] = problem.cause.partition(LEAD)[2]
+
+    def __call__(self) -> tuple[Trouble, ...]:
+        super().__call__()
+        apps = self._store.document.apps
+        return tuple(
+            Trouble(
+                kind=UNREADY,
+                subject=name,
+                apps=tuple(filter(None, (name, apps[name].part_of))),
+                cause=sentence(self._masked(name, name + LEAD + cause)),
+                command=f"ood why {quote(name)}",
+            )
+            for name, cause in self._verdicts.unready.items()
+            if name in apps and apps[name].running and not self._has_problem(name, "crash")
+        )
+
+    def _has_problem(self, name: str, kind: str) -> bool:
+        return any(problem.kind == kind for problem in self._problems.of_app(name))
+
+    async def _survey(self) -> list[Trouble]:
+        apps, before = self._store.document.apps, self._failed
+        self._failed = {
+            traffic.app: responses(traffic, apps[traffic.app]).failed
+            for traffic in self._traffic.every()
+            if traffic.app in apps
+        }
+        failing = (name for name, count in self._failed.items() if count > before.get(name, 0))
+        await self._errands.run(
+            {
+                name: partial(self._renew, name)
+                for name in (*self._verdicts.unready, *failing)
+                if not (self._is_locked(name) or self._has_problem(name, "database"))
+            }
+        )
+        return []
+
+    async def _renew(self, name: str) -> None:
+        with suppress(NotFoundError):  # it was deleted meanwhile
+            if name in self._verdicts.unready or await self._verdicts.missed(name):
+                await self._verdicts.judge(name)
