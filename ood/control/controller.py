@@ -15,7 +15,7 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, nullcontext, suppress
 from functools import partial
 from shlex import quote
 from typing import Any
@@ -124,19 +124,20 @@ class Controller:
             raise
         return await self.verdicts.after_start(status, *warnings)
 
-    async def _start(self, name: str, warnings: list[str] | None = None) -> None:
+    async def _start(self, name: str, warnings: list[str]) -> None:
         await self._copies.resumed(name)
         again = self._app(name).running  # an explicit start is a reason to retry failed workers
         online = again and self._apps.find(name).status().state == "online"
         await self.settle_node(name)
-        await self._copies.resumed(name)  # a restore may have begun meanwhile
-        await self._change(name, running=True)
-        await self.machines.settled(name, again=again, now=True)
-        app, first_start = self._app(name), self._parts.first_start
-        if not online and app.type == NODE and first_start is not None:
-            running, placed = self._apps.find(name), self._parts.releases.placed(name, app)
-            page = await first_start.watch(name, running, placed)
-            if warnings is not None:
+        guard = self._deployments.restarting(name, self._app(name), warnings.append)
+        async with nullcontext() if again else guard:
+            await self._copies.resumed(name)  # a restore may have begun meanwhile
+            await self._change(name, running=True)
+            await self.machines.settled(name, again=again, now=True)
+            app, first_start = self._app(name), self._parts.first_start
+            if not online and app.type == NODE and first_start is not None:
+                running, placed = self._apps.find(name), self._parts.releases.placed(name, app)
+                page = await first_start.watch(name, running, placed)
                 warnings += await first_start.warnings(name, running, placed, page)
 
     @deferred
@@ -155,16 +156,21 @@ class Controller:
         apps = (name, *self._store.document.parts(name))
         if not any(self._app(app).running for app in apps):
             return await self.start(name)
-        status = await self._with_parts(name, "restart", self._restart)
-        return await self.verdicts.after_replacement(status)
+        warnings: list[str] = []
+        status = await self._with_parts(name, "restart", partial(self._restart, warnings=warnings))
+        return await self.verdicts.after_replacement(status, *warnings)
 
-    async def _restart(self, name: str) -> None:
+    async def _restart(self, name: str, warnings: list[str]) -> None:
         app = self._app(name)
         if not app.running or (app.is_program and not app.has_workers):
-            await self._start(name)
+            await self._start(name, warnings)
             return
-        node = app.node_choice if keeps_node(app) else await self.machines.choose_node(name, app)
-        await self.machines.switch_node(name, node, restart=True)
+        async with self._deployments.restarting(name, app, warnings.append):
+            app = self._app(name)  # it may have been updated during the copy
+            node = (
+                app.node_choice if keeps_node(app) else await self.machines.choose_node(name, app)
+            )
+            await self.machines.switch_node(name, node, restart=True)
 
     async def _with_parts(
         self,

@@ -25,7 +25,7 @@ from ood.data.logins import parse_url
 from ood.data.unpacking import DumpUnpacker
 from ood.detect.core.connections import MONGODB
 from ood.detect.core.databases import SQL, SiteDatabases
-from ood.detect.core.loginadvice import bypasses, login_warnings, redirections
+from ood.detect.core.loginadvice import bypasses, login_warnings, other_mongodb, redirections
 from ood.detect.core.migrations import (
     Effect,
     find_step,
@@ -202,6 +202,8 @@ class DatabaseAdmin:
                 site, name, login.engine, str(login.port), placed.env.values()
             )
             variables = site.variables(login.engine)
+            if other := other_mongodb(site, login):
+                return variables, [f"warning: {'; '.join(other)}"]
             if login.external:
                 return variables, warnings if bypasses(site, login) else []
             in_files = (key for key, text in file_variables(project).items() if text)

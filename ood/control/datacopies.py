@@ -15,7 +15,15 @@ from ood.detect.core.migrations import has_own_tables
 from ood.errors import NotFoundError, OodError
 from ood.interfaces import IStore
 from ood.interfaces.data import ISiteCopies
-from ood.model.copies import FAILED, UNSTARTED, UPDATE, KeptCopy, Replaced, rollback_command
+from ood.model.copies import (
+    FAILED,
+    UNSTARTED,
+    UPDATE,
+    KeptCopy,
+    Occasion,
+    Replaced,
+    rollback_command,
+)
 from ood.model.document import App
 
 
@@ -75,18 +83,34 @@ class DataCopies:
         assert self.copies is not None, "it has copies"
         return await self.copies.take_back(site, contents, overwrite=overwrite)
 
-    async def before_rollback(self, name: str, note: Callable[[str], None]) -> str:
-        """Keep a copy of an app's data; return the command that brings it back.
+    async def before(self, reason: str, name: str, note: Callable[[str], None]) -> Occasion | None:
+        """Copy an app's data; :meth:`conclude` must follow.
 
         :raises OodError: no copy can be made.
         """
         if self.copies is None:
-            return ""
-        occasion = self.copies.occasion("the rollback", apps=(name,))
+            return None
+        occasion = self.copies.occasion(reason, apps=(name,))
         for gap in (await self.copies.keep(name, occasion, whole=False)).gaps:
             note(f"not in the copy of its data: {gap.text}")
-        await self.copies.conclude(name, occasion)
-        return rollback_command(name, occasion.name)
+        return occasion
+
+    async def conclude(self, name: str, copy: Occasion, *, is_needed: bool) -> None:
+        assert self.copies is not None, "it has made the copy"
+        await (
+            self.copies.conclude(name, copy) if is_needed else self.copies.forget(name, copy.name)
+        )
+
+    async def fallen(self, name: str, copy: Occasion) -> list[str]:
+        """Describe the tables in SQLite that have fewer rows than in a copy."""
+        assert self.copies is not None, "it has made the copy"
+        with suppress(OodError):
+            return [
+                f"{table} (from {before} to {after})"
+                for table, (before, after) in (await self.copies.fallen(name, copy.name)).items()
+                if has_own_tables([table]) and not table.startswith("sqlite_")
+            ]
+        return []
 
     async def resumed(self, name: str) -> None:
         """Wait until no replacement of its data keeps an app paused."""
@@ -140,7 +164,7 @@ class UpdateCopy:
         self, copies: DataCopies, apps: Sequence[str], note: Callable[[str], None], record: Note
     ) -> None:
         self.record = record
-        self._listed = copies.listed
+        self._listed, self._fallen = copies.listed, copies.fallen
         self._copies = copies.copies if apps else None
         self._apps = apps
         self._note = note
@@ -193,18 +217,10 @@ class UpdateCopy:
         if self._copies is None or self._occasion is None:
             return
         for app in self._kept or ():
-            with suppress(OodError):
-                tables = [
-                    f"{table} (from {before} to {after})"
-                    for table, (before, after) in (
-                        await self._copies.fallen(app, self._occasion.name)
-                    ).items()
-                    if has_own_tables([table]) and not table.startswith("sqlite_")
-                ]
-                if tables:
-                    loss = "during the update, the number of rows has fallen in"
-                    self._note(f"warning: {loss} {listed(tables)}")
-                    self._note(self.way_back(app))
+            if tables := await self._fallen(app, self._occasion):
+                loss = "during the update, the number of rows has fallen in"
+                self._note(f"warning: {loss} {listed(tables)}")
+                self._note(self.way_back(app))
 
     async def failed(self) -> None:
         """Say how to get the data back, which the new code may have changed."""

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, nullcontext, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
 from functools import partial
 from shlex import join
 
@@ -77,6 +77,7 @@ class Deployments:
         self._machines = machines
         self._copies = copies
         self._reshaping = Reshaping(parts, copies)
+        self.restarting = self._reshaping.restarting
         self._busy: set[str] = set()
         self._tidying: set[str] = set()
         self._unlocked = Waiters()
@@ -327,13 +328,11 @@ class Deployments:
 
             earlier, _ = on_release(name, self._app(name), record)
             ahead = await self._reshaping.kept_migrations(name, self._app(name), earlier)
-            if await self._may_reshape(name, record, None):
+            if self._machines.runs_here(earlier) and await self._reshaping.is_possible(
+                name, earlier
+            ):
                 return await self._reshaping.roll_back(name, activate, overwrite=overwrite) + ahead
             return await activate() + ahead
-
-    async def _may_reshape(self, name: str, record: Release | None, order: Order | None) -> bool:
-        app, _ = on_release(name, self._app(name), record, order)
-        return self._machines.runs_here(app) and await self._reshaping.is_possible(name, app)
 
     async def _activate_earlier(self, name: str, record: Release | None) -> list[str]:
         remarks: list[str] = []
@@ -446,8 +445,8 @@ class Deployments:
                 starting = STARTING if app.overlaps else REPLACING
                 step = starting if app.running and app.has_workers else SWITCHING
                 progress.step(step)
-                is_watched = await self._may_reshape(name, record, order)
-                async with self._reshaping.watched(name, warn) if is_watched else nullcontext():
+                new, _ = on_release(name, app, record, order)
+                async with self._reshaping.updating(name, app, new, warn):
                     with self._restart_progress(name, lambda doing: progress.step(step, doing)):
                         await self._switch_with_data(name, record, order)
         except BaseException:

@@ -1,30 +1,46 @@
 """Protects the data of sites whose servers may change their tables as they start.
 
 An ORM that makes the tables match its models drops each column that the models lack, so even a
-return to earlier code can destroy data.
+return to earlier code can destroy data. A seed may empty tables at each start.
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
+from contextlib import asynccontextmanager, nullcontext, suppress
 from pathlib import Path
 from shlex import join
+from typing import NamedTuple
 
 from ood.control.datacopies import DataCopies
 from ood.control.parts import Parts
-from ood.deploy.releases.tables import listed
+from ood.deploy.releases.tables import fallen_rows, listed
+from ood.detect.core.connections import MONGODB
 from ood.detect.core.databases import SQL
-from ood.detect.core.pitfalls import may_reshape
+from ood.detect.core.erasing import may_erase
+from ood.detect.core.migrations import has_own_tables
+from ood.detect.core.pitfalls import may_reshape, refuses_later_migrations
 from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.core.schematools import Sources, all_migrations
+from ood.detect.core.scripts import start_command
 from ood.detect.directory import Directory
 from ood.errors import OodError, UnsafeError, WorkerError
 from ood.interfaces.data import IDescribingEngine
+from ood.model.copies import rollback_command
 from ood.model.document import App
+from ood.model.logins import Login
 from ood.model.release import OWN_DIRECTORY
 
-Types = Mapping[tuple[str, str], str]
+ROWS_LOST = "warning: while its server started, the number of rows has fallen in"
+
+
+class _Content(NamedTuple):
+    """:ivar rows: their numbers by table.
+    :ivar types: by table and column.
+    """
+
+    rows: Mapping[str, int]
+    types: Mapping[tuple[str, str], str]
 
 
 class Reshaping:
@@ -32,27 +48,40 @@ class Reshaping:
         self._copies = copies
         self._releases, self._databases = parts.releases, parts.databases
         self._in_thread = parts.in_thread
+        self._harmless: dict[str, str] = {}  # by app, the release that has no means to erase
 
     async def is_possible(self, name: str, app: App) -> bool:
         """Whether an app may do so with these settings, which name its release."""
-        if not app.is_program:
-            return False
-        project = self._project(name, app)
-        with suppress(BrokenPackageError):
-            return bool(await self._in_thread(may_reshape, project, app.interpreter, app.script))
+        return await self._has(name, app, may_reshape) or await self._has(name, app, may_erase)
+
+    async def _has(self, name: str, app: App, trait: Callable[[Sources, str], bool]) -> bool:
+        """:param trait: gets the app's sources, and the shell command that starts it."""
+
+        def look() -> bool:
+            start = start_command(project, app.interpreter, app.script or "")
+            return trait(Sources(project), start)
+
+        if app.is_program:
+            project = self._project(name, app)
+            with suppress(BrokenPackageError):
+                return bool(await self._in_thread(look))
         return False
 
     def _project(self, name: str, app: App) -> Project:
         return Project(Directory(Path(self._releases.placed(name, app).cwd), confined=True))
 
-    async def kept_migrations(self, name: str, current: App, earlier: App) -> list[str]:
-        """Warn of the migrations that an earlier release doesn't know, and that stay applied."""
-        if not (current.is_program and earlier.is_program):
+    async def _later_migrations(self, name: str, later: App, earlier: App) -> list[str]:
+        if not (later.is_program and earlier.is_program):
             return []
-        now, then = self._project(name, current), self._project(name, earlier)
-        later: list[str] = await self._in_thread(
+        now, then = self._project(name, later), self._project(name, earlier)
+        found: list[str] = await self._in_thread(
             lambda: [path for path in all_migrations(Sources(now)) if not then.has(path)]
         )
+        return found
+
+    async def kept_migrations(self, name: str, current: App, earlier: App) -> list[str]:
+        """Warn of the migrations that an earlier release doesn't know, and that stay applied."""
+        later = await self._later_migrations(name, current, earlier)
         if not later:
             return []
         ways = [f"return: {join(('ood', 'rollback', name, current.release or OWN_DIRECTORY))}"]
@@ -70,56 +99,122 @@ class Reshaping:
     ) -> list[str]:
         """Activate an earlier release whose server may drop the columns that it doesn't know."""
         remarks: list[str] = []
-        risk = f"the earlier release of {name} may drop columns as it starts"
+        risk = f"the earlier release of {name} may drop data as it starts"
         try:
-            undo = await self._copies.before_rollback(name, remarks.append)
+            copy = await self._copies.before("the rollback", name, remarks.append)
         except OodError as error:
             if not overwrite:
                 raise UnsafeError(f"{risk}, and no copy can be kept: {error.message}") from None
-            undo = ""
-        way_back = f"for the data from before the rollback: {undo}" if undo else "it has no copy"
+            copy = None
+        way_back = "it has no copy"
+        if copy is not None:
+            await self._copies.conclude(name, copy, is_needed=True)
+            way_back = f"for the data from before the rollback: {rollback_command(name, copy.name)}"
         try:
-            async with self.watched(name, remarks.append):
+            async with self._watched(name, remarks.append):
                 remarks += await activate()
         except WorkerError as error:
-            hint = "; ".join(filter(None, (error.hint, *remarks, f"{risk}; {way_back}")))
-            raise WorkerError(error.message, hint, error.log) from None
+            raise _with_remarks(error, *remarks, f"{risk}; {way_back}") from None
         return [*remarks, f"{risk}; {way_back}"]
 
     @asynccontextmanager
-    async def watched(self, name: str, warn: Callable[[str], None]) -> AsyncIterator[None]:
-        """Warn of the columns that are removed or converted in the block, if they had rows."""
-        before = await self._types(name, only_filled=True)
+    async def updating(
+        self, name: str, old: App, new: App, warn: Callable[[str], None]
+    ) -> AsyncIterator[None]:
+        """Look at what the first workers of a release do to its databases."""
+        later = await self._later_migrations(name, new, old)
+        is_watched = later or await self.is_possible(name, new)
+        try:
+            async with self._watched(name, warn) if is_watched else nullcontext():
+                yield
+        except WorkerError as error:
+            if not later or not await self._has(name, old, refuses_later_migrations):
+                raise
+            raise _with_remarks(
+                error,
+                f"warning: if its new migrations have run ({listed(later)}), the previous release "
+                "will refuse to start again, as after a reboot. Complete the update soon, or "
+                "restore the previous data",
+            ) from None
+
+    @asynccontextmanager
+    async def restarting(
+        self, name: str, app: App, warn: Callable[[str], None]
+    ) -> AsyncIterator[None]:
+        """Keep a copy while an app that may empty its tables starts, and for good if it does."""
+        if app.release is None or self._harmless.get(name) == app.release:
+            yield
+            return
+        if not await self._has(name, app, may_erase):
+            self._harmless[name] = app.release
+            yield
+            return
+        remarks: list[str] = []
+        losses: list[str] = []
+        copy = None
+        with suppress(OodError):  # a full disk must not keep a site down
+            copy = await self._copies.before("the start", name, remarks.append)
+        try:
+            async with self._watched(name, losses.append):
+                yield
+        finally:
+            if copy is not None:
+                if tables := await self._copies.fallen(name, copy):
+                    losses.append(f"{ROWS_LOST} {listed(tables)}")
+                with suppress(OodError):
+                    await self._copies.conclude(name, copy, is_needed=bool(losses))
+            back = rollback_command(name, copy.name) if copy else "ood backup list"
+            advice = f"if every start does that, correct its sources. For the earlier data: {back}"
+            for text in (*losses, *remarks, advice) if losses else ():
+                warn(text)
+
+    @asynccontextmanager
+    async def _watched(self, name: str, warn: Callable[[str], None]) -> AsyncIterator[None]:
+        """Warn of the rows and the filled columns that are removed or converted in the block."""
+        logins = self._databases.of(name) if self._databases else ()
+        before = [
+            (one, await self._content(one)) for one in logins if one.engine in {*SQL, MONGODB}
+        ]
+
+        async def compare() -> None:
+            for login, old in before:
+                if old and any(old.rows.values()) and (new := await self._content(login)):
+                    for text in _losses(old, new):
+                        warn(text)
+
         try:
             yield
         except OodError:  # a server may sync its tables, and then fail
-            await self._compare(name, before, warn)
+            await compare()
             raise
-        await self._compare(name, before, warn)
+        await compare()
 
-    async def _compare(self, name: str, before: Types | None, warn: Callable[[str], None]) -> None:
-        after = await self._types(name) if before else None
-        changed = [
-            f"{table}.{column} ({f'from {kind} to {now}' if now else 'removed'})"
-            for (table, column), kind in (before or {}).items()
-            if after is not None and (now := after.get((table, column))) != kind
-        ]
-        if changed:
-            warn(
-                "warning: as it started, its server has changed columns, which may have lost "
-                f"their values: {listed(changed)}"
-            )
-
-    async def _types(self, name: str, *, only_filled: bool = False) -> Types | None:
-        """Return the types by table and column; None if they can't be known."""
-        for login in self._databases.of(name) if self._databases else ():
-            assert self._databases is not None, "it has a login"
-            engine = self._databases.engine(login.engine)
-            if login.engine in SQL and IDescribingEngine.providedBy(engine):
-                with suppress(OodError):
-                    types = await IDescribingEngine(engine).column_types(login)
-                    if not only_filled:
-                        return types
-                    rows = await engine.counts(login)
-                    return {place: kind for place, kind in types.items() if rows.get(place[0])}
+    async def _content(self, login: Login) -> _Content | None:
+        """Return None if it can't be known."""
+        assert self._databases is not None, "it has a login"
+        engine = self._databases.engine(login.engine)
+        with suppress(OodError):
+            describing = IDescribingEngine(engine, None)
+            types = await describing.column_types(login) if describing else {}
+            return _Content(await engine.counts(login), types)
         return None
+
+
+def _losses(before: _Content, after: _Content) -> Iterator[str]:
+    changed = [
+        f"{table}.{column} ({f'from {kind} to {now}' if now else 'removed'})"
+        for (table, column), kind in before.types.items()
+        if before.rows.get(table) and (now := after.types.get((table, column))) != kind
+    ]
+    if changed:
+        yield (
+            "warning: as it started, its server has changed columns, which may have lost their "
+            f"values: {listed(changed)}"
+        )
+    own = {table: rows for table, rows in before.rows.items() if has_own_tables([table])}
+    if fallen := fallen_rows(own, after.rows):
+        yield f"{ROWS_LOST} {listed(fallen)}"
+
+
+def _with_remarks(error: WorkerError, *remarks: str) -> WorkerError:
+    return WorkerError(error.message, "; ".join(filter(None, (error.hint, *remarks))), error.log)

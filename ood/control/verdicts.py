@@ -49,6 +49,12 @@ class Verdicts:
             if not is_same or app.release is None:  # its own directory may have other code now
                 self._versions[name] = _Version(app.release, app.env, stamp(wall_time()))
 
+    def recall(self, name: str, cause: str, since: str) -> None:
+        """Take over the verdict of an earlier run, which the app's log shows from ``since`` on."""
+        if app := self._store.document.apps.get(name):
+            self.unready[name] = cause
+            self._versions[name] = _Version(app.release, app.env, since)
+
     async def after_start(self, status: AppStatus, *warnings: str) -> AppStatus:
         """Add the verdict on a site and its parts to its status."""
         found: list[str] = []
@@ -61,7 +67,7 @@ class Verdicts:
             found += _remarks(label, _Verdict(causes, others))
         return structs.replace(status, trouble=(*status.trouble, *found, *warnings))
 
-    async def after_replacement(self, status: AppStatus) -> AppStatus:
+    async def after_replacement(self, status: AppStatus, *warnings: str) -> AppStatus:
         """The same after a restart or a switch, during which old workers may have logged errors."""
         self.note_version(status.name)
         found: list[str] = []
@@ -70,7 +76,7 @@ class Verdicts:
                 found += _remarks(label, await self.judge(name))
             else:
                 found += _remarks(label, _Verdict(await failed_tables(self._parts, name), []))
-        return structs.replace(status, trouble=(*status.trouble, *found))
+        return structs.replace(status, trouble=(*status.trouble, *found, *warnings))
 
     async def needs(self, site: str) -> list[str]:
         """Return why a site or one of its parts is not ready."""

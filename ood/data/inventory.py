@@ -29,6 +29,7 @@ from ood.data.core.gaps import (
 from ood.data.logins import includes
 from ood.detect.core.connections import MONGODB
 from ood.detect.core.databases import SQL, TITLES, SiteDatabases
+from ood.detect.core.loginadvice import other_mongodb
 from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.core.schematools import Sources
 from ood.detect.core.scripts import start_command
@@ -329,6 +330,9 @@ def _database_gaps(
         _database_gap(name, reference.engine, f"the variable {reference.variable} leads to", taken)
         for reference in reversed(unknown.values())
     ]
+    with suppress(BrokenPackageError):
+        named = filter(None, (other_mongodb(site, login) for login in logins))
+        gaps += [Gap(app=name, text=cause, hint=remedy) for cause, remedy in named]
     engines = {*taken, *(reference.engine for reference in found)}
     if engines.isdisjoint({*SQL, MONGODB, ""}):
         gaps += [

@@ -14,7 +14,7 @@ from ood.common import registry
 from ood.detect import frameworks
 from ood.detect.core import frontends, planning, serving, startquestion
 from ood.detect.core.application import AnyApplication, Application
-from ood.detect.core.commands import COMMAND_FILE
+from ood.detect.core.commands import APPLIED, COMMAND_FILE
 from ood.detect.core.databases import SiteDatabases
 from ood.detect.core.framework import Framework
 from ood.detect.core.migrations import migration_at_start
@@ -107,7 +107,7 @@ def _unless_applied(project: Project) -> str:
     failed update.
     """
     names = "\n".join(all_migrations(Sources(project))).encode(errors="replace")
-    mark = f'"$HOME/.ood-applied-{crc32(names):08x}"'
+    mark = f'"$HOME/{APPLIED}{crc32(names):08x}"'
     return f" && (touch {mark} || true) || test -e {mark}" if names else ""
 
 

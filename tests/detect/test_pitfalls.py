@@ -11,6 +11,7 @@ from ood.detect.core import pitfalls
 from ood.detect.core.databases import SiteDatabases
 from ood.detect.core.databasetls import refused_tls, required_tls, tls_demands
 from ood.detect.core.examples import other_programs, uncopied_modules
+from ood.detect.core.loginadvice import other_mongodb, refused_login
 from ood.detect.core.migrations import (
     Effect,
     SchemaStep,
@@ -25,7 +26,8 @@ from ood.detect.core.plan import Build
 from ood.detect.core.project import Project
 from ood.detect.core.schematools import Sources
 from ood.detect.core.scripts import start_command
-from ood.detect.core.variables import usual_values
+from ood.detect.core.variables import unset_variables, usual_values
+from ood.model.logins import Login
 from tests.detect.support import Tree, package
 
 
@@ -70,7 +72,9 @@ class WarningTests(SynchronousTestCase):
             (project(pushing), True),
             (project({}, "knex"), False),
         ):
-            self.assertEqual(pitfalls.may_reshape(site, "npm", None), wanted)
+            self.assertEqual(
+                pitfalls.may_reshape(Sources(site), start_command(site, "npm", "")), wanted
+            )
 
     def test_mikro_orm_can_create_its_tables_without_a_superuser(self) -> None:
         site = project({"main.ts": "await orm.updateSchema(); app.listen(1)"}, "@mikro-orm/core")
@@ -387,3 +391,39 @@ class SetupTests(SynchronousTestCase):
         code = "use(env.ROUNDS, env.API_PORT, env.API_HOST, env.MAIL_PASSWORD)"
         found = usual_values(project({"readme.md": readme}), [code])
         self.assertEqual(found, {"ROUNDS": "10", "API_PORT": "5000"})
+
+
+class SettingsTests(SynchronousTestCase):
+    def test_example_environment_becomes_production_if_the_code_has_that(self) -> None:
+        site, use = project({".env.example": "STAGE=development"}), "knex(all[process.env.STAGE])"
+        self.assertEqual(usual_values(site, [use]), {"STAGE": "development"})
+        self.assertEqual(usual_values(site, [use, "{ production: {} }"]), {"STAGE": "production"})
+
+    def test_default_after_a_conversion_makes_a_variable_optional(self) -> None:
+        code = "parseInt(process.env.A, 10) || 5; Number(process.env.B)"
+        self.assertEqual(unset_variables(project({}), [code], ()), ("B",))
+
+    def test_settings_without_a_password_are_named_when_the_server_refuses_them(self) -> None:
+        code = "export default { dialect: 'mysql',\n dbCredentials: { user: process.env.U } }"
+        site = SiteDatabases(project({"drizzle.config.ts": code}, "mysql2"))
+        cause, _ = refused_login(site, "mariadb", "Access denied (using password: NO)")
+        self.assertIn("no password for the database (drizzle.config.ts, line 2)", cause)
+
+    def test_name_in_the_code_matters_only_if_a_url_for_mongodb_has_another(self) -> None:
+        code = "new (require('mongodb').MongoClient)(process.env.URI).db('staff')"
+        site = SiteDatabases(project({"app.js": code}, "mongodb"))
+        for name, external, is_missed in (
+            ("a", True, True),
+            ("staff", True, False),
+            ("a", False, False),
+        ):
+            login = Login(
+                engine="mongodb",
+                host="db",
+                port=1,
+                database=name,
+                user="",
+                password="",
+                external=external,
+            )
+            self.assertEqual(other_mongodb(site, login) is not None, is_missed)

@@ -447,7 +447,8 @@ class SecretTests(SynchronousTestCase):
         for code, env, wanted in (
             ("given === process.env.EDITOR_PASSWORD", "letmein", ["EDITOR_PASSWORD"]),
             ("given === process.env.EDITOR_PASSWORD", "k8Zq0vX2k8Zq0vX2", []),
-            ("use(process.env.EDITOR_PASSWORD)", "letmein", []),
+            ("use(process.env.EDITOR_PASSWORD)", "letmein", ["EDITOR_PASSWORD"]),
+            ("createTransport({ pass: process.env.EDITOR_PASSWORD })", "letmein", []),
             ("hmac(process.env.SIGN || 'dev-secret-do-not-use-in-prod')", "", ["SIGN"]),
             ("createHmac('sha256', process.env.A || 'dev')", "", ["A"]),
             ("read(process.env.PLACE || '/run/secret-files')", "", []),
@@ -469,9 +470,15 @@ class SecretTests(SynchronousTestCase):
         self.assertEqual(site(JWT + code).secrets(), ("CLE",))
 
     def test_secret_of_a_few_words_can_be_found_by_trying(self):
-        for value, wanted in (("mi_firma_secreta", ["CLE"]), ("k8Zq0vX2k8Zq0vX2", [])):
+        for value, wanted in (
+            ("mi_firma_secreta", ["CLE"]),
+            ("thisismynewcourse", ["CLE"]),
+            ("your-super-secret-key-min-32-chars", ["CLE"]),
+            ("k8Zq0vX2k8Zq0vX2", []),
+        ):
             files = {".env": f"CLE={value}", "app.js": JWT + "jwt.sign(a, process.env.CLE)"}
             self.assertEqual(site(files).short_secrets(), wanted)
+            self.assertEqual(site(files).written_secrets(), ["CLE"])
 
     def test_secret_is_traced_through_a_constructor(self):
         code = "class T { constructor(key) { this.key = key } make() { jwt.sign(a, this.key) } }"

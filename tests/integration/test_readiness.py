@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import subprocess
+
 from ood.problems.speed import SPEED
 from tests.integration.test_tables import CREATE, HOST, SiteCase, plain_site
 from tests.support.http import get
@@ -39,6 +41,9 @@ class ReadinessTests(SiteCase):
         self.assertEqual(get(self.service.http_port, HOST, "/users/bob").status, 500)
         wait_until(self.unready, "the problem")
         self.assertIn("lacks a column: name", self.ood("restart", HOST, status=3))
+        self.service.stop()
+        self.service.start()
+        self.assertIn("lacks a column: name", self.ood("start", HOST, status=3))
         self.ood("run", HOST, "--", "psql", "-Xc", "ALTER TABLE users RENAME nick TO name")
         wait_until(self.is_well, "its end")
 
@@ -88,3 +93,62 @@ class ReadinessTests(SiteCase):
         self.follow(output, "Next")
         self.assertEqual(get(self.service.http_port, HOST, "/api/users/ada").json(), ["ada"])
         self.assertTrue(self.is_well())
+
+
+class StartTests(SiteCase):
+    def start(self, files) -> None:
+        self.init(files, "--database", "postgres")
+        self.ood("start", HOST)
+        self.users("ada")
+
+    def test_rows_that_a_start_deletes_are_named_and_kept_in_a_copy(self) -> None:
+        files = plain_site(**{"db:setup": CREATE})
+        files["server.js"] += "if (process.env.DEMO) sql('DELETE FROM users');"
+        self.start(files)
+        self.assertNotIn("warning", self.ood("restart", HOST))
+        self.assertNotIn("before the start", self.ood("copies", HOST))
+        self.ood("config", "-a", HOST, "-s", "env.DEMO", "yes")
+        output = self.ood("restart", HOST)
+        self.assertIn("users (from 1 to 0)", output)
+        self.users("bob")
+        self.assertIn("users (from 1 to 0)", self.update())
+        self.ood("config", "-a", HOST, "--unset", "env.DEMO")
+        self.follow(output.replace("--copy", "--yes --copy"), "the earlier data")
+        self.assertEqual(self.users(), ["ada"])
+
+    def test_update_waits_for_a_column_that_nothing_adds(self) -> None:
+        files = plain_site()
+        code = files["server.js"] + "sql('CREATE TABLE IF NOT EXISTS users (name text%s)');"
+        self.start(files | {"server.js": code % ""})
+        self.write({"server.js": code % ", bio text"})
+        self.assertIn("nothing that adds them: users.bio (server.js)", self.update(status=1))
+        self.ood("run", HOST, "--", "psql", "-Xc", "ALTER TABLE users ADD bio text")
+        self.assertNotIn("warning", self.update())
+
+    def test_failed_update_says_that_knex_will_refuse_the_next_start(self) -> None:
+        files = plain_site(start="true knex migrate:latest && node server.js")
+        files["package.json"]["dependencies"]["knex"] = "file:vendor/pg"
+        files["server.js"] += "sql('CREATE TABLE IF NOT EXISTS users (name text)');"
+        self.start(files | {"migrations/1.js": ""})
+        self.write({"server.js": f"throw 'broken'; {files['server.js']}"})
+        self.assertNotIn("refuse to start", self.update(status=1))
+        self.write({"migrations/2.js": ""})
+        self.assertIn("refuse to start", self.update(status=1))
+
+    def test_schema_is_created_if_the_settings_name_it_and_otherwise_by_the_advice(self) -> None:
+        files = plain_site()
+        files["package.json"]["dependencies"]["knex"] = "file:vendor/pg"
+        files["server.js"] += (
+            "const settings = { schema: process.env.AREA || 'shop' };"
+            "try { sql(`CREATE TABLE IF NOT EXISTS ${settings.schema}.items (a int)`) }"
+            "catch (error) { throw new Error(error.stderr) }"
+            "sql('CREATE TABLE IF NOT EXISTS users (name text)');"
+        )
+        self.init(files, "--database", "postgres")
+        self.ood("start", HOST)
+        self.ood("config", "-a", HOST, "-s", "env.AREA", "other")
+        self.assertIn("lacks a schema: other", self.ood("restart", HOST, status=1))
+        advice = self.service.json("why", HOST)["deaths"][0]["advice"]
+        subprocess.run(
+            ["sh", "-c", advice], check=True, env=self.service.environment, capture_output=True
+        )

@@ -160,6 +160,12 @@ class CauseTests(SynchronousTestCase):
         own = replace(facts, site=SiteFacts(handed=False))
         self.assertNotIn("handoff", explain(own).advice)
 
+    def test_server_that_retries_instead_of_listening_is_explained_by_its_log(self) -> None:
+        silent = ExitFacts("a", "/", "did not listen on a port within 30 s")
+        known = replace(silent, log=('error: schema "shop" does not exist', "Retrying"))
+        self.assertEqual(explain(known).text, "its database lacks a schema: shop")
+        self.assertEqual(explain(replace(silent, err=("Error: odd",))).error, "Error: odd")
+
     def test_failed_release_advises_a_redeploy(self) -> None:
         """For a failed release the advice is to redeploy, since a restart would run the old one."""
         unset = ["DATABASE_URL is not set"]

@@ -162,11 +162,7 @@ async def provide_variables(
         for name in passwords
         if name in new
     ]
-    notes += [
-        _guessable(own_name, name, in_file=name in overridden)
-        for name in dict.fromkeys((*weak, *site.doubtful_passwords(), *site.short_secrets()))
-        if name in overridden or name not in {*env, *app.env}
-    ]
+    notes += _known_secrets(site, own_name, {*env, *app.env}, overridden, is_new=is_new)
     notes += [_lost_secret(own_name, name) for name in sorted(doubtful - kept.keys())]
     if file in env and file not in kept:
         notes.append(f"keeps its database in its data directory: {file}={FILE}")
@@ -237,14 +233,28 @@ def _generated(before: Mapping[str, str], project: Project) -> Iterator[str]:
             yield name
 
 
-def _guessable(app: str, name: str, *, in_file: bool) -> str:
-    remedy = (
-        f"change it in the .env of its sources, then: ood update {quote(app)}"
-        if in_file
-        else f"to set a random one: ood config -a {quote(app)} -s {quote(f'env.{name}')} "
-        '"$(openssl rand -hex 16)"'
-    )
-    return f"warning: anybody could guess the value of {name} in its sources; {remedy}"
+def _known_secrets(
+    site: SiteDatabases,
+    app: str,
+    given: Collection[str],
+    overridden: Collection[str],
+    *,
+    is_new: bool,
+) -> Iterator[str]:
+    """Warn of each secret that keeps its value from the sources; of a random one only once."""
+    weak = (*site.guessable_secrets(), *site.guessable_passwords())
+    weak += (*site.doubtful_passwords(), *site.short_secrets())
+    for name in dict.fromkeys((*weak, *(site.written_secrets() if is_new else ()))):
+        risk = f"anybody could guess the value of {name} in its sources"
+        risk = risk if name in weak else f"whoever can read its sources knows the value of {name}"
+        if name in overridden:
+            update = f"ood update {quote(app)}"
+            yield f"warning: {risk}; change it in the .env of its sources, then: {update}"
+        elif name not in given:
+            yield (
+                f"warning: {risk}; to set a random one: ood config -a {quote(app)} -s "
+                f'{quote(f"env.{name}")} "$(openssl rand -hex 16)"'
+            )
 
 
 def _first_actions_key(running: Running | None) -> str:

@@ -30,6 +30,7 @@ from ood.detect.core.migrations import (
     fixed_client_user,
     has_auth_tables,
     lacks_schema,
+    namespace_step,
     release_commands,
     schema_step,
     seed_command,
@@ -38,6 +39,7 @@ from ood.detect.core.migrations import (
     start_migrates,
     step_for_file,
 )
+from ood.detect.core.newcolumns import may_alter, unadded_columns
 from ood.detect.core.passwords import file_variables
 from ood.detect.core.pitfalls import (
     VARIABLES_SHOWN,
@@ -135,6 +137,7 @@ class ReleaseCommands:
         lacking = {name: server[name] for name in VALIDATED if name in server and name not in known}
         self._env = {**lacking, **self._env}
         await drizzle.skip_confirmation(self._steps, project)
+        await self._add_namespace(plan, project, shared)
         is_left_to_start = start_migrates(project, start.interpreter, start.script)
         if line := start_command(project, start.interpreter, start.script):
             tables.notes += erasing_command(
@@ -160,12 +163,27 @@ class ReleaseCommands:
                 tables.offer_seed(step.command)
         elif tables.is_new and tables.engine:
             self._offer_seed(plan, project, line, after_start=True)
+        await self._check_columns(project, line)
         is_set_up = not (tables.record.failure or tables.record.lacks_schema or is_left_to_start)
         if tables.engine == "postgres" and (tables.may_be_empty or tables.dropped) and is_set_up:
             await self._add_sessions(plan, project, shared)
         if tables.engine and tables.is_new and is_set_up and has_auth_tables(Sources(project)):
             advice = creating_auth_tables(self._steps.context.env["OOD_APP"])
             tables.notes.append(f"Better Auth needs tables of its own. {advice}")
+
+    async def _check_columns(self, project: Project, start: str) -> None:
+        if self._current is not None and not self._tables.is_new:
+            sources, current = Sources(project), Sources(Project(self._current, project.directory))
+            if new := unadded_columns(sources, current):
+                await self._tables.check_columns(new, is_certain=not (start or may_alter(sources)))
+
+    async def _add_namespace(self, plan: Plan, project: Project, shared: Sequence[str]) -> None:
+        is_wanted = self._tables.engine == "postgres" and await self._tables.is_blank()
+        if is_wanted and (step := namespace_step(project)):
+            with suppress(
+                ReleaseError
+            ):  # it is a guess, and a user given by URL may lack the right
+                await self._run(plan, project, {step.title: step.command}, shared, step)
 
     async def _add_sessions(self, plan: Plan, project: Project, shared: Sequence[str]) -> None:
         """This comes last: other steps may refuse a database that has a table, or drop it."""

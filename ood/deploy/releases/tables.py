@@ -14,6 +14,7 @@ from ood.detect.core.addresses import leads_to
 from ood.detect.core.connections import MONGODB
 from ood.detect.core.databases import SQL
 from ood.detect.core.migrations import Effect, SchemaStep, has_own_tables, is_journal
+from ood.detect.core.newcolumns import Column
 from ood.detect.core.pitfalls import no_schema
 from ood.detect.core.schematools import Sources
 from ood.errors import OodError, ReleaseError
@@ -101,6 +102,9 @@ class SiteTables:
     def trusts_server(self) -> bool:
         """Whether the site has needed no step so far, so its server may create the tables."""
         return self._earlier is None or not (self._earlier.step or self._earlier.failure)
+
+    async def is_blank(self) -> bool:
+        return self.may_be_empty and await self._counts() == {}
 
     async def leave_to_server(self) -> None:
         if (counts := await self._counts()) is not None and not has_own_tables(counts):
@@ -193,7 +197,7 @@ class SiteTables:
             if counts and (after := await self._counts(engine)) is not None:
                 self.dropped |= counts.keys() - after.keys()
                 loss = f"while {actor} ran, the number of {what} has fallen in"
-                self._warn(loss, _fallen(counts, after))
+                self._warn(loss, fallen_rows(counts, after))
         self._warn(
             f"{actor} may have cut or lost values, because it has converted",
             [
@@ -330,6 +334,28 @@ class SiteTables:
             f"ood rollback {quote(self._name)}"
         )
 
+    async def check_columns(self, new: Sequence[Column], *, is_certain: bool) -> None:
+        """Look for the columns that a release declares, and seems to have no way to add.
+
+        :param is_certain: whether its start can't add them under any condition.
+        :raises ReleaseError: the database lacks some, so queries that work now would fail.
+        """
+        types = await self._types() if new and self.engine else {}
+        tables = {column: column.table_without_it(types) for column in new}
+        lacking = [f"{table}.{one.name} ({one.path})" for one, table in tables.items() if table]
+        if lacking and is_certain:
+            raise ReleaseError(
+                f"this version has new columns, and nothing that adds them: {listed(lacking)}",
+                "ask its developer for a migration, or add them with ALTER TABLE (ood database "
+                f"shell {quote(self._name)}){THEN_REPEAT}",
+            )
+        if unseen := [f"{one.owner}.{one.name} ({one.path})" for one in new if tables[one] != ""]:
+            self.notes.append(
+                "warning: this version has new columns, and nothing that adds them, so the site "
+                f"may fail: {listed(unseen)}. To return to the previous release: "
+                f"ood rollback {quote(self._name)}"
+            )
+
     def offer_adoption(self, step: SchemaStep, variable: str) -> None:
         """:param variable: the one with the database's URL, if there is one."""
         name = self._name
@@ -382,7 +408,7 @@ class SiteTables:
 
     async def _types(self) -> Mapping[tuple[str, str], str]:
         """Return the types by table and column, as far as they can be known."""
-        assert self._databases is not None, "its rows have been counted"
+        assert self._databases is not None, "it has an engine"
         server = self._databases.engine(self.engine)
         for login in self._databases.of(self._name):
             if login.engine == self.engine and IDescribingEngine.providedBy(server):
@@ -395,7 +421,7 @@ def listed(places: Sequence[str]) -> str:
     return ", ".join(places[:TABLES_SHOWN]) + " and others" * (len(places) > TABLES_SHOWN)
 
 
-def _fallen(before: Mapping[str, int], after: Mapping[str, int]) -> list[str]:
+def fallen_rows(before: Mapping[str, int], after: Mapping[str, int]) -> list[str]:
     return [
         f"{name} (from {rows} to {after.get(name, 0)})"
         for name, rows in before.items()

@@ -154,6 +154,8 @@ class Start:
 NOTHING = Start(None)
 COMMAND_FILE = "ood-start.sh"
 """The file for a command that needs a shell."""
+APPLIED = ".ood-applied-"
+"""Beginning of the file by which that command knows that its migrations have been applied."""
 
 
 def by_shell(command: str) -> Start:

@@ -27,6 +27,8 @@ from ood.detect.core.passwords import (
     guessable_passwords,
     in_other_files,
     is_guessable,
+    looks_random,
+    own_credentials,
 )
 from ood.detect.core.plan import Question
 from ood.detect.core.project import PACKAGE, Project, texts
@@ -157,10 +159,6 @@ _MONGODB_URL = re.compile(r"\b([A-Z]\w{1,60})[\"']?[ \t]*[=:][ \t]*[\"']?mongodb
 """A MongoDB variable in an example file or a container definition."""
 _WEB_URL = re.compile(r"""\b([A-Z]\w{1,60})["'\] ]{0,3}(?:[=:]|\|\||\?\?)[\s"'`]{0,20}https?://""")
 """A variable whose value or default shows that it is for a web service, like ``MOVIE_DB_URL``."""
-SECRET_LENGTH_MIN = 16
-"""Characters. Any visitor has a signed token, against which shorter secrets can be tried."""
-_PHRASE = re.compile(r"[a-z]{1,20}(?:[ _.-][a-z]{1,20}){1,3}\d{0,5}")
-"""A few words, as developers type them."""
 LIFETIMES = {"": "1d", "d": "1", "h": "24", "m": "1440", "s": "86400"}
 """A day by unit, for a site that can't sign a token without one, and whose examples name none."""
 
@@ -350,8 +348,14 @@ class SiteDatabases:
     def short_secrets(self) -> list[str]:
         """Return the signing secrets that aren't placeholders, but can be found by trying."""
         own = file_variables(self.project)
-        short = (name for name in self._signing if _can_be_tried(own.get(name, "")))
-        return [name for name in short if not is_guessable(own[name]) and "$" not in own[name]]
+        typed = (name for name in self._signing if own.get(name) and not looks_random(own[name]))
+        return [name for name in typed if not (is_guessable(own[name]) or own[name][0] == "$")]
+
+    def written_secrets(self) -> list[str]:
+        """Return the site's own secrets and passwords that any reader of its sources knows."""
+        signing = filter(file_variables(self.project).get, self._signing)
+        names = dict.fromkeys((*signing, *own_credentials(self.project, self._code)))
+        return [name for name in names if is_settable(name) and name not in self.own_variables]
 
     @cached_property
     def _signing(self) -> list[str]:
@@ -489,10 +493,6 @@ class SiteDatabases:
     def _code(self) -> tuple[str, ...]:
         """The site's sources."""
         return tuple(self.code.files.values())
-
-
-def _can_be_tried(secret: str) -> bool:
-    return 0 < len(secret) < SECRET_LENGTH_MIN or _PHRASE.fullmatch(secret) is not None
 
 
 def _placeholder(engine: str, part: str) -> str:

@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
 
+from ood.detect.core.atstart import tokens_at_start
 from ood.detect.core.imports import loaded_files
 from ood.detect.core.passwords import file_variables
 from ood.detect.core.project import Project
@@ -45,6 +46,12 @@ _EMPTYING = re.compile(
     re.IGNORECASE,
 )
 """Code that deletes all rows of a table."""
+_DROPS = re.compile(
+    r"(?i:\bDROP\s*(?:TABLE|COLLECTION))|\.drop\(\)|\.(?:remove|delete)\(\s*\{\s*\}\s*[,)]"
+    r"|\.deleteMany\(\s*\{\s*\}\s*,"
+    r"|\b(?:db|tx)\.delete\([\w.]+\)(?!\s*\.where)|\bdropSchema\b|[rR]epo\w{0,9}\.clear\(\)"
+)
+"""Further ways to lose a table's rows, which a script with a journal may well use."""
 _DROPPED = re.compile(r"\bDROP\s+TABLE\s+(?:IF\s+EXISTS\s+)?([^;]{1,500})", re.IGNORECASE)
 _CREATED = re.compile(
     r"\bCREATE\s+TABLE\s+(?:IF\s+NOT\s+EXISTS\s+)?(?:\W?\w+\W?\.)?\W{0,2}(\w+)", re.IGNORECASE
@@ -130,6 +137,40 @@ def recreating(sources: Sources) -> Iterator[tuple[str, re.Match[str]]]:
             plain = _COMMENT.sub("", text)
             if _recreates(plain) and (match := _DROPPED.search(plain)):
                 yield place, match
+
+
+def _erasing_in_server(sources: Sources) -> Iterator[tuple[str, re.Match[str]]]:
+    for path, code in sources.code.items():
+        found = [match for one in (_EMPTYING, _WIPING_CODE, _DROPS) for match in one.finditer(code)]
+        if found and path not in sources.migrations and not sources.is_by_hand(path):
+            yield from ((path, match) for match in found)
+
+
+def may_erase(sources: Sources, start: str) -> bool:
+    """Whether a server or its start command has the means to empty a table, whenever it may."""
+    if any(_erasing_in_server(sources)) or "seed" in start or (start and erases(sources, start)):
+        return True
+    servers = (p for p in sources.containing(r"\.sql\b|\.seed\b") if not sources.is_by_hand(p))
+    code = "\n".join(sources.code[path] for path in servers)
+    scripts = named_sql(sources, code).values()
+    return ".seed" in code or any(_EMPTYING.search(sql) or _DROPS.search(sql) for sql in scripts)
+
+
+def emptying_at_start(sources: Sources) -> Iterator[tuple[str, int]]:
+    """Yield the paths and lines at which a server empties a table each time it starts."""
+    matches = islice(_erasing_in_server(sources), FILES_MAX)
+    places = [
+        (path, found.string.count("\n", 0, found.start()) + 1, found[0]) for path, found in matches
+    ]
+    if not places:
+        return
+    modules = loaded_files(sources.project, sources.containing(r"\.listen\(|\bserve\("))
+    paths = (posixpath.normpath(module.path) for module in modules)
+    reached = tokens_at_start({path: sources.code[path] for path in paths if path in sources.code})
+    for path, line, text in places:
+        word = max(re.findall(r"[A-Za-z]+", text), key=len)
+        if any(word in token for token in reached.get((path, line), ())):
+            yield path, line
 
 
 def _wipes(sources: Sources, line: str, scripts: Mapping[str, str]) -> bool:

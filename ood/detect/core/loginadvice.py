@@ -72,6 +72,12 @@ def refused_login(site: SiteDatabases, engine: str, output: str) -> tuple[str, s
             parts = (part for part in _NOUNS if part != "host" or each.is_elsewhere)
             fixed = {part: text for part in parts if (text := each.fixed(part))}
             return f"its code {_fixes(fixed)}", _remedy(site, engine, fixed, each.written_url)
+    for each in site.code.connections(engine) if "using password: NO" in output else ():
+        if each.options and not (each.variables("password") or each.variables("url")):
+            return (
+                f"its settings take no password for the database ({_place(each.options)})",
+                "in its sources, give them the option password: process.env.DB_PASSWORD",
+            )
     return None
 
 
@@ -84,6 +90,23 @@ def bypasses(site: SiteDatabases, login: Login) -> bool:
     return bool(given) and all(
         each.misses(login.host, login.port, login.database) for each in given
     )
+
+
+def other_mongodb(site: SiteDatabases, login: Login) -> tuple[str, str] | None:
+    """Return cause and remedy if a site's code names another database than the URL that ood has."""
+    if login.engine != MONGODB or not login.external:
+        return None
+    given = (each for each in site.code.connections(MONGODB) if each.written_url is None)
+    for name in filter(None, (each.fixed("database") for each in given)):
+        if name.text not in {"", "admin", login.database}:
+            other = name.text[:TEXT_LENGTH_MAX]
+            return (
+                f"its code uses the database {other!r} ({_place(name)}), but ood saves only "
+                f"{login.database!r}",
+                f"have ood forget that one, and add its URL again with /{other} as the path; see: "
+                "ood help mongodb",
+            )
+    return None
 
 
 def _fixed_mongodb(site: SiteDatabases) -> tuple[str, str] | None:

@@ -105,6 +105,10 @@ CREATE INDEX IF NOT EXISTS "IDX_{0}_expire" ON "{0}" (expire);
 """
 """The table that connect-pg-simple's documentation has developers create by hand."""
 _SESSIONS_NAME = re.compile(r"""\btableName\s*:\s*["'`](\w{1,50})["'`]""")
+_NAMESPACE = re.compile(
+    r"""\b(?:schema|searchPath)\s*:\s*\[?(?:[\w.]+\s*(?:\|\||\?\?)\s*)?["'](\w{1,63})["']"""
+)
+_CREATES_NAMESPACE = re.compile(r"(?i)\bcreate\s*schema\b")
 _FILLS_SQLITE = (
     "import sqlite3, sys; file, new = sqlite3.connect(sys.argv[1]), sqlite3.connect(':memory:')\n"
     "if not file.execute('SELECT 1 FROM sqlite_master').fetchall():\n"
@@ -284,6 +288,20 @@ def sessions_step(project: Project) -> SchemaStep | None:
     if any(map(defined.search, (*sources.code.values(), *others))):
         return None
     schema = Schema("the table of connect-pg-simple", _SESSIONS.format(table), adds_accounts=False)
+    return SchemaStep(_CLIENTS["postgres"], title=schema.title, schema=schema)
+
+
+def namespace_step(project: Project) -> SchemaStep | None:
+    """Return the step that creates the schemas in PostgreSQL which an ORM's settings expect."""
+    if not project.uses("typeorm", "sequelize", "knex"):
+        return None
+    sources = Sources(project)
+    names = {name for text in sources.code.values() for name in _NAMESPACE.findall(text)}
+    texts = (*sources.code.values(), *map(project.text, sources.named(r"\.sql\Z")))
+    if not (names := names - {"public"}) or any(map(_CREATES_NAMESPACE.search, texts)):
+        return None
+    script = "".join(f'CREATE SCHEMA IF NOT EXISTS "{name}";\n' for name in sorted(names))
+    schema = Schema("the schema that its settings name", script, adds_accounts=False)
     return SchemaStep(_CLIENTS["postgres"], title=schema.title, schema=schema)
 
 

@@ -21,6 +21,10 @@ GUESSABLE_LENGTH_MAX = 100
 """Longer values are no placeholders."""
 PASSWORD_LENGTH_MIN = 12
 """Characters. Shorter passwords in the sources are mostly words that developers can remember."""
+RANDOM_LENGTH_MIN = 16
+"""Characters. Any visitor has a signed token, against which shorter secrets can be tried."""
+_TURN = re.compile(r"\d(?=[A-Za-z])|[A-Za-z](?=\d)|[a-z](?=[A-Z])")
+"""A change of the kind of character, as nearly every second place of hex or base64 has."""
 _SAYS_SECRET = re.compile(r"(?i)\A(?![\w.-]*[/:])(?:[a-z]+[ _-])*secret[ _-][a-z _-]+\Z")
 """A default such as ``dev-secret-do-not-use``, but not a path or a URL."""
 _ENDINGS = r"(?:PASS|PASSWORD|PASSWD|PWD|PW|PASSCODE|PASSPHRASE)"
@@ -59,6 +63,13 @@ _KEY_WITH_DEFAULT = re.compile(
     rf"""\bcreateHmac\([^,\n]{{1,40}},\s*(?:process\.)?{_READ}\s*(?:\|\||\?\?)\s*["'][^"']"""
 )
 """A key that may be another service's, but whose default in the code is no secret."""
+_HASHED = re.compile(rf"\bhash(?:Sync|Password)?\(\s*(?:process\.)?{_READ}")
+_LETS_IN = re.compile(
+    r"(?!\w*(?:MAIL|SMTP|CLIENT|API|AWS|S3|STRIPE|DB|DATABASE|SQL|PG|POSTGRES|MONGO|REDIS|MQ))"
+    r"(?:\w+_)?(?:PASS(?:WOR[DT]|WD|CODE|PHRASE)?|SECRET(?:_KEY)?|SENHA|CONTRASENA|CLAVE)(?:_ADMIN)?",
+    re.IGNORECASE,
+)
+"""Other passwords and secrets, except those of the usual services."""
 _FOR_MAIL = re.compile(rf"\bpass\s*:\s*(?:process\.)?{_READ}")
 _NO_SECRET = re.compile(
     r"HASH|_FILE|(?:USER|NAME|MAIL|LOGIN|MODE|TYPE|METHOD|ID|URL)\Z", re.IGNORECASE
@@ -71,6 +82,11 @@ _OVERRIDES = re.compile(r"\bconfig\(\s*\{[^}]{0,200}\boverride\s*:\s*true")
 
 def is_guessable(value: str) -> bool:
     return len(value) <= GUESSABLE_LENGTH_MAX and _GUESSABLE.fullmatch(value) is not None
+
+
+def looks_random(value: str) -> bool:
+    """Whether a program has made a value; in words, digits and capitals are few and far between."""
+    return len(value) >= RANDOM_LENGTH_MIN and len(_TURN.findall(value)) * 4 >= len(value)
 
 
 def file_variables(project: Project) -> dict[str, str]:
@@ -136,9 +152,25 @@ def doubtful_passwords(
     weak += (name for name in worded if not _NO_SECRET.search(name))
     keys = (name for text in code for name in _KEY_WITH_DEFAULT.findall(text))
     weak += (name for name in keys if values.get(name) == defaults.get(name))
+    weak += (name for name in own_credentials(project, code) if not looks_random(values[name]))
     weak = [*dict.fromkeys(weak)]
     others = _of_services(code, databases) if weak else ()
     return [name for name in weak if name not in others and any(name in text for text in code)]
+
+
+def own_credentials(project: Project, code: Sequence[str]) -> list[str]:
+    """Return the variables with any value in the sources that seem to let somebody in."""
+    values = _written_values(project, code)
+    hashed = {name for text in code for name in _HASHED.findall(text)}
+    given = (name for name, value in values.items() if value and not value.startswith("$"))
+    compared = {name for name in _compared(code) if _is_credential(name, "")}
+    mail = _of_services(code, ())
+    return [
+        name
+        for name in given
+        if name in {*hashed, *compared} or _OWN.fullmatch(name) or _LETS_IN.fullmatch(name)
+        if name not in mail and any(name in text for text in code)
+    ]
 
 
 def _compared(code: Sequence[str]) -> set[str]:

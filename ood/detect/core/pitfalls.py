@@ -9,8 +9,9 @@ from itertools import islice
 from shlex import join, quote
 from typing import NamedTuple
 
+from ood.detect.core.commands import APPLIED
 from ood.detect.core.databases import SERVER_DIRECTORIES, SiteDatabases
-from ood.detect.core.erasing import erases, has_emptying_seeds, recreating
+from ood.detect.core.erasing import emptying_at_start, erases, has_emptying_seeds, recreating
 from ood.detect.core.guards import CREATES, guarded_line
 from ood.detect.core.migrations import has_auth_tables, schema_step, setup_for_file
 from ood.detect.core.passwords import is_guessable
@@ -22,7 +23,7 @@ from ood.detect.core.schematools import (
     tools_of,
     unconditional,
 )
-from ood.detect.core.scripts import COMMAND, expanded, own_files, sequence, start_command
+from ood.detect.core.scripts import COMMAND, expanded, own_files, sequence
 from ood.detect.core.sqlschema import sql_files, sqlite_schema
 from ood.detect.core.variables import unset_variables
 
@@ -95,15 +96,29 @@ def erasing_start(sources: Sources, app: str) -> Iterator[str]:
             )
 
 
-def may_reshape(project: Project, interpreter: str, script: str | None) -> bool:
+def may_reshape(sources: Sources, start: str) -> bool:
     """Whether a site has the means to drop columns as it starts.
 
     Its settings aren't examined, because variables may turn that on.
     """
+    project = sources.project
     nested = (Project(project.files, project.path(name)) for name in SERVER_DIRECTORIES)
     if any(package.uses(*_RESHAPING) for package in (project, *nested)):
         return True
-    return _PUSHES.search(start_command(project, interpreter, script or "")) is not None
+    return _PUSHES.search(start) is not None
+
+
+def refuses_later_migrations(sources: Sources, start: str) -> bool:
+    """Whether a site's start fails on a database with migrations that its release lacks."""
+    return APPLIED not in start and any(
+        re.search(tool.applies, start)
+        or any(
+            not sources.is_by_hand(path) or path in own_files(sources.project, start)
+            for path in sources.containing(tool.applies)
+        )
+        for tool in tools_of(sources)
+        if tool.name in {"knex", "kysely"}
+    )
 
 
 def reshaping_start(sources: Sources) -> Iterator[str]:
@@ -171,6 +186,8 @@ def _dropping(sources: Sources) -> Iterator[_Loss]:
     for path, match in recreating(sources):
         remedy = "remove DROP TABLE, and use CREATE TABLE IF NOT EXISTS"
         yield _Loss("drops its tables", path, line_of(match), remedy)
+    for path, line in emptying_at_start(sources):
+        yield _Loss("empties a table or collection", path, line, "remove that statement")
 
 
 def _seeding(sources: Sources) -> Iterator[_Loss]:

@@ -15,7 +15,8 @@ ENV_FILES = (".env", ".env.production", ".env.local", ".env.production.local")
 """Files from which sites read variables; later ones take precedence."""
 
 _READ = re.compile(
-    r"process\.env(?:\.([A-Za-z_]\w*)|\[[\"'](\w+)[\"']\])\s*(\|\||\?\?|&&|[!=]=|\?(?!\.)|=(?!=))?"
+    r"process\.env(?:\.([A-Za-z_]\w*)|\[[\"'](\w+)[\"']\])"
+    r"(?:!?(?:, *10)?\)(?=\s*(?:\|\||\?\?)))?\s*(\|\||\?\?|&&|[!=]=|\?(?!\.)|=(?!=))?"
 )
 _GOT = re.compile(
     r"""(?:[cC]onfigService|\b[eE]nv)\.get(?:OrThrow)?(?:<[^<>()]{0,60}>)?\(\s*["']([A-Z]\w*)["']"""
@@ -115,7 +116,7 @@ def absent_files(project: Project) -> tuple[str, ...]:
     return tuple(one for one in inside if not project.files.has(one))
 
 
-def usual_values(project: Project, code: Iterable[str]) -> dict[str, str]:
+def usual_values(project: Project, code: Sequence[str]) -> dict[str, str]:
     """Return values from the ``.env`` examples for variables that have no default in the code.
 
     A project without such a file often shows one in its README.
@@ -130,7 +131,7 @@ def usual_values(project: Project, code: Iterable[str]) -> dict[str, str]:
             found[name] = "info"  # the example's is for development
         known = name in own or _USUAL.fullmatch(name) or _OPERATOR_SUPPLIED.fullmatch(name)
         if not known and _PLAIN.fullmatch(value) and not _PLACEHOLDER.fullmatch(value):
-            found[name] = value
+            found[name] = _for_production(value, code)
     if not found:
         return {}
     used = re.compile(
@@ -145,6 +146,13 @@ def usual_values(project: Project, code: Iterable[str]) -> dict[str, str]:
             if not optional and _IN_SCHEMA.match(rest):
                 validated.add(name)
     return {name: value for name, value in found.items() if needed.get(name) or name in validated}
+
+
+def _for_production(value: str, code: Sequence[str]) -> str:
+    """Replace the name of the developer's environment, if the code knows its counterpart."""
+    other = {"development": "production", "dev": "prod"}.get(value)
+    is_known = other and any(re.search(rf"""\b{other}(?:["'`]|\s*:)""", text) for text in code)
+    return other if other and is_known else value
 
 
 def typeorm_values(project: Project) -> dict[str, str]:

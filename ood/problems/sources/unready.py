@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import suppress
+from datetime import datetime, timedelta
 from functools import partial
 from shlex import quote
 
 from twisted.internet.interfaces import IReactorTime
 
+from ood.common.clock import stamp
 from ood.control.controller import Controller
 from ood.errors import NotFoundError
 from ood.interfaces import IStore
@@ -50,7 +52,9 @@ class Unready(Probe):
         self._errands: Errands[str, None] = Errands(clock, self._background)
         self._failed: dict[str, int] = {}
         for problem in (problem for problem in problems.lasting() if problem.kind == UNREADY):
-            self._verdicts.unready[problem.subject] = problem.cause.partition(LEAD)[2]
+            noticed = datetime.fromisoformat(problem.since.replace("Z", "+00:00"))
+            logged = stamp(noticed - timedelta(seconds=2 * LOOK_SECONDS))
+            self._verdicts.recall(problem.subject, problem.cause.partition(LEAD)[2], logged)
 
     def __call__(self) -> tuple[Trouble, ...]:
         super().__call__()

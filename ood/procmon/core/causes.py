@@ -170,6 +170,7 @@ OF_PAGES = OF_LOGINS | {
     NO_TABLE,
     NO_COLUMN,
     "database-name",
+    "database-schema",
     "database-tls",
     "database-driver",
 }
@@ -188,14 +189,20 @@ def explain_page(
     app: str, lines: Sequence[str], site: SiteFacts = UNKNOWN_SITE, cwd: str = "."
 ) -> Cause | None:
     """Return the cause of an error page from the app's log; None if it is unknown."""
+    cause = _of_database(lines, site)
+    if cause is None:
+        return None
+    cause = _by_fixed_login(site, cause)
+    return replace(cause, advice=_filled(cause.advice, {"app": app, "cwd": cwd}))
+
+
+def _of_database(lines: Sequence[str], site: SiteFacts) -> Cause | None:
     text = "\n".join(without_colours(cut(line, LINE_LENGTH_MAX)) for line in reversed(lines))
     for known_error in ERRORS:
         if known_error.kind in OF_PAGES and known_error.pattern.search(text):
             subject = known_error.subject(text)
             found = f"{known_error.text}: {subject}" if subject else known_error.text
-            cause = Cause(known_error.kind, found, known_error.advise(site, subject))
-            cause = _by_fixed_login(site, cause)
-            return replace(cause, advice=_filled(cause.advice, {"app": app, "cwd": cwd}))
+            return Cause(known_error.kind, found, known_error.advise(site, subject))
     return None
 
 
@@ -255,7 +262,10 @@ def _silent(facts: ExitFacts) -> Cause:
             "it opened a port other than PORT, as some programs do if PORT already answers",
             f"give it a port to itself: ood config -a {{app}} -s handoff never{RESTART}",
         )
-    return Cause(NO_PORT, "it started, but didn't open a port", silent(facts.site))
+    lines = (*facts.err, *facts.log)
+    return _of_database(lines, facts.site) or Cause(
+        NO_PORT, "it started, but didn't open a port", silent(facts.site), last_error(lines)
+    )
 
 
 def _heap(facts: ExitFacts) -> Cause | None:

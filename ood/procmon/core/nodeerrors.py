@@ -174,11 +174,18 @@ ERRORS: tuple[KnownError, ...] = (
         "in its sources, remove that name and its dot from the queries, then: ood update {app}",
     ),
     _error(
+        "database-schema",
+        r'schema \\?"([\w-]+)\\?" does not exist(?!, skipping)',
+        "its database lacks a schema",
+        lambda _, name: f"""echo 'CREATE SCHEMA "{name}"' | ood database shell {{app}}{RESTART}""",
+        anywhere=True,
+    ),
+    _error(
         "database-ahead",
         r"The migration directory is corrupt|previously executed migration \S+ is missing",
         "its database has migrations that this release lacks, which its start refuses",
-        "deploy a version that has them: ood update {app}. Or return to the earlier data: "
-        "ood rollback {app} --data",
+        "deploy a version that has them: ood update {app}. Or choose the copy from before the "
+        "update that brought them: ood copies {app}",
         anywhere=True,
     ),
     _error(
@@ -187,7 +194,7 @@ ERRORS: tuple[KnownError, ...] = (
         r"|Unknown column '([\w.]+)' in|(?:no such column:|has no column named) ([\w.]+)"
         r"|The column `([\w.]+)` does not exist",
         "its database lacks a column",
-        _SET_UP_TABLES,
+        f"if that began with an update: ood rollback {{app}}. Otherwise, {_SET_UP_TABLES}",
     ),
     _error(
         NO_TABLE,
