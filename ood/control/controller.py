@@ -119,8 +119,7 @@ class Controller:
             status = await self._with_parts(name, "start", partial(self._start, warnings=warnings))
         except WorkerError as error:
             causes = await self.verdicts.needs(name)
-            if causes and not (error.hint and error.hint in causes[0]):
-                error.hint = "; ".join(filter(None, (f"{NOT_READY}: {causes[0]}", error.hint)))
+            error.hint = "; ".join(filter(None, (*_news(causes, error), error.hint, *warnings)))
             raise
         return await self.verdicts.after_start(status, *warnings)
 
@@ -157,7 +156,12 @@ class Controller:
         if not any(self._app(app).running for app in apps):
             return await self.start(name)
         warnings: list[str] = []
-        status = await self._with_parts(name, "restart", partial(self._restart, warnings=warnings))
+        restart = partial(self._restart, warnings=warnings)
+        try:
+            status = await self._with_parts(name, "restart", restart)
+        except WorkerError as error:
+            error.hint = "; ".join(filter(None, (error.hint, *warnings)))
+            raise
         return await self.verdicts.after_replacement(status, *warnings)
 
     async def _restart(self, name: str, warnings: list[str]) -> None:
@@ -221,11 +225,15 @@ class Controller:
         before, after = self._app(name), change(self._store.document).apps[name]
         placed, spread = self._parts.releases.placed(name, after), self.machines.spreads(after)
         advice = check_scalable(name, before, placed, several_machines=spread)
-        await self._store.update(change)
-        if self._app(name).running:
-            await self.machines.settled(name)
+        warnings: list[str] = []
+        guard = self._deployments.restarting(name, before, warnings.append)
+        async with guard if before.running and self.machines.runs_here(before) else nullcontext():
+            await self._store.update(change)
+            if self._app(name).running:
+                await self.machines.settled(name)
         status = self._status_after(name)
-        return structs.replace(status, advice=advice or status.advice)
+        trouble = (*status.trouble, *warnings)
+        return structs.replace(status, advice=advice or status.advice, trouble=trouble)
 
     @deferred
     async def send_signal(self, name: str, signal: str) -> AppStatus:
@@ -547,3 +555,10 @@ class Controller:
         self._app(name)
         access = self._parts.access if stream == ACCESS_STREAM else None
         return access or self._parts.logs
+
+
+def _news(causes: Sequence[str], error: WorkerError) -> list[str]:
+    """Return the first of the reasons why a site is not ready, without what an error has said."""
+    new = (part for cause in causes[:1] for part in cause.split("; "))
+    text = "; ".join(part for part in new if part not in f"{error.message} {error.hint}")
+    return [f"{NOT_READY}: {text}"] if text else []

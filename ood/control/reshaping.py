@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mappin
 from contextlib import asynccontextmanager, nullcontext, suppress
 from pathlib import Path
 from shlex import join
-from typing import NamedTuple
+from typing import NamedTuple, TypeVar
 
 from ood.control.datacopies import DataCopies
 from ood.control.parts import Parts
@@ -19,7 +19,7 @@ from ood.detect.core.connections import MONGODB
 from ood.detect.core.databases import SQL
 from ood.detect.core.erasing import may_erase
 from ood.detect.core.migrations import has_own_tables
-from ood.detect.core.pitfalls import may_reshape, refuses_later_migrations
+from ood.detect.core.pitfalls import erasures, may_reshape, recovery, refuses_later_migrations
 from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.core.schematools import Sources, all_migrations
 from ood.detect.core.scripts import start_command
@@ -31,7 +31,9 @@ from ood.model.document import App
 from ood.model.logins import Login
 from ood.model.release import OWN_DIRECTORY
 
-ROWS_LOST = "warning: while its server started, the number of rows has fallen in"
+T = TypeVar("T")
+
+ROWS_LOST = "warning: its server's start, or a visitor meanwhile, has deleted rows in"
 
 
 class _Content(NamedTuple):
@@ -52,20 +54,20 @@ class Reshaping:
 
     async def is_possible(self, name: str, app: App) -> bool:
         """Whether an app may do so with these settings, which name its release."""
-        return await self._has(name, app, may_reshape) or await self._has(name, app, may_erase)
+        return bool(
+            await self._read(name, app, may_reshape) or await self._read(name, app, may_erase)
+        )
 
-    async def _has(self, name: str, app: App, trait: Callable[[Sources, str], bool]) -> bool:
-        """:param trait: gets the app's sources, and the shell command that starts it."""
-
-        def look() -> bool:
+    async def _read(self, name: str, app: App, judge: Callable[[Sources, str], T]) -> T | None:
+        """:param judge: gets a program's sources, and the shell command that starts it."""
+        if not app.is_program:
+            return None
+        project = self._project(name, app)
+        with suppress(BrokenPackageError):
             start = start_command(project, app.interpreter, app.script or "")
-            return trait(Sources(project), start)
-
-        if app.is_program:
-            project = self._project(name, app)
-            with suppress(BrokenPackageError):
-                return bool(await self._in_thread(look))
-        return False
+            found: T = await self._in_thread(judge, Sources(project), start)
+            return found
+        return None
 
     def _project(self, name: str, app: App) -> Project:
         return Project(Directory(Path(self._releases.placed(name, app).cwd), confined=True))
@@ -128,7 +130,7 @@ class Reshaping:
             async with self._watched(name, warn) if is_watched else nullcontext():
                 yield
         except WorkerError as error:
-            if not later or not await self._has(name, old, refuses_later_migrations):
+            if not later or not await self._read(name, old, refuses_later_migrations):
                 raise
             raise _with_remarks(
                 error,
@@ -145,12 +147,13 @@ class Reshaping:
         if app.release is None or self._harmless.get(name) == app.release:
             yield
             return
-        if not await self._has(name, app, may_erase):
+        if not await self._read(name, app, may_erase):
             self._harmless[name] = app.release
             yield
             return
         remarks: list[str] = []
-        losses: list[str] = []
+        # A seed may put back as many rows as it has removed.
+        losses = [f"warning: {cause}" for cause in await self._read(name, app, erasures) or ()]
         copy = None
         with suppress(OodError):  # a full disk must not keep a site down
             copy = await self._copies.before("the start", name, remarks.append)
@@ -163,8 +166,8 @@ class Reshaping:
                     losses.append(f"{ROWS_LOST} {listed(tables)}")
                 with suppress(OodError):
                     await self._copies.conclude(name, copy, is_needed=bool(losses))
-            back = rollback_command(name, copy.name) if copy else "ood backup list"
-            advice = f"if every start does that, correct its sources. For the earlier data: {back}"
+            back = rollback_command(name, copy.name) if copy else ""
+            advice = recovery(name, back) if back else "no copy could be kept; see: ood backup list"
             for text in (*losses, *remarks, advice) if losses else ():
                 warn(text)
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Sequence
 from contextlib import suppress
 from itertools import islice
 from pathlib import Path
@@ -20,6 +20,7 @@ from ood.interfaces.data import IDescribingEngine
 from ood.model.document import App
 from ood.model.logins import Login
 from ood.procmon.core.causes import Cause, explain_page, last_error
+from ood.procmon.core.missing import is_still_missing
 from ood.procmon.core.nodeerrors import NO_COLUMN, NO_SQLITE, NO_TABLE
 
 LOGGED = "it runs, but its log shows that"
@@ -43,7 +44,7 @@ async def logged_faults(parts: Parts, name: str, *, with_any: bool = False) -> l
     if cause is None:
         error = last_error(log) if with_any else ""
         return [f"its last error (see: ood log {quote(name)}): {error}"] if error else []
-    is_mended = await _is_missing(parts, name, cause) is False
+    is_mended = await _is_missing(parts, name, cause, log) is False
     return [] if is_mended else [f"{LOGGED} {cause.text}; {cause.advice}"]
 
 
@@ -56,22 +57,23 @@ async def missed_in_log(parts: Parts, name: str, since: str) -> list[str]:
     if placed is None or first_start is None:
         return []
     app = parts.apps.find(name)
-    cause = explain_page(name, await first_start.workers_log(name, app, since))
+    log = await first_start.workers_log(name, app, since)
+    cause = explain_page(name, log)
     if cause is not None and cause.kind == NO_SQLITE:  # only new workers can show its repair
         cause = first_start.logged_cause(name, placed, await first_start.workers_log(name, app))
-    if cause is None or not await _is_missing(parts, name, cause):
+    if cause is None or not await _is_missing(parts, name, cause, log):
         return []
     return [f"{cause.text}; {cause.advice}"]
 
 
-async def _is_missing(parts: Parts, name: str, cause: Cause) -> bool | None:
+async def _is_missing(parts: Parts, name: str, cause: Cause, log: Sequence[str]) -> bool | None:
     """Whether an app lacks what an error names; None if that can't be known."""
     if cause.kind not in (NO_TABLE, NO_COLUMN):
         return True if cause.kind == NO_SQLITE else None
     placed, login = _running(parts, name), _sql_login(parts, name)
     if placed is None or login is None or (columns := await _columns(parts, login)) is None:
         return None
-    is_lacking = _lacks(columns, cause.kind, cause.text)
+    is_lacking = is_still_missing(columns, cause, log)
     if is_lacking and cause.kind == NO_COLUMN:
         column = cause.text.rpartition(": ")[2].rpartition(".")[2]
         return await parts.in_thread(_is_in_sources, placed, column) or None
@@ -89,18 +91,6 @@ def _is_in_sources(placed: App, column: str) -> bool:
 
 def _sources(placed: App) -> Sources:
     return Sources(Project(Directory(Path(placed.cwd), confined=True)), with_nested=False)
-
-
-def _lacks(columns: Columns, kind: str, text: str) -> bool | None:
-    """Whether what an error names is still missing; None if the error doesn't say enough."""
-    *outer, missing = text.rpartition(": ")[2].split(".")
-    pairs = {(table.rpartition(".")[2], column) for table, column in columns}
-    if kind == NO_TABLE:
-        return all(table != missing for table, _ in pairs)
-    tables: Collection[str] = {table for table, column in pairs if column == missing}
-    if not tables:
-        return True
-    return False if outer and outer[-1] in tables else None
 
 
 async def failing_inserts(parts: Parts, name: str) -> tuple[list[str], list[str]]:

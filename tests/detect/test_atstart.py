@@ -50,6 +50,15 @@ class ErasingTests(SynchronousTestCase):
             self.assertEqual(any(emptying_at_start(server(code))), is_erasing, code)
             self.assertEqual(may_erase(server(code), ""), is_erasing, code)
 
+    def test_server_may_erase_unless_its_sync_is_certainly_not_forced(self):
+        for options, may in (
+            ("", False),
+            ("{ force: false }", False),
+            ("{ force: a }", True),
+            ("all", True),
+        ):
+            self.assertEqual(may_erase(server(f"db.sync({options})"), ""), may, options)
+
     def test_route_on_one_line_is_no_part_of_the_start(self):
         self.assertFalse(any(emptying_at_start(server(f"app.delete('/', async () => {ERASE})"))))
 
@@ -67,6 +76,8 @@ class ColumnTests(SynchronousTestCase):
         for code, addition in (
             (self.MODEL, "bio: DataTypes.STRING(20), full: DataTypes.VIRTUAL"),
             ("User.init({ a: Sequelize.TEXT, %s })", "about: { type: T.TEXT, field: 'bio' }"),
+            (self.MODEL % "" + "; %s", "Text.hasMany(models.User, { foreignKey: 'bio' })"),
+            (self.MODEL + "; db.sync({ force: isTest })", "bio: DataTypes.TEXT"),
             ("q(`CREATE TABLE IF NOT EXISTS User (a int%s)`)", ", bio decimal(5,2), UNIQUE (a)"),
             (
                 "@Entity() class User { @Column() a: string; %s }",
@@ -79,6 +90,7 @@ class ColumnTests(SynchronousTestCase):
         bio = "bio: DataTypes.TEXT"
         self.assertEqual(self.new(f"{self.MODEL}; db.sync({{ alter: true }})", bio), [])
         self.assertEqual(self.new(self.MODEL, bio, **{"migrations/2.js": ""}), [])
+        self.assertEqual(self.new(f"{self.MODEL}; q('ALTER TABLE users ADD bio text')", bio), [])
         self.assertEqual(self.new("%s", self.MODEL % bio), [])
 
     def test_names_are_compared_as_an_orm_may_spell_them(self):

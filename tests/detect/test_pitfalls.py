@@ -11,7 +11,7 @@ from ood.detect.core import pitfalls
 from ood.detect.core.databases import SiteDatabases
 from ood.detect.core.databasetls import refused_tls, required_tls, tls_demands
 from ood.detect.core.examples import other_programs, uncopied_modules
-from ood.detect.core.loginadvice import other_mongodb, refused_login
+from ood.detect.core.loginadvice import fixed_login, other_mongodb, refused_login
 from ood.detect.core.migrations import (
     Effect,
     SchemaStep,
@@ -23,8 +23,9 @@ from ood.detect.core.migrations import (
 )
 from ood.detect.core.passwords import is_guessable
 from ood.detect.core.plan import Build
+from ood.detect.core.planning import STAYS
 from ood.detect.core.project import Project
-from ood.detect.core.schematools import Sources
+from ood.detect.core.schematools import Sources, is_for_development
 from ood.detect.core.scripts import start_command
 from ood.detect.core.variables import unset_variables, usual_values
 from ood.model.logins import Login
@@ -427,3 +428,34 @@ class SettingsTests(SynchronousTestCase):
                 external=external,
             )
             self.assertEqual(other_mongodb(site, login) is not None, is_missed)
+
+    def test_login_of_the_server_counts_instead_of_that_of_a_script(self) -> None:
+        connect = "require('mongoose').connect(%s)"
+        files = {
+            "fill.js": connect % "process.env.URI",
+            "server.js": connect % "'mongodb://localhost/a'" + "; app.listen(1)",
+        }
+        cause, _ = fixed_login(SiteDatabases(project(files, "mongoose")), "mongodb")
+        self.assertIn("(server.js, line 1)", cause)
+
+    def test_blank_settings_for_production_count_as_none(self) -> None:
+        for dialect in ("", "mysql"):
+            code = (
+                f"module.exports = {{ development: {{}}, production: {{ dialect: '{dialect}' }} }}"
+            )
+            self.assertEqual(is_for_development(project({"c.js": code}), "c.js"), not dialect)
+
+
+class LayoutTests(SynchronousTestCase):
+    PAGES = package(dev=["vite"], scripts={"build": "vite build"})
+    SERVER = {"server/package.json": package("express", "pg"), "server/src/index.ts": "a.listen(1)"}
+
+    def test_server_without_a_start_script_is_not_left_out(self) -> None:
+        plan = detection.plan(Tree({"client/package.json": self.PAGES, **self.SERVER}))
+        self.assertEqual((plan.directory, plan.frontend), ("server", "client"))
+
+    def test_server_below_its_front_end_is_run_unless_the_site_has_done_without(self) -> None:
+        files = Tree({"package.json": self.PAGES, "index.html": "", **self.SERVER})
+        plan = detection.plan(files)
+        self.assertEqual((plan.directory, plan.frontend), ("server", "."))
+        self.assertEqual(detection.plan(files, {STAYS: "yes"}).directory, "")

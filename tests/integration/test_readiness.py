@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 
 from ood.problems.speed import SPEED
@@ -112,7 +113,10 @@ class StartTests(SiteCase):
         self.assertIn("users (from 1 to 0)", output)
         self.users("bob")
         self.assertIn("users (from 1 to 0)", self.update())
-        self.ood("config", "-a", HOST, "--unset", "env.DEMO")
+        copy = re.search(r"--copy (\S+)", output)[1]
+        restored = self.ood("rollback", HOST, "--copy", copy, "--yes", status=3)
+        self.assertIn("rows are missing in users", restored)
+        self.write(plain_site(**{"db:setup": CREATE}))
         self.follow(output.replace("--copy", "--yes --copy"), "the earlier data")
         self.assertEqual(self.users(), ["ada"])
 

@@ -29,6 +29,7 @@ from ood.data.clients import UncertainError
 from ood.data.contents.claims import Claims, has_content
 from ood.data.contents.copies import Copies
 from ood.data.contents.directories import ReplaceableDirectory, has_closed_parent
+from ood.data.contents.erased import StartWatch
 from ood.data.contents.interruption import Interruption
 from ood.data.contents.journal import COMMITTED, PREPARING, REPLACING, Journals, Replacement
 from ood.data.contents.loads import Loads, takes_dumps
@@ -42,7 +43,7 @@ from ood.data.contents.plan import (
     with_databases_of,
 )
 from ood.data.contents.recovery import Recovery
-from ood.data.contents.replacing import Replacer
+from ood.data.contents.replacing import Replacer, settings_of
 from ood.data.contents.saved import Owners, SavedDirectory
 from ood.data.contents.saving import Saver
 from ood.data.core.gaps import is_within
@@ -90,6 +91,7 @@ class Target:
     plan: Planned | None = None
     work: Replacement | None = None
     draft: SavedDirectory | None = None
+    watch: StartWatch | None = None
     is_paused: bool = False
     notes: list[str] = field(default_factory=list)
     gaps: list[Gap] = field(default_factory=list)
@@ -259,6 +261,7 @@ class Restoration:
             raise
         await self._finish(targets)
         for target in self._targets:
+            target.gaps += await target.watch.gaps() if target.watch else ()
             if target.saved is not None:
                 target.gaps += await lockouts(
                     self._saver,
@@ -518,6 +521,9 @@ class Restoration:
         await self._replacer.switch(target.name, work, target.loads)
 
     async def _restart(self, target: Target, work: Replacement) -> None:
+        if not target.loads.moving:
+            target.watch = StartWatch(self._saver, target.name)
+            await target.watch.begin(settings_of(target.name, work.after))
         target.notes += await self._replacer.restart(target.name, work)
         if target.saved is not None and work.directories:
             # Certificates that came as files are only stored for existing sites.

@@ -36,7 +36,7 @@ from ood.detect.core.frontends import (
 from ood.detect.core.imports import hashes_with_md4
 from ood.detect.core.managers import LOCK_FILES
 from ood.detect.core.plan import Build, Copy, Plan, Question, Result, Server, Site
-from ood.detect.core.planning import DIRECTORY
+from ood.detect.core.planning import DIRECTORY, STAYS
 from ood.detect.core.project import PACKAGE, BrokenPackageError, Project
 from ood.detect.core.saving import NO_OVERLAP_NOTE
 from ood.detect.core.serving import exists, prunable
@@ -161,7 +161,7 @@ class ProjectBuild:
         )
         found = await site._make_ready(site._plan())
         self._steps.context = outside
-        path = os.path.join(directory, found.settings.get("root", "")).rstrip("/")
+        path = os.path.normpath(os.path.join(directory, found.settings.get("root", "")))
         return await self._with_pages(Detected(notes=site._installation.warnings), path)
 
     async def _hand_to_server(self, front: Detected, plan: Plan, script: str) -> Detected:
@@ -453,6 +453,8 @@ def _answers(app: App, order: Order) -> dict[str, str]:
         answers.setdefault(DIRECTORY, app.directory or ".")
     if script is not None and _by_hand(app, "script"):
         answers.setdefault(SCRIPT, script)
+    if SCRIPT in answers or app.type == STATIC:
+        answers[STAYS] = "yes"
     return answers
 
 

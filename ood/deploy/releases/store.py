@@ -40,8 +40,9 @@ from ood.deploy.releases.releasecommands import ReleaseCommands
 from ood.deploy.releases.reuse import Reuse
 from ood.deploy.releases.steps import BuildContext, Progress, Steps
 from ood.deploy.releases.successor import NothingNewError, Successor
-from ood.deploy.releases.tables import SiteTables, with_outcome
+from ood.deploy.releases.tables import MissingColumnsError, SiteTables, with_outcome
 from ood.deploy.releases.unfinished import UnfinishedBuilds
+from ood.detect.core.planning import STAYS
 from ood.detect.core.plugins import plugin_settings
 from ood.detect.core.project import Project, texts
 from ood.detect.directory import Directory
@@ -292,6 +293,7 @@ class ReleaseStore(TaskService):
             successor.current = await with_outcome(self._databases, name, successor.current)
         successor.check_sources(source, digest, self._engines(name, app))
         app, order = _with_site_file(app, successor.order, site)
+        order = _in_same_package(order, successor.current)
         copy_package_file(Directory(target, confined=True), steps)
         base, directory = site_directories(Directory(target, confined=True), app, order)
         steps.use_settings_in(base)
@@ -483,7 +485,7 @@ async def _after_failure(steps: Steps, error: ReleaseError) -> None:
     """
     reuse = steps.reuse
     await reuse.forget_writes()
-    if reuse.is_used and not steps.has_migrated:
+    if reuse.is_used and not steps.has_migrated and not isinstance(error, MissingColumnsError):
         raise _ReuseFailedError
     if reuse.package_trees:
         error.hint = "; ".join(filter(None, (RESUMED, error.hint)))
@@ -512,6 +514,13 @@ def _with_site_file(app: App, order: Order, site: SiteFile) -> tuple[App, Order]
     if site.config.get("type") == STATIC:
         app = structs.replace(app, type=STATIC)
     return app, structs.replace(order, answers={**answers, **order.answers})
+
+
+def _in_same_package(order: Order, current: Release | None) -> Order:
+    """Keep a site that is made from the top of its sources from turning into a server below."""
+    if current is None or current.found.get("directory"):
+        return order
+    return structs.replace(order, answers={**order.answers, STAYS: "yes"})
 
 
 def _shown(source: releases.Source) -> str:

@@ -33,6 +33,10 @@ TABLES_SHOWN = 8
 """Maximum number of tables to name."""
 
 
+class MissingColumnsError(ReleaseError):
+    """The database doesn't suit a release, however that is built."""
+
+
 class SiteTables:
     """The tables of a site's database, during one build.
 
@@ -338,13 +342,17 @@ class SiteTables:
         """Look for the columns that a release declares, and seems to have no way to add.
 
         :param is_certain: whether its start can't add them under any condition.
-        :raises ReleaseError: the database lacks some, so queries that work now would fail.
+        :raises MissingColumnsError: the database lacks some, so queries that work now would fail.
         """
         types = await self._types() if new and self.engine else {}
         tables = {column: column.table_without_it(types) for column in new}
-        lacking = [f"{table}.{one.name} ({one.path})" for one, table in tables.items() if table]
+        lacking = [
+            f"{table}.{one.name} ({one.path})"
+            for one, table in tables.items()
+            if table and not one.is_guess
+        ]
         if lacking and is_certain:
-            raise ReleaseError(
+            raise MissingColumnsError(
                 f"this version has new columns, and nothing that adds them: {listed(lacking)}",
                 "ask its developer for a migration, or add them with ALTER TABLE (ood database "
                 f"shell {quote(self._name)}){THEN_REPEAT}",

@@ -81,6 +81,7 @@ class Connection:
     :ivar written_url: the beginning of a URL that the code has, instead of separate options.
     :ivar call: the name of the function that gets a URL for MongoDB as its first argument.
     :ivar options: the beginning of the object that has its host, user or database.
+    :ivar caller: the file that opens it; empty for settings that a tool reads.
     """
 
     engine: str
@@ -88,6 +89,7 @@ class Connection:
     written_url: Text | None = None
     call: Text | None = None
     options: Text | None = None
+    caller: str = ""
 
     def add(self, part: str, values: Values) -> None:
         if values:
@@ -154,7 +156,7 @@ def package_calls(flow: Flow, script: Script, call: Call) -> Iterator[tuple[Impo
 
 def _of_call(flow: Flow, script: Script, written: Call) -> Iterator[Connection]:
     for callee, call in package_calls(flow, script, written):
-        connection = Connection(_ENGINES.get(callee.package, ""))
+        connection = Connection(_ENGINES.get(callee.package, ""), caller=script.path)
         if not connection.engine or not _CONNECTS.fullmatch(callee.member):
             continue
         arguments = [flow.values(script, argument) for argument in call.arguments]

@@ -11,7 +11,7 @@ from ood.detect.core.atstart import tokens_at_start
 from ood.detect.core.imports import loaded_files
 from ood.detect.core.passwords import file_variables
 from ood.detect.core.project import Project
-from ood.detect.core.schematools import Sources
+from ood.detect.core.schematools import Sources, count_migrations
 from ood.detect.core.scripts import expanded, own_files
 
 FILES_MAX = 50
@@ -49,9 +49,14 @@ _EMPTYING = re.compile(
 _DROPS = re.compile(
     r"(?i:\bDROP\s*(?:TABLE|COLLECTION))|\.drop\(\)|\.(?:remove|delete)\(\s*\{\s*\}\s*[,)]"
     r"|\.deleteMany\(\s*\{\s*\}\s*,"
-    r"|\b(?:db|tx)\.delete\([\w.]+\)(?!\s*\.where)|\bdropSchema\b|[rR]epo\w{0,9}\.clear\(\)"
+    r"|\b(?:db|tx)\.delete\([\w.]+\)(?!\s*\.where)|[rR]epo\w{0,9}\.clear\(\)"
 )
 """Further ways to lose a table's rows, which a script with a journal may well use."""
+_MAY_FORCE = re.compile(
+    r"\.sync\(\s*(?:[\w.]+\s*[)?]|\{[^}]{0,200}\bforce\b(?!\s*:\s*false))"
+    r"|\bdropSchema\b(?!\s*:\s*false)|\.migrate\s*\.rollback\(|\.(?:refresh|clear)Database\("
+)
+"""Code that drops all tables if a variable says so."""
 _DROPPED = re.compile(r"\bDROP\s+TABLE\s+(?:IF\s+EXISTS\s+)?([^;]{1,500})", re.IGNORECASE)
 _CREATED = re.compile(
     r"\bCREATE\s+TABLE\s+(?:IF\s+NOT\s+EXISTS\s+)?(?:\W?\w+\W?\.)?\W{0,2}(\w+)", re.IGNORECASE
@@ -142,13 +147,17 @@ def recreating(sources: Sources) -> Iterator[tuple[str, re.Match[str]]]:
 def _erasing_in_server(sources: Sources) -> Iterator[tuple[str, re.Match[str]]]:
     for path, code in sources.code.items():
         found = [match for one in (_EMPTYING, _WIPING_CODE, _DROPS) for match in one.finditer(code)]
-        if found and path not in sources.migrations and not sources.is_by_hand(path):
+        if found and not count_migrations([path]) and not sources.is_by_hand(path):
             yield from ((path, match) for match in found)
 
 
 def may_erase(sources: Sources, start: str) -> bool:
     """Whether a server or its start command has the means to empty a table, whenever it may."""
-    if any(_erasing_in_server(sources)) or "seed" in start or (start and erases(sources, start)):
+    if "seed" in start or (start and erases(sources, start)):
+        return True
+    if any(_erasing_in_server(sources)):
+        return True
+    if not all(map(sources.is_by_hand, sources.containing(_MAY_FORCE))):
         return True
     servers = (p for p in sources.containing(r"\.sql\b|\.seed\b") if not sources.is_by_hand(p))
     code = "\n".join(sources.code[path] for path in servers)

@@ -96,7 +96,7 @@ def other_mongodb(site: SiteDatabases, login: Login) -> tuple[str, str] | None:
     """Return cause and remedy if a site's code names another database than the URL that ood has."""
     if login.engine != MONGODB or not login.external:
         return None
-    given = (each for each in site.code.connections(MONGODB) if each.written_url is None)
+    given = (each for each in site.code.of_server(MONGODB) if each.written_url is None)
     for name in filter(None, (each.fixed("database") for each in given)):
         if name.text not in {"", "admin", login.database}:
             other = name.text[:TEXT_LENGTH_MAX]
@@ -112,7 +112,7 @@ def other_mongodb(site: SiteDatabases, login: Login) -> tuple[str, str] | None:
 def _fixed_mongodb(site: SiteDatabases) -> tuple[str, str] | None:
     given = [
         each
-        for each in site.code.connections(MONGODB)
+        for each in site.code.of_server(MONGODB)
         if each.written_url or each.call or each.variables("url")
     ]
     if not given or any(each.takes_login for each in given):
@@ -129,7 +129,7 @@ def _fixed_mongodb(site: SiteDatabases) -> tuple[str, str] | None:
 
 def _at_call(site: SiteDatabases) -> str:
     """Return the change that makes a site use its MongoDB, wherever its URL comes from."""
-    for call in filter(None, (each.call for each in site.code.connections(MONGODB))):
+    for call in filter(None, (each.call for each in site.code.of_server(MONGODB))):
         return (
             f"in its sources, write process.env.{USUAL[MONGODB]} in place of the first argument "
             f"of {call.text}(...) ({_place(call)})"

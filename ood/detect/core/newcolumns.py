@@ -12,18 +12,24 @@ from typing import NamedTuple
 
 from ood.detect.core.guards import unguarded
 from ood.detect.core.javascript import Script, Tokens, entries, split, text_at, tokenize
-from ood.detect.core.schematools import Sources, all_migrations
+from ood.detect.core.schematools import Sources, all_migrations, count_migrations
+from ood.detect.core.sqlschema import sql_files
 
-FILES_MAX = 200
-"""Files with models to parse; only those that have changed count."""
-FILE_CHARACTERS_MAX = 50_000
+FILES_MAX = 100
+"""Files with models to parse, which takes a few tenths of a second."""
+FILE_CHARACTERS_MAX = 20_000
 """Length of such a file to parse."""
-_DECLARES = re.compile(r"\.(?:define|init)\b|(?i:CREATE\s+TABLE)|@Entity\(|@Table\b")
-_ALTERS = re.compile(
-    r"(?i)\b(?:alter|force|synchronize)\s*:(?!\s*false)|\b(?:ALTER|DROP)\s*TABLE|\baddColumn\b"
+_DECLARES = re.compile(
+    r"\.(?:define|init|belongsTo|hasOne|hasMany)\b|(?i:CREATE\s+TABLE)|@Entity\(|@Table\b"
 )
-_UNSEEN = re.compile(r"\.sync\((?!\s*(?:\{\s*force\s*:\s*false\s*\}\s*)?\))|typeorm|\.sql\b")
-_CREATES = re.compile(r"(?i)CREATE\s+TABLE\s+IF\s+NOT\s+EXISTS\s+\W{0,2}(\w+)\W{0,2}?\s*(?=\()")
+_SYNCS = re.compile(r"\b(?:alter|synchronize)\s*:\s*(?:true|\{)|\.sync\(\s*\{\s*force\s*:\s*true")
+_ALTERS = re.compile(r"(?i)(?:\b(?:ALTER|DROP)\s*TABLE|\b(?:add|ensure)Column)[^;]{0,500}")
+_UNSEEN = re.compile(
+    r"\.sync\((?!\s*(?:\{\s*force\s*:\s*false\s*\}\s*)?\))|typeorm|\.sql\b|(?i:migrat)"
+)
+_CREATES = re.compile(
+    r"(?i)CREATE\s+TABLE\s+(?:IF\s+NOT\s+EXISTS\s+)?\W{0,2}(\w+)\W{0,2}?\s*(?=\()"
+)
 _CONSTRAINTS = frozenset({"primary", "foreign", "unique", "check", "constraint", "key", "index"})
 _TYPE = re.compile(r"(?!VIRTUAL)[A-Z]{3,}")
 _CLASS = re.compile(r"\bclass\s+(\w+)")
@@ -35,11 +41,18 @@ _RENAMED = re.compile(r"""\b(?:name|field)\s*:\s*["'](\w+)""")
 
 
 class Column(NamedTuple):
-    """:ivar owner: its table or its model."""
+    """:ivar owner: its table or its model.
+    :ivar is_guess: whether it may have another name, or the code may do without it.
+    """
 
     owner: str
     name: str
     path: str
+    is_guess: bool = False
+
+    @property
+    def key(self) -> tuple[str, str]:
+        return _plain(self.owner).removesuffix("s"), _plain(self.name)
 
     def table_without_it(self, columns: Collection[tuple[str, str]]) -> str | None:
         """Return its table if that lacks it, and an empty text if it has it; None if unknown."""
@@ -54,27 +67,41 @@ class Column(NamedTuple):
 
 def unadded_columns(sources: Sources, current: Sources) -> list[Column]:
     """Return the new columns of existing tables, unless the sources have a way to add them."""
-    changed = (p for p in sources.containing(_DECLARES) if sources.code[p] != current.code.get(p))
-    found = []
-    for path in islice(changed, FILES_MAX):
-        before = {*_declared(path, current.code.get(path, ""))}
-        owners = {column.owner for column in before}
-        declared = _declared(path, sources.code[path])
-        found += [column for column in declared if column.owner in owners and column not in before]
-    if not found or {*all_migrations(sources)} - {*all_migrations(current)}:
+    now, before = _declarations(sources), _declarations(current)
+    if now == before or count_migrations({*all_migrations(sources)} - {*all_migrations(current)}):
         return []
-    return [] if any(map(_ALTERS.search, map(unguarded, _altering(sources)))) else found
+    if any(_SYNCS.search(unguarded(code)) for code in _server(sources, _SYNCS)):
+        return []
+    known = {column.key for path, text in before.items() for column in _declared(path, text)}
+    owners = {owner for owner, _ in known}
+    texts = (*_server(sources, _ALTERS), *now.values())
+    added = _plain(" ".join(found[0] for text in texts for found in _ALTERS.finditer(text)))
+    declared = {
+        column.key: column for path, text in now.items() for column in _declared(path, text)
+    }
+    return [
+        column
+        for (owner, name), column in declared.items()
+        if owner in owners and (owner, name) not in known and name not in added
+    ]
 
 
 def may_alter(sources: Sources) -> bool:
     """Whether a server may change its tables under some condition, or by settings elsewhere."""
-    return any(_altering(sources)) or any(sources.containing(_UNSEEN))
+    return any(any(_server(sources, pattern)) for pattern in (_SYNCS, _ALTERS, _UNSEEN))
 
 
-def _altering(sources: Sources) -> Iterator[str]:
-    for path in sources.containing(_ALTERS):
-        if path not in sources.migrations and not sources.is_by_hand(path):
-            yield sources.code[path]
+def _server(sources: Sources, pattern: re.Pattern[str]) -> Iterator[str]:
+    paths = sources.containing(pattern)
+    return (sources.code[path] for path in paths if not sources.is_by_hand(path))
+
+
+def _declarations(sources: Sources) -> dict[str, str]:
+    """Return the texts that declare tables, by path."""
+    found = {path: sources.code[path] for path in sources.containing(_DECLARES)}
+    found |= {path: sources.project.text(path) for path in sql_files(sources)}
+    paths = islice((path for path in found if not count_migrations([path])), FILES_MAX)
+    return {path: found[path][:FILE_CHARACTERS_MAX] for path in paths}
 
 
 def _plain(name: str) -> str:
@@ -82,23 +109,20 @@ def _plain(name: str) -> str:
 
 
 def _declared(path: str, code: str) -> Iterator[Column]:
-    code = code[:FILE_CHARACTERS_MAX]
     for callee, arguments in Script(path, code).calls:
         if callee[-1].text == "define" and len(arguments) > 1:
             yield from _attributes(arguments[0][0].word, arguments[1], path)
         elif callee[-1].text == "init" and arguments:
-            owner = (
-                next(iter(_CLASS.findall(code)), "")
-                if callee[0].text in {"super", "this"}
-                else callee[0].text
-            )
+            owner = _model(callee[0].text, code)
             yield from _attributes(owner, arguments[0], path)
+        elif callee[-1].text in {"belongsTo", "hasOne", "hasMany"} and callee[2:] and arguments:
+            yield _foreign_key(callee, arguments, path, code)
     _, *tables = _CREATES.split(code)
     for table, rest in zip(tables[::2], tables[1::2], strict=True):
         for definition in split(tokenize(re.sub(r"--.*|\\?`", "", rest))[0].inner, {","}):
             name = definition[0].word
             if name.isidentifier() and name.lower() not in _CONSTRAINTS:
-                yield Column(table, name, path)
+                yield Column(table, name, path, is_guess=path.endswith(".sql"))
     _, *classes = _CLASS.split(code)
     for owner, rest in zip(classes[::2], classes[1::2], strict=True):
         for options, name in _DECORATED.findall(rest):
@@ -112,3 +136,19 @@ def _attributes(model: str, argument: Tokens, path: str) -> Iterator[Column]:
         if name != "..." and any(_TYPE.fullmatch(token.text) for token in options.get("type", ())):
             field = options.get("field")
             yield Column(model, field[0].word if field else name, path)
+
+
+def _model(name: str, code: str) -> str:
+    return next(iter(_CLASS.findall(code)), "") if name in {"super", "this"} else name
+
+
+def _foreign_key(callee: Tokens, arguments: list[Tokens], path: str, code: str) -> Column:
+    """Return the column of one of Sequelize's associations."""
+    source, target = _model(callee[-3].text, code), arguments[0][-1].text
+    options = dict(entries(arguments[-1][0]))
+    owner, other = target, source
+    if callee[-1].text == "belongsTo":
+        owner, other = source, options["as"][0].word if options.get("as") else target
+    key = options.get("foreignKey", ())
+    key = dict(entries(key[0])).get("name", ()) if text_at(key, 0) == "{" else key
+    return Column(owner, key[0].word if key else f"{other}Id", path, is_guess=True)

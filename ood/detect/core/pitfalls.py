@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Container, Iterable, Iterator
-from itertools import islice
+from itertools import chain, islice
 from shlex import join, quote
 from typing import NamedTuple
 
@@ -81,6 +81,10 @@ class _Loss(NamedTuple):
     line: int
     remedy: str
 
+    @property
+    def cause(self) -> str:
+        return f"it {self.what} each time it starts ({self.path}, line {self.line})"
+
 
 def line_of(match: re.Match[str], group: int = 0) -> int:
     return match.string.count("\n", 0, match.start(group)) + 1
@@ -89,10 +93,10 @@ def line_of(match: re.Match[str], group: int = 0) -> int:
 def erasing_start(sources: Sources, app: str) -> Iterator[str]:
     """Yield a warning for each way in which the server loses its data whenever it starts."""
     for losses in (_dropping(sources), _seeding(sources), _in_memory(sources)):
-        for loss, path, line, remedy in islice(losses, 1):
+        for loss in islice(losses, 1):
             yield (
-                f"warning: it {loss} each time it starts ({path}, line {line}); in its sources, "
-                f"{remedy} there, then: ood update {quote(app)}"
+                f"warning: {loss.cause}; in its sources, {loss.remedy} there, then: "
+                f"ood update {quote(app)}"
             )
 
 
@@ -150,6 +154,12 @@ def empties_tables(sources: Sources, command: str) -> bool:
 
 def erasing_command(sources: Sources, app: str, start: str) -> Iterator[str]:
     """Yield a warning if the shell command that starts a site drops or empties its tables."""
+    for cause in islice(_erasing_steps(sources, start), 1):
+        remedy = f"in its sources, remove that from the command, then: ood update {quote(app)}"
+        yield f"warning: {cause}; {remedy}"
+
+
+def _erasing_steps(sources: Sources, start: str) -> Iterator[str]:
     project = sources.project
     steps = [
         step
@@ -158,12 +168,26 @@ def erasing_command(sources: Sources, app: str, start: str) -> Iterator[str]:
     ]
     for step in dict.fromkeys((*steps, " && ".join(steps))):
         if empties_tables(sources, step):
-            yield (
-                f"warning: its start command drops or empties tables each time it runs "
-                f"({step[:COMMAND_LENGTH_MAX]}); in its sources, remove that from the command, "
-                f"then: ood update {quote(app)}"
-            )
-            return
+            shown = step[:COMMAND_LENGTH_MAX]
+            yield f"its start command drops or empties tables each time it runs ({shown})"
+
+
+def erasures(sources: Sources, start: str) -> list[str]:
+    """Return the first way in which each start of a site deletes its rows, if there is one."""
+    in_code = (loss.cause for loss in chain(_dropping(sources), _seeding(sources)))
+    return [*islice(chain(in_code, _erasing_steps(sources, start)), 1)]
+
+
+def recovery(app: str, restore: str = "") -> str:
+    """Say how a site whose start erases gets its data back, which comes with that release.
+
+    :param restore: the command that brings it; by default the user's last one.
+    """
+    stop, rest = f"ood stop {quote(app)}", f"ood update {quote(app)} && ood start {quote(app)}"
+    lead = "if that isn't intended, first correct its sources or variables"
+    if restore:
+        return f"{lead}. Then, for the earlier data: {stop} && {restore} && {rest}"
+    return f"{lead}. Then run {stop}, repeat this command, and run: {rest}"
 
 
 def _in_server(sources: Sources, pattern: re.Pattern[str]) -> Iterator[tuple[str, re.Match[str]]]:

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from ood.detect.core import backends, frontends, managers, serving, workspaces
 from ood.detect.core.adapters import Adapted, adapted
+from ood.detect.core.databases import SERVER_DIRECTORIES, SiteDatabases
 from ood.detect.core.dockerfile import image
 from ood.detect.core.migrations import needs_prisma_client
 from ood.detect.core.plan import (
@@ -27,6 +28,8 @@ from ood.errors import Choice
 
 DIRECTORY = "directory"
 """The answer that selects the site among several packages."""
+STAYS = "stays"
+"""An answer that ood gives for a site that has been made from the root of its sources."""
 BUILDS = (
     *("build", "build:prod", "build:production", "heroku-postbuild"),
     *((DOCUMENTATION := "docs:build"), "generate", "compile"),
@@ -55,7 +58,8 @@ def plan(
     :raises BrokenPackageError: package.json can't be read.
     """
     root = Project(files)
-    directory = _directory(root, detectors, answers.get(DIRECTORY, ""))
+    api = "" if answers.get(DIRECTORY) or STAYS in answers else _api_below(root, detectors)
+    directory = api or _directory(root, detectors, answers.get(DIRECTORY, ""))
     if isinstance(directory, Question):
         return Plan("several sites", question=directory)
     project = Project(files, directory)
@@ -99,10 +103,25 @@ def plan(
         changed=node.files,
         frontend=""
         if contained or answers.get(DIRECTORY)
-        else frontends.separate_frontend(root, project, detectors),
+        else (api and ".") or frontends.separate_frontend(root, project, detectors),
         expected=expected,
         lacking=serving.lacking(project, programs),
     )
+
+
+def _api_below(root: Project, detectors: Sequence[IDetector]) -> str:
+    """Return the package of a server with a database, if the root has only its front end."""
+    below = [name for name in SERVER_DIRECTORIES if name in workspaces.beside(root)]
+    if len(below) != 1 or not frontends.is_frontend(root, detectors):
+        return ""
+    if serving.detector_of(root, detectors) is None:  # its pages would be among the server's files
+        return ""
+    server = Project(root.files, below[0])
+    if below[0] not in workspaces.sites(root, detectors) or not frontends.is_api(server, detectors):
+        return ""
+    site = SiteDatabases(server)
+    is_started = isinstance(serving.started_file(root), Server)
+    return below[0] if not is_started and (any(site.wanted()) or site.is_in_files()) else ""
 
 
 def _is_refined(guess: Build, started: Sequence[Build]) -> bool:

@@ -428,7 +428,10 @@ def is_for_development(project: Project, settings: str) -> bool:
     for literal, _ in Script(settings, text).objects:
         sections = dict(entries(literal))
         if "development" in sections:
-            return "production" not in sections and "..." not in sections
+            production = sections.get("production")
+            dialect = dict(entries(production[0])).get("dialect") if production else None
+            is_blank = bool(dialect and not dialect[0].word)
+            return is_blank or ("production" not in sections and "..." not in sections)
     return False
 
 

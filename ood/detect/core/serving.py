@@ -314,7 +314,14 @@ def _file(project: Project) -> str | None:
 def can_serve(project: Project) -> bool:
     """Whether a package is a server that can be started, whatever scripts it has."""
     starts = is_server(project) or project.script_file(".") or {*DEVELOPMENT} & {*project.scripts}
-    return bool(server_framework(project) and starts)
+    files = (
+        f"{place}{name}{end}"
+        for place in ("", "src/")
+        for name in USUAL_NAMES
+        for end in (".js", ".ts")
+    )
+    listens = map(_LISTENS.search, map(project.text, files))
+    return bool(server_framework(project) and (starts or any(listens)))
 
 
 def is_server(project: Project) -> bool:

@@ -17,6 +17,7 @@ from ood.detect.core.connections import (
 )
 from ood.detect.core.flow import Flow, Text, Variable
 from ood.detect.core.project import Project
+from ood.detect.core.schematools import Sources
 from ood.detect.core.signing import Signing, secure_cookie, signing
 
 _SOURCE = re.compile(r".*\.(?:[cm]?[jt]s|json|ya?ml)|(?:.*/)?bin/www")
@@ -51,7 +52,7 @@ def is_settable(name: str) -> bool:
 
 class SiteCode:
     def __init__(self, project: Project) -> None:
-        self._project = project
+        self._project, self._sources = project, Sources(project)
 
     @cached_property
     def files(self) -> Mapping[str, str]:
@@ -100,6 +101,18 @@ class SiteCode:
         engines = {engine, ANY_SERVER} if engine in {POSTGRES, MARIADB} else {engine}
         return [connection for connection in self._connections if connection.engine in engines]
 
+    def of_server(self, engine: str) -> list[Connection]:
+        """Return the connections without those of scripts, such as seeds, if there are others."""
+        given = self.connections(engine)
+        if len({each.caller for each in given}) < 2:
+            return given
+        sources = self._sources
+        scripts = {each.caller for each in given if each.caller in sources.code}
+        scripts = {*filter(sources.is_script, scripts)}
+        served = [each for each in given if each.caller not in scripts]
+        is_known = any(each.caller and each.parts for each in served)
+        return served if is_known and any(sources.containing(r"\.listen\(")) else given
+
     def parts(self, engine: str) -> dict[str, str]:
         """Map the variables that go into an engine's driver to the part of the login they hold."""
         found: dict[str, str] = {}
@@ -124,7 +137,7 @@ class SiteCode:
 
         :param port: the database's own, which the code may fix; by default the usual one.
         """
-        given = self.connections(engine)
+        given = self.of_server(engine)
         found: dict[str, Text] = {}
         for part in _FIXABLE:
             if any(each.variables(part) or each.variables("url") for each in given):
@@ -151,7 +164,7 @@ class SiteCode:
 
     def written_url(self, engine: str) -> Text | None:
         """Return the beginning of a URL in the code, unless a variable can take its place."""
-        given = self.connections(engine)
+        given = self.of_server(engine)
         if any(each.variables("url") for each in given):
             return None
         return next(filter(None, (each.written_url for each in given)), None)
