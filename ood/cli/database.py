@@ -300,6 +300,10 @@ async def _find(session: CommandContext, app: str, engine: str | None) -> Mappin
     if not found:
         which = f" in {engine}" if engine else ""
         hint = f"to add one: ood database add {quote(app)} {quote(engine or 'postgres')}"
+        apps = (await session.client.ask("GET", "/apps"))["apps"]
+        parts = [part for one in apps if one["name"] == app for part in one.get("parts", ())]
+        for part in (entry["app"] for entry in answer["databases"] if entry["app"] in parts):
+            hint = f"its part {part} has one; repeat the command with that name"
         raise NotFoundError(f"{app} has no database{which}", hint)
     return found[0]
 

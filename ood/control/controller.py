@@ -129,7 +129,7 @@ class Controller:
         online = again and self._apps.find(name).status().state == "online"
         await self.settle_node(name)
         guard = self._deployments.restarting(name, self._app(name), warnings.append)
-        async with nullcontext() if again else guard:
+        async with nullcontext() if online else guard:
             await self._copies.resumed(name)  # a restore may have begun meanwhile
             await self._change(name, running=True)
             await self.machines.settled(name, again=again, now=True)

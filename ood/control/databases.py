@@ -201,6 +201,9 @@ class DatabaseAdmin:
             warnings = login_warnings(
                 site, name, login.engine, str(login.port), placed.env.values()
             )
+            for part in self._store.document.parts(name) if warnings else ():
+                command = f"ood database add {quote(part)} {quote(login.engine)}"
+                warnings.append(f"if it is its part {part} that needs a database: {command}")
             variables = site.variables(login.engine)
             if other := other_mongodb(site, login):
                 return variables, [f"warning: {'; '.join(other)}"]

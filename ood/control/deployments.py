@@ -119,6 +119,8 @@ class Deployments:
         elif isinstance(order, PushOrder):
             part_order = order
         part_order = msgspec.structs.replace(part_order, fresh=order.fresh)
+        if not (isinstance(order, FixOrder) or order.source or order.ref):
+            part_order = msgspec.structs.replace(part_order, ref=self._app(name).ref)
         parts = [] if order.repeat else of_same_source(self._store.document, name)
         apps = (name, *parts) if any(self._app(app).is_program for app in (name, *parts)) else ()
         async with self.locked(name, *parts), self._recording(name, order) as record:
@@ -133,6 +135,9 @@ class Deployments:
             except BaseException:
                 await to_the_end(self._after_failure(before, copy))
                 raise
+            for part in (part for part in parts if self._app(part).ref and not self._app(name).ref):
+                unset = join(("ood", "config", "-a", part, "--unset", "ref"))
+                note(f"warning: {part} follows {self._app(part).ref}, unlike its site: {unset}")
             for text in self._opened(guarded, name, *parts):
                 note(text)
             await to_the_end(copy.succeeded(), final=True)

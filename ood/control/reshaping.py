@@ -86,7 +86,10 @@ class Reshaping:
         later = await self._later_migrations(name, current, earlier)
         if not later:
             return []
-        ways = [f"return: {join(('ood', 'rollback', name, current.release or OWN_DIRECTORY))}"]
+        back = ("rollback", name, current.release or OWN_DIRECTORY)
+        ways = [
+            f"return: {join(('ood', *(('update', current.part_of) if current.part_of else back)))}"
+        ]
         copies = self._copies.listed(name)
         if any(copy.release == (earlier.release or "") and not copy.partial for copy in copies):
             command = join(("ood", "rollback", name, earlier.release or OWN_DIRECTORY, "--data"))
@@ -154,6 +157,12 @@ class Reshaping:
         remarks: list[str] = []
         # A seed may put back as many rows as it has removed.
         losses = [f"warning: {cause}" for cause in await self._read(name, app, erasures) or ()]
+        contents = [await self._content(login) for login in self._logins(name)]
+        if contents and all(one and not any(one.rows.values()) for one in contents):
+            for text in losses:  # there is nothing to lose yet
+                warn(f"{text}; correct its sources before it has visitors")
+            yield
+            return
         copy = None
         with suppress(OodError):  # a full disk must not keep a site down
             copy = await self._copies.before("the start", name, remarks.append)
@@ -174,10 +183,7 @@ class Reshaping:
     @asynccontextmanager
     async def _watched(self, name: str, warn: Callable[[str], None]) -> AsyncIterator[None]:
         """Warn of the rows and the filled columns that are removed or converted in the block."""
-        logins = self._databases.of(name) if self._databases else ()
-        before = [
-            (one, await self._content(one)) for one in logins if one.engine in {*SQL, MONGODB}
-        ]
+        before = [(login, await self._content(login)) for login in self._logins(name)]
 
         async def compare() -> None:
             for login, old in before:
@@ -191,6 +197,10 @@ class Reshaping:
             await compare()
             raise
         await compare()
+
+    def _logins(self, name: str) -> list[Login]:
+        logins = self._databases.of(name) if self._databases else ()
+        return [login for login in logins if login.engine in {*SQL, MONGODB}]
 
     async def _content(self, login: Login) -> _Content | None:
         """Return None if it can't be known."""

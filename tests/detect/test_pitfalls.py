@@ -8,9 +8,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect import detection
 from ood.detect.core import pitfalls
+from ood.detect.core.backends import route_warnings
 from ood.detect.core.databases import SiteDatabases
 from ood.detect.core.databasetls import refused_tls, required_tls, tls_demands
 from ood.detect.core.examples import other_programs, uncopied_modules
+from ood.detect.core.frontends import api_variables
+from ood.detect.core.lettercase import corrected_imports
 from ood.detect.core.loginadvice import fixed_login, other_mongodb, refused_login
 from ood.detect.core.migrations import (
     Effect,
@@ -28,6 +31,7 @@ from ood.detect.core.project import Project
 from ood.detect.core.schematools import Sources, is_for_development
 from ood.detect.core.scripts import start_command
 from ood.detect.core.variables import unset_variables, usual_values
+from ood.errors import SiteWithApi
 from ood.model.logins import Login
 from tests.detect.support import Tree, package
 
@@ -459,3 +463,29 @@ class LayoutTests(SynchronousTestCase):
         plan = detection.plan(files)
         self.assertEqual((plan.directory, plan.frontend), ("server", "."))
         self.assertEqual(detection.plan(files, {STAYS: "yes"}).directory, "")
+
+    def test_imports_get_the_case_of_their_files(self) -> None:
+        files = dict.fromkeys(("Models/User.ts", "src/a.js", "src/A.js", "src/App.css"), "")
+        for written, wanted in (
+            ("../models/user", "../Models/User"),
+            ("../Models/user.js", "../Models/User.js"),
+            ("./app.css", "./App.css"),
+            ("./a", ""),
+            ("./app", ""),
+            ("../models/built", ""),
+        ):
+            found = dict(corrected_imports(project({**files, "src/b.tsx": f"import '{written}'"})))
+            self.assertEqual(found, {"src/b.tsx": f"import '{wanted}'"} if wanted else {}, written)
+
+    def test_variable_for_the_api_has_the_prefix_unless_some_file_adds_it(self) -> None:
+        for path, wanted in (("/api/users", ""), ("/users", "/api")):
+            files = {"a.js": "import.meta.env.VITE_API_URL", "b.js": f"fetch(API + '{path}')"}
+            self.assertEqual(api_variables(project(files), (), "/api"), {"VITE_API_URL": wanted})
+
+    def test_paths_of_an_api_are_named_if_they_lack_a_route_or_hide_a_page(self) -> None:
+        paths = ("/api", "/auth", "/join", "/known")
+        site = SiteWithApi(frontend="web", api="api", paths=paths, strip=False, port=0)
+        pages = project({"src/routes/join/+page.svelte": ""})
+        unrouted, hidden = route_warnings(site, pages, "shop", {"/api": "b", "/known": "b"})
+        self.assertTrue(unrouted.endswith("ood config -a shop -s routes./auth b"))
+        self.assertIn("/join is both", hidden)

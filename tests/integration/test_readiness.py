@@ -13,6 +13,23 @@ from tests.support.ood import wait_until
 RENAME = "ALTER TABLE users RENAME name TO nick"
 
 
+def site_with_part():
+    api = plain_site(**{"db:setup": CREATE})
+    api["package.json"]["dependencies"]["express"] = "file:vendor/pg"
+    pages = {
+        "package.json": {
+            "scripts": {"build": "true", "start": "node server.js"},
+            "dependencies": {"nuxt": "file:vendor/nuxt"},
+        },
+        "vendor/nuxt/package.json": {"name": "nuxt", "version": "3.0.0"},
+        "server.js": "require('http').createServer((_, to) => to.end()).listen(3000)",
+    }
+    packages = {"backend": api, "frontend": pages}
+    return {
+        f"{top}/{path}": text for top, files in packages.items() for path, text in files.items()
+    }
+
+
 class ReadinessTests(SiteCase):
     environment = {**SiteCase.environment, SPEED: "20"}
 
@@ -71,20 +88,7 @@ class ReadinessTests(SiteCase):
         self.assertEqual(self.users(), ["ada"])
 
     def test_site_is_not_ready_while_its_api_lacks_a_database(self) -> None:
-        api = plain_site(**{"db:setup": CREATE})
-        api["package.json"]["dependencies"]["express"] = "file:vendor/pg"
-        pages = {
-            "package.json": {
-                "scripts": {"build": "true", "start": "node server.js"},
-                "dependencies": {"nuxt": "file:vendor/nuxt"},
-            },
-            "vendor/nuxt/package.json": {"name": "nuxt", "version": "3.0.0"},
-            "server.js": "require('http').createServer((_, to) => to.end()).listen(3000)",
-        }
-        output = self.init(
-            {f"backend/{path}": text for path, text in api.items()}
-            | {f"frontend/{path}": text for path, text in pages.items()}
-        )
+        output = self.init(site_with_part())
         cause = f"not ready: its part {HOST.replace('.', '-')}-api: it needs PostgreSQL"
         self.assertIn(cause, output)
         self.assertIn(cause, self.ood("start", HOST, status=3))
@@ -156,3 +160,42 @@ class StartTests(SiteCase):
         subprocess.run(
             ["sh", "-c", advice], check=True, env=self.service.environment, capture_output=True
         )
+
+
+class FrontEndTests(SiteCase):
+    def test_pages_and_api_work_after_an_upload_and_an_update(self) -> None:
+        api = plain_site(migrate='psql -Xc "CREATE TABLE IF NOT EXISTS users (name text)"')
+        api["package.json"]["dependencies"]["express"] = "file:vendor/pg"
+        api["Page.js"] = "module.exports = require('fs')"
+        api["server.js"] += (
+            "const fs = require('./page'), express = { static() {} }; express.static('public');"
+            "fs.readFileSync(['public', 'index'].join('/') + '.html');"
+            "fs.mkdirSync('public/uploads', { recursive: true });"
+            "fs.writeFileSync('public/uploads/photo', 'a');"
+        )
+        files = {f"server/{path}": text for path, text in api.items()}
+        files["client/package.json"] = {"scripts": {"build": "mkdir dist && cp index.html dist"}}
+        files["client/index.html"] = "Shop"
+        files["client/vite.config.js"] = r"rewrite: (path) => path.replace(/^\/api/, '')"
+        self.init(files, "--database", "postgres")
+        self.ood("start", HOST)
+        self.update()
+        self.assertEqual(get(self.service.http_port, HOST, "/api/users/ada").json(), ["ada"])
+        self.assertEqual(get(self.service.http_port, HOST, "/").body, b"Shop")
+
+    def test_part_follows_the_ref_of_its_site(self) -> None:
+        def commit(tag: str) -> None:
+            self.write({"backend/version": tag})
+            git = "git -c user.name=a -c user.email=a@example.org"
+            line = f"git init -q && git add . && {git} commit -qm {tag} && git tag {tag}"
+            subprocess.run(["sh", "-c", line], check=True, cwd=self.source)
+
+        self.write(site_with_part())
+        commit("v1")
+        self.ood("init", HOST, f"file://{self.source}", "--database", "none")
+        commit("v2")
+        commit("v3")
+        self.ood("config", "-a", HOST, "-s", "ref", "v2")
+        self.ood("update", HOST)
+        part = f"{HOST.replace('.', '-')}-api"
+        self.assertEqual(self.service.run("run", part, "--", "cat", "version").stdout, "v2")

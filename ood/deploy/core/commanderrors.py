@@ -45,6 +45,8 @@ _REASONS = (
     (r"Required configuration option 'client' is missing",
      "knex finds no settings for production in its knexfile",
      "in its sources, make them that file's default export, then repeat the command"),
+    (r"ENOENT[^\n]* scandir '[^'\n]*migrations?'",
+     "its sources lack the migrations that create its tables", "get them from its developer"),
     (r"because ensurepip is not",
      "it creates a Python virtual environment, and this machine lacks the venv module",
      "install it, then repeat the command: apt install python3-venv"),

@@ -13,13 +13,15 @@ from typing import Any
 from msgspec import structs
 
 from ood.common import userfiles
+from ood.common.background import InThread
 from ood.deploy.releases.installing import OLD_OPENSSL, Installation
 from ood.deploy.releases.managers import on_machine
 from ood.deploy.releases.ownapi import API, ApiAddress
 from ood.deploy.releases.releasecommands import ReleaseCommands
 from ood.deploy.releases.steps import Steps
+from ood.deploy.releases.tables import listed
 from ood.detect import detection
-from ood.detect.core import appjson
+from ood.detect.core import appjson, backends
 from ood.detect.core.examples import (
     other_programs,
     package_elsewhere,
@@ -34,6 +36,7 @@ from ood.detect.core.frontends import (
     missing_static_directory,
 )
 from ood.detect.core.imports import hashes_with_md4
+from ood.detect.core.lettercase import corrected_imports
 from ood.detect.core.managers import LOCK_FILES
 from ood.detect.core.plan import Build, Copy, Plan, Question, Result, Server, Site
 from ood.detect.core.planning import DIRECTORY, STAYS
@@ -96,6 +99,7 @@ class ProjectBuild:
     ) -> None:
         self._commands = commands
         self._shared: Sequence[str] = config.get("shared") or ()
+        self._front = Detected()
         self._steps = steps
         self._runtime = runtime
         self._app = app
@@ -119,10 +123,11 @@ class ProjectBuild:
         :raises ReleaseError: a command failed, or nothing in it can serve.
         """
         plan = self._plan()
-        front = await self._make_frontend(plan.frontend) if plan.frontend else Detected()
+        if plan.frontend:
+            self._front = await self._make_frontend(plan)
         found = await self._make_ready_with_api(plan) if self._api else await self._make_ready(plan)
         if not self._settled and found.settings.get("type") != STATIC:
-            front = await self._hand_to_server(front, plan, found.settings.get("script", ""))
+            front = self._front
             found = Detected({**found.settings, **front.settings}, (*front.notes, *found.notes))
         found = Detected(found.settings, (*self._installation.warnings, *found.notes))
         if self._settled:
@@ -141,11 +146,13 @@ class ProjectBuild:
             return found
         return Detected({**found.settings, "healthPath": path}, found.notes)
 
-    async def _make_frontend(self, directory: str) -> Detected:
+    async def _make_frontend(self, plan: Plan) -> Detected:
         """Prepare a server's front end, which is installed and built separately."""
         if self._settled:
             return Detected()
-        self._for_visitors = True
+        self._for_visitors, directory = True, plan.frontend
+        pages = Project(self._files, "" if directory == "." else directory)
+        prefix = backends.prefix_of(Project(self._files, plan.directory))
         app = structs.replace(self._app, type=STATIC, script=None, directory="", origins={})
         order = structs.replace(
             self._order, answers={DIRECTORY: directory}, script=None, build=False
@@ -156,13 +163,15 @@ class ProjectBuild:
         outside, self._steps.context = (
             self._steps.context,
             self._steps.context.with_variables(
-                api_variables(Project(self._files, directory), self._steps.context.env)
+                api_variables(pages, self._steps.context.env, prefix)
             ),
         )
         found = await site._make_ready(site._plan())
         self._steps.context = outside
         path = os.path.normpath(os.path.join(directory, found.settings.get("root", "")))
-        return await self._with_pages(Detected(notes=site._installation.warnings), path)
+        strips = not prefix and backends.strips_prefix(pages)
+        settings = {"rewrites": {f"{backends.API}/*": "/*"}} if strips else {}
+        return await self._with_pages(Detected(settings, site._installation.warnings), path)
 
     async def _hand_to_server(self, front: Detected, plan: Plan, script: str) -> Detected:
         """Copy a built front end to the directory that the server serves it from."""
@@ -173,7 +182,8 @@ class ProjectBuild:
         )
         if destination:
             await self._copy("", Copy(pages, destination))
-        return Detected(notes=front.notes) if sends_all else front
+        others = {key: value for key, value in front.settings.items() if key != "frontend"}
+        return Detected(others, front.notes) if sends_all else front
 
     async def _with_pages(self, found: Detected, path: str) -> Detected:
         """Add built pages that ood serves in front of a server."""
@@ -192,7 +202,12 @@ class ProjectBuild:
         self._steps.context = self._steps.context.with_variables(
             self._api.variables(project, variables)
         )
+        asked = detection.plan(self._files).question
+        routes = {path: route.app for path, route in self._app.routes.items()}
+        site, name = asked.site if asked else None, variables["OOD_APP"]
+        notes = [*backends.route_warnings(site, project, name, routes)] if site else []
         found = await self._make_ready(plan)
+        found = Detected(found.settings, (*found.notes, *notes))
         if found.settings.get("type") == STATIC:
             return found
         return Detected(
@@ -275,6 +290,8 @@ class ProjectBuild:
         if isinstance(result.serving, Server):
             found = self._with_settings(found, result.directory, result.serving.script)
             found = await self._with_old_hashes(found, Project(self._files, result.directory))
+            # Before the release commands, for which uploads may be linked into that directory.
+            self._front = await self._hand_to_server(self._front, plan, result.serving.script)
         await self._installation.link_manager(plan)
         await self._run_release_commands(plan, found)
         if not isinstance(result.serving, Site):
@@ -424,6 +441,14 @@ def copy_example_modules(project: Project, steps: Steps) -> list[str]:
         f"{real} is a copy of {example}; to change it, edit {example} in its sources"
         for example, real in copies
     ]
+
+
+async def correct_imports(root: Project, steps: Steps, in_thread: InThread) -> list[str]:
+    """Spell imports as their files are; return a note about that."""
+    files: dict[str, str] = await in_thread(lambda: dict(corrected_imports(root)))
+    for path, text in files.items():
+        await steps.replace(path, text)
+    return [f"corrected the case of file names in the imports of {listed([*files])}"] * bool(files)
 
 
 def site_directories(files: Directory, app: App, order: Order) -> tuple[str, str]:

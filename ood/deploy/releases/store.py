@@ -33,6 +33,7 @@ from ood.deploy.releases.project import (
     ProjectBuild,
     copy_example_modules,
     copy_package_file,
+    correct_imports,
     site_directories,
 )
 from ood.deploy.releases.provision import Provision
@@ -292,8 +293,7 @@ class ReleaseStore(TaskService):
         if self._databases is not None and successor.current is not None and app.running:
             successor.current = await with_outcome(self._databases, name, successor.current)
         successor.check_sources(source, digest, self._engines(name, app))
-        app, order = _with_site_file(app, successor.order, site)
-        order = _in_same_package(order, successor.current)
+        app, order = _with_site_file(app, _in_same_package(successor), site)
         copy_package_file(Directory(target, confined=True), steps)
         base, directory = site_directories(Directory(target, confined=True), app, order)
         steps.use_settings_in(base)
@@ -313,6 +313,7 @@ class ReleaseStore(TaskService):
         files = Directory(target, confined=True, hidden=hidden)
         steps.reuse.sources = f"{digest} {app.release}"
         copied = copy_example_modules(Project(files, directory), steps)
+        copied += await correct_imports(Project(files), steps, self._in_thread)
         own = {
             key: text for key, text in texts(site.config.get("env")).items() if key not in app.env
         }
@@ -516,8 +517,9 @@ def _with_site_file(app: App, order: Order, site: SiteFile) -> tuple[App, Order]
     return app, structs.replace(order, answers={**answers, **order.answers})
 
 
-def _in_same_package(order: Order, current: Release | None) -> Order:
+def _in_same_package(successor: Successor) -> Order:
     """Keep a site that is made from the top of its sources from turning into a server below."""
+    order, current = successor.order, successor.current
     if current is None or current.found.get("directory"):
         return order
     return structs.replace(order, answers={**order.answers, STAYS: "yes"})

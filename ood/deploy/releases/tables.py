@@ -9,7 +9,7 @@ from shlex import quote
 
 from msgspec import structs
 
-from ood.deploy.core.commanderrors import PrintedError
+from ood.deploy.core.commanderrors import PRINTED_LENGTH_MAX, PrintedError
 from ood.detect.core.addresses import leads_to
 from ood.detect.core.connections import MONGODB
 from ood.detect.core.databases import SQL
@@ -22,6 +22,7 @@ from ood.interfaces.data import IDatabases, IDescribingEngine
 from ood.model.logins import Login
 from ood.model.placeholders import DATABASE
 from ood.model.release import Release, Tables
+from ood.text.cutting import cut
 from ood.text.encoding import without_colours
 
 PARTS = ("url", "host", "port", "database", "user", "password")
@@ -271,7 +272,10 @@ class SiteTables:
             tuple(output),
         )
         if self.is_new:
-            self._fail(": ".join((error.message, *_errors(error))))
+            shown = (without_colours(line).strip() for line in output)
+            last = [cut(line, PRINTED_LENGTH_MAX) for line in shown if line][-1:]
+            failure = f"{command} has not applied the schema"
+            self._fail(": ".join((failure, *(_errors(error) or last))))
         elif is_changed:
             raise error
         else:  # as with a table of sessions, which it wants to drop each time

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from shlex import join
 
 from ood.detect.core import frontends
 from ood.detect.core.project import BrokenPackageError, Project
+from ood.detect.core.schematools import Sources
 from ood.detect.core.variables import examples_in
 from ood.detect.interfaces import IDetector
 from ood.errors import SiteWithApi
@@ -19,6 +21,12 @@ _MOUNTED = re.compile(
     r"\s*[\"'`]/([\w.-]+)"
 )
 """The first segment of a path that a server handles; its routers' paths are nested deeper."""
+_STRIPS = re.compile(r"""\^\\?/api(?:\\?/)?[/"']\s*[,:]\s*["'`]/?["'`]""")
+_PAGES = (
+    *("src/routes{}/+page.*", "app{}/page.*", "src/app{}/page.*", "app/routes{}.*"),
+    *("pages{}.*", "pages{}/index.*", "src/pages{}.*", "src/pages{}/index.*"),
+)
+"""Where frameworks have the page for a path."""
 _PORT = re.compile(
     r"PORT[\"'\]\s)]*(?:\|\||\?\?|,)\s*[\"']?(\d{4,5})|\blisten\(\s*(\d{4,5})|\bport:\s*(\d{4,5})"
 )
@@ -46,6 +54,35 @@ def beside(
         strip=not knows_api,
         port=_port(apis[0], code),
     )
+
+
+def prefix_of(server: Project) -> str:
+    """Return :data:`API` if a server has paths below it; otherwise nothing."""
+    texts = (*frontends.sources(server), *Sources(server, with_nested=False).code.values())
+    return API if any(map(_KNOWS_API.search, texts)) else ""
+
+
+def strips_prefix(pages: Project) -> bool:
+    """Whether a front end's development server removes :data:`API` from what it passes on."""
+    return any(_STRIPS.search(pages.configuration(name)) for name in frontends.BUNDLERS)
+
+
+def route_warnings(
+    site: SiteWithApi, pages: Project, name: str, routes: Mapping[str, str]
+) -> Iterator[str]:
+    """Warn of the API's paths that visitors can't reach, and of those that hide a page.
+
+    :param routes: the site's; apps by path.
+    """
+    for path in (path for path in site.paths if path != API and API in routes):
+        if any(any(pages.matching(place.format(path))) for place in _PAGES):
+            yield (
+                f"warning: {path} is both a page and a path of its API, and only one of them can "
+                f"be reached; in its sources, move the API's below {API}"
+            )
+        elif path not in routes:
+            command = join(("ood", "config", "-a", name, "-s", f"routes.{path}", routes[API]))
+            yield f"warning: visitors can't reach {path} of its API; to let them: {command}"
 
 
 def _renders(project: Project) -> bool:

@@ -54,6 +54,7 @@ _API_ORIGIN = re.compile(
     r"(?!\s*(?:\|\||\?))"
 )
 """A variable without a default for the address of the front end's own server."""
+_CALLS_API = re.compile(r"""[}"'`]/api\b""")
 _STATIC = re.compile(r"\b(?:static|serveStatic|sirv)\s*\(((?:\(\)|\$\{|[^;\n){]){1,200})")
 """The path in a call that publishes a directory."""
 _PATH_PART = re.compile(r"""["'`](?:\$\{[^}]*\})?([\w./-]+)["'`]""")
@@ -227,7 +228,9 @@ def missing_static_directory(project: Project, server: Server) -> tuple[str, boo
             is_inside = (
                 not directory.startswith("..") and posixpath.basename(directory) in _FOR_PAGES
             )
-            if is_inside and not project.files.has_directory(directory):
+            page = rf"{re.escape(posixpath.basename(directory))}\W{{1,6}}index\.html"
+            lacks_page = re.search(page, text) and not project.files.has(f"{directory}/index.html")
+            if is_inside and (lacks_page or not project.files.has_directory(directory)):
                 return directory, "index.html" in text
     return "", False
 
@@ -266,19 +269,21 @@ def unshown_frontend(root: Project, server: Project, detectors: Sequence[IDetect
     return (server.directory or ".") if any(map(server.has, PAGES)) else ""
 
 
-def api_variables(project: Project, known: Container[str]) -> dict[str, str]:
+def api_variables(project: Project, known: Container[str], prefix: str = "") -> dict[str, str]:
     """Return the variables for a front end's API, as in its examples.
 
-    One that has none, and that the code puts before ``/api``, is empty instead of "undefined".
+    One that has none leads to the site itself, instead of to "undefined".
 
     :param known: names of variables that a user has set.
+    :param prefix: that of the API's paths, which the variable has unless the code adds it.
     """
     texts = [project.text(name) for name in EXAMPLES if not project.has(".env")]
     found = (match for text in texts for match in _API_VARIABLE.finditer(text))
-    code = [text for text in _browser_code(project) if "/api" in text]
+    code = [*_browser_code(project)]
     unset = (name for text in code for name in _API_ORIGIN.findall(text))
     own = file_variables(project)
-    values = {name: "" for name in unset if name not in own}
+    origin = "" if any(map(_CALLS_API.search, code)) else prefix
+    values = {name: origin for name in unset if name not in own}
     values |= {match[1]: match[2] for match in found}
     return {name: value for name, value in values.items() if name not in known}
 

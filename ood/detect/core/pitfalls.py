@@ -127,7 +127,8 @@ def refuses_later_migrations(sources: Sources, start: str) -> bool:
 
 def reshaping_start(sources: Sources) -> Iterator[str]:
     """Yield a note if the server makes its tables match its models."""
-    for path, match in islice(_in_server(sources, _ALTERS), 1):
+    found = _in_server(sources, _ALTERS)
+    for path, match in islice((one for one in found if "@Entity(" not in one[1].string), 1):
         yield (
             f"it makes its tables match its code at each start ({path}, line "
             f"{line_of(match, match.lastindex or 0)}), so an update or rollback can delete the "

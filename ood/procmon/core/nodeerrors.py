@@ -354,6 +354,7 @@ ERRORS: tuple[KnownError, ...] = (
         "variable",
         r"(?:[Ee]nvironment|[Ee]nv|ENV)(?: [Vv]ar(?:iable)?s?)?\b[^A-Z\n]{0,40}"
         r"\b(?!ERR_)([A-Z][A-Z0-9_]{2,})\b"
+        r"|\b([A-Z][A-Z0-9_]{2,}) env(?:ironment)? var"
         rf"|{UNSET_VARIABLE}",
         "it requires an environment variable that is not set",
         variable,
