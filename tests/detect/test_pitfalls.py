@@ -14,7 +14,7 @@ from ood.detect.core.databasetls import refused_tls, required_tls, tls_demands
 from ood.detect.core.examples import other_programs, uncopied_modules
 from ood.detect.core.frontends import api_variables
 from ood.detect.core.lettercase import corrected_imports
-from ood.detect.core.loginadvice import fixed_login, other_mongodb, refused_login
+from ood.detect.core.loginadvice import fixed_login, inherited_logins, other_mongodb, refused_login
 from ood.detect.core.migrations import (
     Effect,
     SchemaStep,
@@ -415,10 +415,10 @@ class SettingsTests(SynchronousTestCase):
         self.assertIn("no password for the database (drizzle.config.ts, line 2)", cause)
 
     def test_name_in_the_code_matters_only_if_a_url_for_mongodb_has_another(self) -> None:
-        code = "new (require('mongodb').MongoClient)(process.env.URI).db('staff')"
+        code = "new (require('mongodb').MongoClient)(process.env.URI).db(a ? 'test' : 'staff')"
         site = SiteDatabases(project({"app.js": code}, "mongodb"))
         for name, external, is_missed in (
-            ("a", True, True),
+            ("test", True, True),
             ("staff", True, False),
             ("a", False, False),
         ):
@@ -477,10 +477,24 @@ class LayoutTests(SynchronousTestCase):
             found = dict(corrected_imports(project({**files, "src/b.tsx": f"import '{written}'"})))
             self.assertEqual(found, {"src/b.tsx": f"import '{wanted}'"} if wanted else {}, written)
 
-    def test_variable_for_the_api_has_the_prefix_unless_some_file_adds_it(self) -> None:
-        for path, wanted in (("/api/users", ""), ("/users", "/api")):
-            files = {"a.js": "import.meta.env.VITE_API_URL", "b.js": f"fetch(API + '{path}')"}
-            self.assertEqual(api_variables(project(files), (), "/api"), {"VITE_API_URL": wanted})
+    def test_variable_for_the_api_is_empty_if_another_file_adds_the_path(self) -> None:
+        files = {"a.js": "import.meta.env.VITE_API_URL", "b.js": "fetch(API + '/api/users')"}
+        self.assertEqual(api_variables(project(files), ()), {"VITE_API_URL": ""})
+
+    def test_driver_that_no_code_loads_gives_way_to_mongodb(self) -> None:
+        code = "require('mongoose').connect(process.env.URI);"
+        for more, wanted in (("", "mongodb"), ("new (require('pg').Pool)()", "postgres")):
+            site = SiteDatabases(project({"app.js": code + more}, "pg", "mongoose"))
+            self.assertEqual([*site.wanted()], [wanted])
+
+    def test_database_of_the_developer_in_an_env_file_is_named(self) -> None:
+        files = {
+            "app.js": "require('mongoose').connect(process.env.URI)",
+            ".env": "URI=mongodb://a:b@db.example/shop",
+        }
+        site = SiteDatabases(project(files, "mongoose"))
+        self.assertIn("URI leads to db.example", "".join(inherited_logins(site, "shop", (), ())))
+        self.assertEqual([*inherited_logins(site, "shop", (), ["URI"])], [])
 
     def test_paths_of_an_api_are_named_if_they_lack_a_route_or_hide_a_page(self) -> None:
         paths = ("/api", "/auth", "/join", "/known")

@@ -19,6 +19,7 @@ from ood.detect.core.databases import SQL, USUAL, SiteDatabases, advice, publish
 from ood.detect.core.databasetls import required_tls
 from ood.detect.core.loginadvice import (
     fixed_login,
+    inherited_logins,
     login_warnings,
     redirections,
     unread_login,
@@ -344,8 +345,8 @@ async def provide(
     notes += published_logins(name, env | dict(app.env))
     if app.release is None:
         notes += development_settings(sources, name, app.env)
-        notes += reshaping_start(sources)
-        notes += written_passwords(sources)
+        notes += inherited_logins(site, name, (*existing, *new, *missing), given)
+        notes += (*reshaping_start(sources), *written_passwords(sources))
     if app.release is None or new:
         notes += development_login(sources, name, {*app.env, *file_variables(site.project)})
     if new or (app.release is None and site.is_in_files()):

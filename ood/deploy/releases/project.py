@@ -152,7 +152,6 @@ class ProjectBuild:
             return Detected()
         self._for_visitors, directory = True, plan.frontend
         pages = Project(self._files, "" if directory == "." else directory)
-        prefix = backends.prefix_of(Project(self._files, plan.directory))
         app = structs.replace(self._app, type=STATIC, script=None, directory="", origins={})
         order = structs.replace(
             self._order, answers={DIRECTORY: directory}, script=None, build=False
@@ -162,14 +161,15 @@ class ProjectBuild:
         )
         outside, self._steps.context = (
             self._steps.context,
-            self._steps.context.with_variables(
-                api_variables(pages, self._steps.context.env, prefix)
-            ),
+            self._steps.context.with_variables(api_variables(pages, self._steps.context.env)),
         )
         found = await site._make_ready(site._plan())
         self._steps.context = outside
         path = os.path.normpath(os.path.join(directory, found.settings.get("root", "")))
-        strips = not prefix and backends.strips_prefix(pages)
+        has_rules = self._app.routes or self._app.rewrites
+        strips = not has_rules and backends.strips_prefix(
+            pages, Project(self._files, plan.directory)
+        )
         settings = {"rewrites": {f"{backends.API}/*": "/*"}} if strips else {}
         return await self._with_pages(Detected(settings, site._installation.warnings), path)
 

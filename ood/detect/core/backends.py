@@ -56,15 +56,13 @@ def beside(
     )
 
 
-def prefix_of(server: Project) -> str:
-    """Return :data:`API` if a server has paths below it; otherwise nothing."""
+def strips_prefix(pages: Project, server: Project) -> bool:
+    """Whether a front end's development proxy removes :data:`API`, unknown to its server."""
+    settings = "\n".join(map(pages.configuration, frontends.BUNDLERS))
+    if not _STRIPS.search(settings) or re.search(rf"\d{API}", settings):  # its target adds it again
+        return False
     texts = (*frontends.sources(server), *Sources(server, with_nested=False).code.values())
-    return API if any(map(_KNOWS_API.search, texts)) else ""
-
-
-def strips_prefix(pages: Project) -> bool:
-    """Whether a front end's development server removes :data:`API` from what it passes on."""
-    return any(_STRIPS.search(pages.configuration(name)) for name in frontends.BUNDLERS)
+    return not any(map(_KNOWS_API.search, texts))
 
 
 def route_warnings(

@@ -379,6 +379,8 @@ class SiteDatabases:
         used = [one for one in SQL if one in drivers]
         if used and {MONGODB, REDIS} <= drivers:  # it supports any, or monitors them
             drivers, used = drivers & beside, [one for one in used if one in beside]
+        if used and MONGODB in drivers and self._connects_only_to_mongodb():
+            used = []
         in_files = any(map(_SQLITE.search, packages))
         provider = _PROVIDER.search(self._prisma)
         chosen = (
@@ -395,6 +397,9 @@ class SiteDatabases:
                 yield MONGODB
         if REDIS in drivers and not any(map(_IF_SET.search, self._texts())):
             yield REDIS
+
+    def _connects_only_to_mongodb(self) -> bool:
+        return bool(self.code.connections(MONGODB)) and not any(map(self.code.connections, SQL))
 
     def _of_settings(self, drivers: Container[str]) -> str:
         """Return the server named in example settings, if the site has a driver for it."""

@@ -54,7 +54,6 @@ _API_ORIGIN = re.compile(
     r"(?!\s*(?:\|\||\?))"
 )
 """A variable without a default for the address of the front end's own server."""
-_CALLS_API = re.compile(r"""[}"'`]/api\b""")
 _STATIC = re.compile(r"\b(?:static|serveStatic|sirv)\s*\(((?:\(\)|\$\{|[^;\n){]){1,200})")
 """The path in a call that publishes a directory."""
 _PATH_PART = re.compile(r"""["'`](?:\$\{[^}]*\})?([\w./-]+)["'`]""")
@@ -269,21 +268,20 @@ def unshown_frontend(root: Project, server: Project, detectors: Sequence[IDetect
     return (server.directory or ".") if any(map(server.has, PAGES)) else ""
 
 
-def api_variables(project: Project, known: Container[str], prefix: str = "") -> dict[str, str]:
+def api_variables(project: Project, known: Container[str]) -> dict[str, str]:
     """Return the variables for a front end's API, as in its examples.
 
-    One that has none leads to the site itself, instead of to "undefined".
+    One that has none, and that the code puts before ``/api``, is empty instead of "undefined".
 
     :param known: names of variables that a user has set.
-    :param prefix: that of the API's paths, which the variable has unless the code adds it.
     """
     texts = [project.text(name) for name in EXAMPLES if not project.has(".env")]
     found = (match for text in texts for match in _API_VARIABLE.finditer(text))
     code = [*_browser_code(project)]
     unset = (name for text in code for name in _API_ORIGIN.findall(text))
     own = file_variables(project)
-    origin = "" if any(map(_CALLS_API.search, code)) else prefix
-    values = {name: origin for name in unset if name not in own}
+    calls_api = any("/api" in text for text in code)
+    values = {name: "" for name in unset if calls_api and name not in own}
     values |= {match[1]: match[2] for match in found}
     return {name: value for name, value in values.items() if name not in known}
 

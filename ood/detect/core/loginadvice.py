@@ -97,8 +97,11 @@ def other_mongodb(site: SiteDatabases, login: Login) -> tuple[str, str] | None:
     if login.engine != MONGODB or not login.external:
         return None
     given = (each for each in site.code.of_server(MONGODB) if each.written_url is None)
-    for name in filter(None, (each.fixed("database") for each in given)):
-        if name.text not in {"", "admin", login.database}:
+    for each in (each for each in given if each.fixed("database")):
+        choices = [one for one in each.parts["database"] if isinstance(one, Text)]
+        choices = [one for one in choices if "test" not in one.text] or choices
+        if all(one.text not in {"", "admin", login.database} for one in choices):
+            name = choices[0]
             other = name.text[:TEXT_LENGTH_MAX]
             return (
                 f"its code uses the database {other!r} ({_place(name)}), but ood saves only "
@@ -246,3 +249,20 @@ def redirections(site: SiteDatabases, app: str, engine: str, new: Container[str]
                 "instead. To keep the other one, set each variable of that login to the value in "
                 f"its sources: ood config -a {quote(app)} -s {quote(f'env.{name}')} VALUE"
             )
+
+
+def inherited_logins(
+    site: SiteDatabases, app: str, settled: Container[str], given: Container[str]
+) -> Iterator[str]:
+    """Yield a warning for each database elsewhere that a new site gets from its sources.
+
+    :param settled: the engines that it has, or is known to lack.
+    :param given: the variables that the user has set.
+    """
+    for engine in (one for one in site.wanted() if one in USUAL and one not in settled):
+        for name, host in site.remote_hosts(engine).items():
+            if name not in given:
+                yield (
+                    f"warning: in its sources, {name} leads to {host}, so its data goes there. "
+                    f"For a database of its own: ood database add {quote(app)} {quote(engine)}"
+                )
