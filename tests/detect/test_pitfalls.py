@@ -503,3 +503,8 @@ class LayoutTests(SynchronousTestCase):
         unrouted, hidden = route_warnings(site, pages, "shop", {"/api": "b", "/known": "b"})
         self.assertTrue(unrouted.endswith("ood config -a shop -s routes./auth b"))
         self.assertIn("/join is both", hidden)
+
+    def test_compiled_file_beside_its_source_is_not_traced(self) -> None:
+        code = "require('mongoose').connect(process.env.URI)"
+        site = SiteDatabases(project({"a.ts": code, "a.js": f'"use strict";{code}'}))
+        self.assertEqual([each.caller for each in site.code.connections("mongodb")], ["a.ts"])

@@ -127,11 +127,20 @@ class StartTests(SiteCase):
     def test_update_waits_for_a_column_that_nothing_adds(self) -> None:
         files = plain_site()
         code = files["server.js"] + "sql('CREATE TABLE IF NOT EXISTS users (name text%s)');"
-        self.start(files | {"server.js": code % ""})
+        self.follow(self.init(files | {"server.js": code % ""}), "Next")
+        self.users("ada")
         self.write({"server.js": code % ", bio text"})
         self.assertIn("nothing that adds them: users.bio (server.js)", self.update(status=1))
         self.ood("run", HOST, "--", "psql", "-Xc", "ALTER TABLE users ADD bio text")
         self.assertNotIn("warning", self.update())
+
+    def test_database_that_the_site_has_filled_is_not_new_at_its_first_update(self) -> None:
+        files = plain_site()
+        files["server.js"] += "sql('CREATE TABLE IF NOT EXISTS users (name text)');"
+        self.follow(self.init(files), "Next")
+        self.users("ada")
+        self.write({"migrations/1.js": ""})
+        self.assertIn("has not applied its new migrations", self.update())
 
     def test_failed_update_says_that_knex_will_refuse_the_next_start(self) -> None:
         files = plain_site(start="true knex migrate:latest && node server.js")

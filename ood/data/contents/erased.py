@@ -39,15 +39,19 @@ class StartWatch:
             self._causes = await self._saver.in_thread(_causes, running)
             self._before = {} if self._causes is None else await self._rows()
 
-    async def gaps(self) -> list[Gap]:
-        causes = [*(self._causes or ())]
+    async def result(self) -> tuple[list[str], list[Gap]]:
+        """Return notes and gaps. Rows in SQLite aren't counted, so its code decides."""
+        causes, is_lost = [*(self._causes or ())], not self._before
         if any(self._before.values()):
             await deferLater(self._saver.clock, SEEDING_SECONDS)
             now = await self._rows()
             if tables := [table for table in now if now[table] < self._before.get(table, 0)]:
                 causes.append(f"since its start, rows are missing in {', '.join(tables)}")
-        name = self._name
-        return [Gap(app=name, text="; ".join(causes), hint=recovery(name))] if causes else []
+                is_lost = True
+        hint = recovery(self._name)
+        if causes and is_lost:
+            return [], [Gap(app=self._name, text="; ".join(causes), hint=hint)]
+        return [f"warning: {cause}; {hint}" for cause in causes], []
 
     async def _rows(self) -> dict[str, int]:
         databases, found = self._saver.databases, dict[str, int]()

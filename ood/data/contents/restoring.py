@@ -261,7 +261,9 @@ class Restoration:
             raise
         await self._finish(targets)
         for target in self._targets:
-            target.gaps += await target.watch.gaps() if target.watch else ()
+            notes, gaps = await target.watch.result() if target.watch else ([], [])
+            target.notes += notes
+            target.gaps += gaps
             if target.saved is not None:
                 target.gaps += await lockouts(
                     self._saver,

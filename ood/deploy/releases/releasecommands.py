@@ -109,6 +109,7 @@ class ReleaseCommands:
     @asynccontextmanager
     async def in_build(self, project: Project, scripts: Sequence[str]) -> AsyncIterator[None]:
         """Copy the site's data before build or install scripts that may change it."""
+        await self._tables.look()
         if self._steps.before_migration is not None:
             await self._steps.before_migration()
         async with self._tables.watched("a script of its build", with_types=False):
@@ -136,6 +137,7 @@ class ReleaseCommands:
         server = {"PORT": UNUSED_PORT, **of_server}
         lacking = {name: server[name] for name in VALIDATED if name in server and name not in known}
         self._env = {**lacking, **self._env}
+        await tables.look()
         await drizzle.skip_confirmation(self._steps, project)
         await self._add_namespace(plan, project, shared)
         is_left_to_start = start_migrates(project, start.interpreter, start.script)
@@ -172,7 +174,7 @@ class ReleaseCommands:
             tables.notes.append(f"Better Auth needs tables of its own. {advice}")
 
     async def _check_columns(self, project: Project, start: str) -> None:
-        if self._current is not None and not self._tables.is_new:
+        if self._current is not None:
             sources, current = Sources(project), Sources(Project(self._current, project.directory))
             if new := unadded_columns(sources, current):
                 await self._tables.check_columns(new, is_certain=not (start or may_alter(sources)))

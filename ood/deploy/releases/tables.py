@@ -108,6 +108,13 @@ class SiteTables:
         """Whether the site has needed no step so far, so its server may create the tables."""
         return self._earlier is None or not (self._earlier.step or self._earlier.failure)
 
+    async def look(self) -> None:
+        """Find out whether the site has filled a database that was added without a release."""
+        earlier = self._earlier
+        if self.is_new and not self._is_added and earlier is not None and not earlier.failure:
+            counts = await self._counts() or {}
+            self.is_new = not has_own_tables(table for table, rows in counts.items() if rows)
+
     async def is_blank(self) -> bool:
         return self.may_be_empty and await self._counts() == {}
 
@@ -348,7 +355,9 @@ class SiteTables:
         :param is_certain: whether its start can't add them under any condition.
         :raises MissingColumnsError: the database lacks some, so queries that work now would fail.
         """
-        types = await self._types() if new and self.engine else {}
+        if await self.is_blank():
+            return
+        types = await self._types() if self.engine else {}
         tables = {column: column.table_without_it(types) for column in new}
         lacking = [
             f"{table}.{one.name} ({one.path})"

@@ -83,7 +83,12 @@ class SiteCode:
                     waiting.append(path)
 
     def _flow(self) -> Flow:
-        return Flow({path: text for path, text in self.files.items() if not _NOT_RUN.match(path)})
+        """Skip what tsc has put beside its sources: its helpers use up the limit of steps."""
+        files = self.files
+        compiled = {f"{path[:-2]}js" for path in files if path.endswith("ts")}
+        compiled = {path for path in compiled if files.get(path, "").startswith('"use strict"')}
+        paths = (path for path in files if not (_NOT_RUN.match(path) or path in compiled))
+        return Flow({path: files[path] for path in paths})
 
     @cached_property
     def signing(self) -> Signing:
