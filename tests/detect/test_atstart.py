@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.core.erasing import emptying_at_start, may_erase
-from ood.detect.core.newcolumns import Column, unadded_columns
+from ood.detect.core.newcolumns import Column, may_alter, unadded_columns
 from ood.detect.core.schematools import Sources
 from tests.detect.test_pitfalls import project
 
@@ -98,3 +98,17 @@ class ColumnTests(SynchronousTestCase):
         self.assertEqual(column.table_without_it([("blog_entries", "id")]), "blog_entries")
         self.assertEqual(column.table_without_it([("blog_entries", "short_title")]), "")
         self.assertIsNone(column.table_without_it([("posts", "id")]))
+
+    def test_migration_that_is_left_out_adds_nothing(self):
+        before = Sources(project({"a.js": self.MODEL % ""}))
+        after = Sources(project({"a.js": self.MODEL % "bio: T.TEXT", "migrations/1.js": ""}))
+        self.assertEqual(unadded_columns(after, before, migrates=False)[0].name, "bio")
+
+    def test_typeorm_may_add_columns_unless_that_is_off_in_production(self):
+        for value, may in (
+            ("false", False),
+            ("process.env.NODE_ENV !== 'production'", False),
+            ("process.env.SYNC", True),
+        ):
+            code = f"new DataSource({{ synchronize: {value}, migrations: [] }}); app.listen(1)"
+            self.assertEqual(may_alter(Sources(project({"a.js": code}, "typeorm"))), may, value)

@@ -142,6 +142,15 @@ class StartTests(SiteCase):
         self.write({"migrations/1.js": ""})
         self.assertIn("has not applied its new migrations", self.update())
 
+    def test_script_for_sqlite_is_offered_again_if_it_has_a_new_table(self) -> None:
+        files = plain_site(**{"db:init": "node init.js"})
+        files["package.json"]["dependencies"] = {"better-sqlite3": "file:vendor/pg"}
+        script = "console.log('CREATE TABLE IF NOT EXISTS %s (name text)');"
+        self.init(files | {"init.js": script % "users"})
+        self.assertNotIn("db:init", self.update())
+        self.write({"init.js": script % "users" + script % "notes"})
+        self.assertRegex(self.update(), "(?s)new tables: notes.*npm run db:init")
+
     def test_failed_update_says_that_knex_will_refuse_the_next_start(self) -> None:
         files = plain_site(start="true knex migrate:latest && node server.js")
         files["package.json"]["dependencies"]["knex"] = "file:vendor/pg"

@@ -166,6 +166,10 @@ class CauseTests(SynchronousTestCase):
         self.assertEqual(explain(known).text, "its database lacks a schema: shop")
         self.assertEqual(explain(replace(silent, err=("Error: odd",))).error, "Error: odd")
 
+    def test_faulty_sql_is_no_reason_to_restore_a_backup(self) -> None:
+        told = cause(code=1, err=["Error: SQLITE_ERROR: Cannot add a UNIQUE column"])
+        self.assertTrue(told.advice.startswith("correct that query"), told)
+
     def test_failed_release_advises_a_redeploy(self) -> None:
         """For a failed release the advice is to redeploy, since a restart would run the old one."""
         unset = ["DATABASE_URL is not set"]

@@ -18,7 +18,7 @@ from ood.deploy.core.commanderrors import UNEXPLAINED, UNSET, PrintedError
 from ood.deploy.releases import drizzle
 from ood.deploy.releases.databases import FILE, Provided
 from ood.deploy.releases.steps import Steps
-from ood.deploy.releases.tables import THEN_REPEAT, SiteTables
+from ood.deploy.releases.tables import THEN_REPEAT, SiteTables, listed
 from ood.detect.core.databases import SiteDatabases, advice
 from ood.detect.core.databasetls import refused_tls
 from ood.detect.core.erasing import has_own_login
@@ -39,7 +39,7 @@ from ood.detect.core.migrations import (
     start_migrates,
     step_for_file,
 )
-from ood.detect.core.newcolumns import may_alter, unadded_columns
+from ood.detect.core.newcolumns import may_alter, new_tables, unadded_columns
 from ood.detect.core.passwords import file_variables
 from ood.detect.core.pitfalls import (
     VARIABLES_SHOWN,
@@ -174,10 +174,26 @@ class ReleaseCommands:
             tables.notes.append(f"Better Auth needs tables of its own. {advice}")
 
     async def _check_columns(self, project: Project, start: str) -> None:
-        if self._current is not None:
-            sources, current = Sources(project), Sources(Project(self._current, project.directory))
-            if new := unadded_columns(sources, current):
-                await self._tables.check_columns(new, is_certain=not (start or may_alter(sources)))
+        if self._current is None:
+            return
+        tables, env = self._tables, {**self._steps.context.env, **self._env}
+        sources, current = Sources(project), Sources(Project(self._current, project.directory))
+        if new := unadded_columns(sources, current, migrates=not tables.skips_migrations):
+            is_open = (
+                start
+                or tables.skips_migrations
+                or env.get("NODE_ENV", "production") != "production"
+            )
+            await tables.check_columns(new, is_certain=not (is_open or may_alter(sources)))
+        command = (
+            "" if tables.engine or start or release_commands(project) else setup_for_file(project)
+        )
+        if command and (added := new_tables(sources, current)):
+            tables.notes.append(
+                f"warning: this version may fail without its new tables: {listed(added)}"
+            )
+            tables.offer_setup(command)
+            self.keeps_tools = self.keeps_tools or needs_tools(project, command)
 
     async def _add_namespace(self, plan: Plan, project: Project, shared: Sequence[str]) -> None:
         is_wanted = self._tables.engine == "postgres" and await self._tables.is_blank()

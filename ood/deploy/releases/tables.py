@@ -50,6 +50,7 @@ class SiteTables:
     :ivar record: for the new release.
     :ivar notes: for the user.
     :ivar dropped: the tables that its commands have removed.
+    :ivar skips_migrations: whether they were left to the user.
     """
 
     def __init__(
@@ -86,6 +87,7 @@ class SiteTables:
         self.record = Tables(engines=engines, step=self._earlier.step if self._earlier else "")
         self.notes: list[str] = []
         self.dropped: set[str] = set()
+        self.skips_migrations = False
 
     @property
     def login(self) -> dict[str, str]:
@@ -181,10 +183,13 @@ class SiteTables:
                     f"{quote(engine)} && ood database add {quote(name)} {quote(engine)}"
                 )
             return False
+        self.skips_migrations = step.effect is Effect.MIGRATES
         why = "ood can't look into its database"
         if self._is_bypassed:
             why = "it may change a database other than the one that ood has for the site"
             why += ", and could drop its data" if step.effect is Effect.UNKNOWN else ""
+        elif self._before is not None and self.record.step:
+            why = "its tables were created in another way"
         elif self._before is not None or self._uses_mongodb:
             why = "its database has tables from elsewhere"
         offer = "" if step.title else f". To run it: ood run {quote(self._name)} -- {command}"

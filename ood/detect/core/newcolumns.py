@@ -25,7 +25,12 @@ _DECLARES = re.compile(
 _SYNCS = re.compile(r"\b(?:alter|synchronize)\s*:\s*(?:true|\{)|\.sync\(\s*\{\s*force\s*:\s*true")
 _ALTERS = re.compile(r"(?i)(?:\b(?:ALTER|DROP)\s*TABLE|\b(?:add|ensure)Column)[^;]{0,500}")
 _UNSEEN = re.compile(
-    r"\.sync\((?!\s*(?:\{\s*force\s*:\s*false\s*\}\s*)?\))|typeorm|\.sql\b|(?i:migrat)"
+    r"\.sync\((?!\s*(?:\{\s*force\s*:\s*false\s*\}\s*)?\))|\.sql\b|(?i:migrat(?!ions *:))"
+)
+_SYNCHRONIZE = re.compile(r"\bsynchronize\b([^,}\n]{0,100})")
+_NOT_IN_PRODUCTION = re.compile(
+    r""": *(?:false|process\.env\.NODE_ENV *"""
+    r"""(?:!==? *["']production|===? *["']development)["'])\s*"""
 )
 _CREATES = re.compile(
     r"(?i)CREATE\s+TABLE\s+(?:IF\s+NOT\s+EXISTS\s+)?\W{0,2}(\w+)\W{0,2}?\s*(?=\()"
@@ -65,10 +70,22 @@ class Column(NamedTuple):
         return "" if tables & having else min(tables)
 
 
-def unadded_columns(sources: Sources, current: Sources) -> list[Column]:
-    """Return the new columns of existing tables, unless the sources have a way to add them."""
+def new_tables(sources: Sources, current: Sources) -> list[str]:
+    now, before = (
+        {column.owner for item in _declarations(one).items() for column in _declared(*item)}
+        for one in (sources, current)
+    )
+    return sorted(now - before)
+
+
+def unadded_columns(sources: Sources, current: Sources, *, migrates: bool = True) -> list[Column]:
+    """Return the new columns of existing tables, unless the sources have a way to add them.
+
+    :param migrates: whether new migrations are applied.
+    """
     now, before = _declarations(sources), _declarations(current)
-    if now == before or count_migrations({*all_migrations(sources)} - {*all_migrations(current)}):
+    later = {*all_migrations(sources)} - {*all_migrations(current)}
+    if now == before or (migrates and count_migrations(later)):
         return []
     if any(_SYNCS.search(unguarded(code)) for code in _server(sources, _SYNCS)):
         return []
@@ -87,7 +104,11 @@ def unadded_columns(sources: Sources, current: Sources) -> list[Column]:
 
 
 def may_alter(sources: Sources) -> bool:
-    """Whether a server may change its tables under some condition, or by settings elsewhere."""
+    """Whether a server may change its tables in production, perhaps by settings elsewhere."""
+    if sources.project.uses("typeorm"):
+        values = [value for text in sources.code.values() for value in _SYNCHRONIZE.findall(text)]
+        if not values or not all(map(_NOT_IN_PRODUCTION.fullmatch, values)):
+            return True
     return any(any(_server(sources, pattern)) for pattern in (_SYNCS, _ALTERS, _UNSEEN))
 
 

@@ -233,6 +233,12 @@ ERRORS: tuple[KnownError, ...] = (
     ),
     _error(
         "tables",
+        r"SQLITE_ERROR(?!.*(?:already exists|duplicate column))",
+        "SQLite refuses one of its statements",
+        "correct that query or migration in its sources, then: ood update {app}",
+    ),
+    _error(
+        "tables",
         r"SQLITE_(?:ERROR|CORRUPT|NOTADB)|Migrations?AreLocked|MigrationLocked"
         r"|[Mm]igration table is already locked",
         "its database tables are not as it expects: a migration may have been interrupted",
