@@ -2,7 +2,7 @@
 # shellcheck shell=sh disable=SC2154
 
 JOBS=4             # tests wait more than they compute: this many keep two processors busy
-TRIAL_SECONDS=2400 # hangs only: a quiet machine with two cores needs 15 minutes for the longest run
+TRIAL_SECONDS=3300 # hangs only: with two slow cores, the longest run needs about 35 minutes
 RETRIES_MAX=5      # more failures are never chance
 passed=0 failed=0 skipped=0
 : >"$temporary/checks"

@@ -161,3 +161,9 @@ class NewDatabaseTests(HintCase):
         hint = self.hint("nameless", "no-tables").replace("FILE", str(schema))
         self.follow(hint, after="To apply a file")
         self.service.ood("start", "nameless")
+
+    @follows("echo 'CREATE SCHEMA")
+    def test_hint_creates_a_missing_schema(self) -> None:
+        self.add_site("area", "no database", then="CREATE TABLE IF NOT EXISTS shop.notes ()")
+        self.service.ood("database", "add", "area", "postgres")
+        self.cure("area", "database-schema")

@@ -23,7 +23,9 @@ from tests.support.registry import Registry
 
 SERVER = "require('http').createServer((q, r) => r.end('ok')).listen(process.env.PORT);"
 CONFIGURED = "if (!require('fs').existsSync('config.yml')) throw new Error('no config file');"
-COMMAND = re.compile(r"(?:^|: )((?:ood|cd|sed|chown|chmod|npm|sudo|getent|ss|sysctl|ulimit) .*)$")
+COMMAND = re.compile(
+    r"(?:^|: )((?:ood|cd|echo|sed|chown|chmod|npm|sudo|getent|ss|sysctl|ulimit) .*)$"
+)
 """The command to run comes at the end of a hint."""
 FOLLOW_SECONDS = 180
 PROGRAMS = ("ood", "sed", "chown", "chmod", "install", "openssl", "getent", "ss", "sysctl")
@@ -32,6 +34,7 @@ NOT_FOLLOWED = {
     "the user must supply a name, or change the code": (
         "{}, then: ood update",
         "put a line such as",
+        "correct that query",
         "deploy a version that has them",
         "in its sources, remove that name",
         "in package.json of its sources, change the version",

@@ -161,7 +161,7 @@ class StartTests(SiteCase):
         self.write({"migrations/2.js": ""})
         self.assertIn("refuse to start", self.update(status=1))
 
-    def test_schema_is_created_if_the_settings_name_it_and_otherwise_by_the_advice(self) -> None:
+    def test_schema_is_created_if_the_settings_name_it(self) -> None:
         files = plain_site()
         files["package.json"]["dependencies"]["knex"] = "file:vendor/pg"
         files["server.js"] += (
@@ -172,12 +172,7 @@ class StartTests(SiteCase):
         )
         self.init(files, "--database", "postgres")
         self.ood("start", HOST)
-        self.ood("config", "-a", HOST, "-s", "env.AREA", "other")
-        self.assertIn("lacks a schema: other", self.ood("restart", HOST, status=1))
-        advice = self.service.json("why", HOST)["deaths"][0]["advice"]
-        subprocess.run(
-            ["sh", "-c", advice], check=True, env=self.service.environment, capture_output=True
-        )
+        self.assertIn("items", self.ood("run", HOST, "--", "psql", "-Xc", r"\dt shop.*"))
 
 
 class FrontEndTests(SiteCase):

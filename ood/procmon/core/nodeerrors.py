@@ -194,7 +194,7 @@ ERRORS: tuple[KnownError, ...] = (
         r"|Unknown column '([\w.]+)' in|(?:no such column:|has no column named) ([\w.]+)"
         r"|The column `([\w.]+)` does not exist",
         "its database lacks a column",
-        f"if that began with an update: ood rollback {{app}}. Otherwise, {_SET_UP_TABLES}",
+        _SET_UP_TABLES,
     ),
     _error(
         NO_TABLE,
