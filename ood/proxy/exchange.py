@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
 from ood.errors import UnavailableError
@@ -53,6 +54,7 @@ class Exchange(Handler):
         "_tried",
         "_tries",
         "_upstream",
+        "_waiting",
         "_watched",
     )
 
@@ -82,6 +84,7 @@ class Exchange(Handler):
         self._retried = False
         self._tries = 0
         self._tried: tuple[Backend, ...] = ()
+        self._waiting: Deferred[None] | None = None
         self._watched = False
         self._failure = "it can't be reached"
         context.counters.in_flight += 1
@@ -163,8 +166,10 @@ class Exchange(Handler):
         self._tries += 1
         self._downstream.touch(limits.WAIT_SECONDS)
         self._downstream.watch()
+        waiting = Deferred.fromCoroutine(self._context.next_worker(self._routed.app, self._tries))
+        self._waiting = waiting
         try:
-            await self._context.next_worker(self._routed.app, self._tries)
+            await waiting
         except UnavailableError as error:
             if self._active:
                 self._fail(localreply.unavailable(error.message, error.hint, error.retry_seconds))
@@ -457,6 +462,8 @@ class Exchange(Handler):
             self._active = False
             self._context.counters.in_flight -= 1
             self._free_body()
+            if self._waiting is not None:  # its place in the queue is free for another request
+                self._waiting.cancel()
 
     def _free_body(self) -> None:
         if self._body:

@@ -64,6 +64,11 @@ class Worker(Backend):
         state = self._state
         return state.accepting and not (state.port or state.http2 or self.channel)
 
+    @property
+    def is_behind(self) -> bool:
+        """Whether connections are queued because the worker doesn't read its channel."""
+        return self.channel is not None and self.channel.load >= BLOCKED
+
     # -- messages from the service
 
     def update(self, state: WorkerState) -> None:
@@ -176,7 +181,9 @@ class Worker(Backend):
         self.channel.take(decode(line))
 
     def acknowledged(self) -> None:
-        if not self.accepting:
+        if self.accepting:
+            self.pool.resume()
+        else:
             self._update_accepting()
 
     def refused(self, entry: Entry, *, full: bool) -> None:
@@ -236,8 +243,15 @@ class WorkerPool:
         worker.accepting = accepting
         self._accepting = [worker for worker in self.all if worker.accepting]
         self._sockets = [worker for worker in self._accepting if worker.channel is not None]
-        if self._accepting:
+        self.resume()
+
+    def resume(self) -> None:
+        """Let the waiting requests continue if a worker can take them."""
+        if len(self._waiting) and self._has_room():
             self._waiting.release()
+
+    def _has_room(self) -> bool:
+        return any(not worker.is_behind for worker in self._accepting)
 
     # -- workers
 
@@ -249,7 +263,7 @@ class WorkerPool:
         return None
 
     def when_available(self) -> Deferred[None]:
-        if self._accepting:
+        if self._has_room():
             return succeed(None)
         if self._asleep:
             self._send(m.Wake(self.name))
@@ -307,7 +321,7 @@ class WorkerPool:
         Unless it is just slow, its process has exited, which the end of its socket will show soon.
         Until then it must get no other connections.
         """
-        if worker.channel is not None and worker.channel.load < BLOCKED:
+        if worker.channel is not None and not worker.is_behind:
             self.accept(worker, False)
 
     def give_again(self, entry: Entry, without: Worker) -> None:

@@ -35,6 +35,8 @@ SECONDS = 60
 STREAMS = 100
 ANSWERS = 60
 """Responses that the bystanders must get during an attack."""
+FLOODS_PER_QUEUE = 3
+"""Each has 1,000 requests; a worker's socket and queue, and an app's waiting list, hold 2,400."""
 
 
 class Http2AttacksTests(SynchronousTestCase):
@@ -105,6 +107,28 @@ class Http2AttacksTests(SynchronousTestCase):
             with self.bounded(flood.__name__):
                 for reads in (True, False):
                     self.assertTrue(self.cut_off(flood, reads=reads), (flood.__name__, reads))
+
+    def test_visitor_waits_for_a_worker_that_floods_have_left_behind(self) -> None:
+        self.bystanders.stop()
+        self.service.ood("config", "--set", "edges", "1")  # each edge has its own queues
+        wait_until(lambda: len(self.service.edges()) == 1, "one edge is left")
+        workers = [one for one in self.service.processes() if "node" in one.exe()]
+        self.assertTrue(workers)
+        with contextlib.ExitStack() as paused:
+            for worker in workers:
+                worker.suspend()
+                paused.callback(worker.resume)
+            for _ in range(FLOODS_PER_QUEUE * len(workers)):
+                self.assertTrue(self.cut_off(h2frames.rapid_reset, reads=True))
+            wire = self.connect()
+            ping = h2frames.frame(h2frames.PING, 0, 0, b"received")
+            wire.sendall(h2frames.preface() + h2frames.asked(HOST, 1, "/late") + ping)
+            data = b""
+            while b"received" not in data:
+                data += wire.recv(PIECE_BYTES) or self.fail("closed")
+        while b"/late 0" not in data:
+            self.assertNotIn(b"try again", data)
+            data += wire.recv(PIECE_BYTES) or self.fail("closed")
 
     def test_stalled_clients_cost_a_bounded_amount_of_memory(self) -> None:
         """Clients with zero windows, or that never read, cost a bounded amount of memory."""

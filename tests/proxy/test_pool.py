@@ -13,9 +13,10 @@ from twisted.internet.task import Clock
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.common.waiting import AVAILABLE_SECONDS
 from ood.errors import UnavailableError
 from ood.interfaces import IBackends
-from ood.net.handoff import BLOCKED, REST_SECONDS
+from ood.net.handoff import REST_SECONDS
 from ood.net.ktls import as_ktls
 from ood.net.returned import ReturnedSocket
 from ood.proxy import messages as m
@@ -221,12 +222,26 @@ class HandOffTests(PoolTestCase):
         self.start(1)
         sock = self.connection()
         self.addCleanup(sock.close)
-        while getattr(self.worker(1).channel, "load", 0) < BLOCKED:
+        while not self.worker(1).is_behind:
             self.hand_off(sock)
         (other,) = self.start(2)
         for _ in range(20):
             self.hand_off(sock)
         self.assertEqual(other.hear(), 20)
+
+    def test_requests_wait_while_the_only_worker_does_not_read(self) -> None:
+        self.start(1)
+        sock = self.connection()
+        self.addCleanup(sock.close)
+        while not self.worker(1).is_behind:
+            self.hand_off(sock)
+        late = self.pool.when_available()
+        self.clock.advance(AVAILABLE_SECONDS)
+        self.failureResultOf(late, UnavailableError)
+        waiting = self.pool.when_available()
+        self.assertNoResult(waiting)
+        self.start(2)
+        self.successResultOf(waiting)
 
     def test_returned_connection_goes_to_its_preferred_worker(self) -> None:
         """A returned connection goes to its preferred worker, however busy, if that one accepts."""
