@@ -118,7 +118,7 @@ class Controller:
         try:
             status = await self._with_parts(name, "start", partial(self._start, warnings=warnings))
         except WorkerError as error:
-            causes = await self.verdicts.needs(name)
+            causes, _ = await self.verdicts.of_site(name)
             error.hint = "; ".join(filter(None, (*_news(causes, error), error.hint, *warnings)))
             raise
         return await self.verdicts.after_start(status, *warnings)
@@ -536,12 +536,10 @@ class Controller:
         return self._apps.find(name).deaths()
 
     @deferred
-    async def unreadiness(self, name: str) -> list[str]:
-        return await self.verdicts.needs(name)
-
-    @deferred
-    async def symptoms(self, name: str) -> list[str]:
-        return await self.verdicts.symptoms(name)
+    async def diagnose(self, name: str) -> DeathList:
+        deaths = self.deaths(name)
+        needs, symptoms = await self.verdicts.of_site(name)
+        return structs.replace(deaths, needs=tuple(needs), symptoms=tuple(symptoms))
 
     def tail(self, name: str, lines: int, stream: str | None) -> Deferred[list[LogLine]]:
         return self._log_of(name, stream).tail(name, lines, stream)

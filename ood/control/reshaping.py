@@ -167,7 +167,7 @@ class Reshaping:
         with suppress(OodError):  # a full disk must not keep a site down
             copy = await self._copies.before("the start", name, remarks.append)
         try:
-            async with self._watched(name, losses.append):
+            async with self._watched(name, losses.append):  # counts anew: a copy takes time
                 yield
         finally:
             if copy is not None:

@@ -78,22 +78,15 @@ class Verdicts:
                 found += _remarks(label, _Verdict(await failed_tables(self._parts, name), []))
         return structs.replace(status, trouble=(*status.trouble, *found, *warnings))
 
-    async def needs(self, site: str) -> list[str]:
-        """Return why a site or one of its parts is not ready."""
-        return [
-            label + cause
-            for name, label in self._labels(site).items()
-            for cause in (await self.judge(name)).causes
-        ]
-
-    async def symptoms(self, site: str) -> list[str]:
-        """Return the lesser signs that a site or one of its parts can't save."""
-        found: list[str] = []
+    async def of_site(self, site: str) -> _Verdict:
+        """Return why a site or a part is not ready, or else the lesser signs that it can't save."""
+        found = _Verdict([], [])
         for name, label in self._labels(site).items():
-            warnings = await logged_faults(self._parts, name, with_any=True)
-            warnings += (await failing_inserts(self._parts, name))[1]
-            found += _remarks(label, _Verdict([], warnings))
-        return found
+            causes, warnings = await self.judge(name)
+            logged = [] if causes else await logged_faults(self._parts, name, with_any=True)
+            found.causes.extend(label + cause for cause in causes)
+            found.warnings.extend(label + warning for warning in (*logged, *warnings))
+        return found._replace(warnings=[]) if found.causes else found
 
     async def judge(self, name: str) -> _Verdict:
         """Look at one app, and remember whether it is ready."""

@@ -240,11 +240,10 @@ class IController(Interface):
     def deaths(name: str) -> DeathList:
         """Return the last deaths of an app's workers, and what they have in common."""
 
-    def unreadiness(name: str) -> Deferred[list[str]]:
-        """Fire with the reasons why an app can't use its databases, each with advice."""
-
-    def symptoms(name: str) -> Deferred[list[str]]:
-        """Fire with the signs that a running app fails: in its log, and in its statements."""
+    def diagnose(name: str) -> Deferred[DeathList]:
+        """Fire with its deaths, and with why it can't use its databases, or else with the signs
+        that it fails.
+        """
 
     def tail(name: str, lines: int, stream: str | None) -> Deferred[list[LogLine]]:
         """Fire with an app's last log lines; lines that followers get later come after these."""

@@ -313,11 +313,8 @@ class MemoryController:
         self._app(name)
         return self.dead
 
-    def unreadiness(self, name: str) -> Deferred[list[str]]:
-        return succeed([])
-
-    def symptoms(self, name: str) -> Deferred[list[str]]:
-        return succeed([])
+    def diagnose(self, name: str) -> Deferred[DeathList]:
+        return succeed(self.deaths(name))
 
     def tail(self, name: str, lines: int, stream: str | None) -> Deferred[list[LogLine]]:
         self._app(name)

@@ -9,7 +9,6 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any
 
-from msgspec import structs
 from twisted.internet.interfaces import IReactorTime
 
 from ood.actionlog import ActionLog
@@ -36,7 +35,6 @@ from ood.errors import UnavailableError
 from ood.events import KINDS
 from ood.interfaces import IController, IHistory
 from ood.model.actions import Action
-from ood.model.death import DeathList
 from ood.model.status import HOURS_MAX, LogLine
 from ood.model.traffic import SiteTraffic
 from ood.model.valuetypes import ValueType
@@ -185,13 +183,7 @@ class MonitoringHandlers(Handlers):
     @operation("GET /apps/{app}/deaths", "DeathList", role=Role.VIEWER, place=Place.ALL)
     async def list_deaths(self, _request: WebRequest, app: str) -> object:
         """The last deaths of an app's workers, newest first, with their causes."""
-        return await self._deaths(app)
-
-    async def _deaths(self, app: str) -> DeathList:
-        deaths = self._controller.deaths(app)
-        needs = await self._controller.unreadiness(app)
-        symptoms = [] if needs else await self._controller.symptoms(app)
-        return structs.replace(deaths, needs=tuple(needs), symptoms=tuple(symptoms))
+        return await self._controller.diagnose(app)
 
     @operation(
         "GET /apps/{app}/history",

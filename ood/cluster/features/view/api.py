@@ -115,7 +115,7 @@ class ClusterHandlers(MonitoringHandlers):
         return answer(request, 200, await self._app(app))
 
     async def list_deaths(self, request: WebRequest, app: str) -> bytes:
-        here = msgspec.to_builtins(await self._deaths(app))
+        here = msgspec.to_builtins(await self._controller.diagnose(app))
         reports = await self._others.ask(app_path(app, "deaths"))
         deaths = merged_deaths({self._others.me: here, **reports})
         return answer(request, 200, {**deaths, "silent": self._others.silent()})
