@@ -6,6 +6,7 @@ daemonizes and before anything is changed. It is reported with one line on stder
 
 from __future__ import annotations
 
+import gc
 import os
 import sys
 from pathlib import Path
@@ -115,4 +116,5 @@ def check(home: Path) -> None:
 
 
 if __name__ == "__main__":
+    gc.disable()  # a quarter of the imports' time, in a process that ends right after them
     check(Path(sys.argv[1]))
