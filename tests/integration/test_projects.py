@@ -1,7 +1,8 @@
 """Two commands bring up each of a range of unmodified projects and npm apps.
 
 Each is fetched from the npm registry, installed and built, so these are the slowest tests. The
-largest need ``OOD_TEST_PROJECTS=all``; ``OOD_TEST_PROJECTS=next,verdaccio`` runs the named ones.
+largest, and variants of others, need ``OOD_TEST_PROJECTS=all``; ``OOD_TEST_PROJECTS=next,ghost``
+runs the named ones.
 """
 
 from __future__ import annotations
@@ -25,6 +26,8 @@ BUILD_SECONDS = 1800
 """The largest apps have thousands of packages."""
 LONGEST_SECONDS = 60
 """Slower projects are tested only on request."""
+VARIANTS = {"npm-8", "yarn-3", "pnpm-8", "pnpm-9", "pnpm-11", "next", "sveltekit", "vite"}
+"""Also on request: versions between two tested ones, and sources that other tests build, too."""
 
 
 class Project(NamedTuple):
@@ -98,7 +101,8 @@ def chosen(wanted: str) -> Sequence[str]:
         return tuple(PROJECTS)
     if wanted:
         return tuple(wanted.split(","))
-    return [name for name, project in PROJECTS.items() if project.seconds <= LONGEST_SECONDS]
+    quick = (name for name, project in PROJECTS.items() if project.seconds <= LONGEST_SECONDS)
+    return [name for name in quick if name not in VARIANTS]
 
 
 def written(name: str, place: Path) -> Path:
