@@ -15,7 +15,7 @@ from ood.data.engines.postgres import PostgresEngine
 from ood.data.engines.postgresserver import Superuser
 from ood.errors import OodError
 from ood.model.logins import Login
-from tests.support.databases import NO_POSTGRES, SmallPostgres, managed, psql
+from tests.support.databases import NO_POSTGRES, CopiedPostgres, managed, psql
 
 
 class PostgresCase(TestCase):
@@ -23,7 +23,7 @@ class PostgresCase(TestCase):
     timeout = 300
 
     async def setUp(self) -> None:  # type: ignore[override]
-        self.server = managed(self, SmallPostgres)
+        self.server = managed(self, CopiedPostgres)
         self.engine = PostgresEngine(Clients(reactor), self.server)
         self.shop = await self.site("shop")
         self.superuser = Superuser(Clients(reactor), self.server, self.shop.port)

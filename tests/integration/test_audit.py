@@ -10,6 +10,7 @@ import os
 import re
 import shutil
 import subprocess
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -40,12 +41,13 @@ MORE_MANAGERS = {
 class AuditTestCase(SynchronousTestCase):
     if shutil.which("npm") is None:
         skip = "there is no npm"
+    environment: Mapping[str, str] = {}
 
     def setUp(self) -> None:
         self.registry = Registry()
         self.addCleanup(self.registry.close)
         holes.publish_first_versions(self.registry)
-        self.service = RunningOod(environment=FOR_REGISTRY)
+        self.service = RunningOod(environment=self.environment)
         self.addCleanup(self.service.close)
         del self.service.environment[MANUAL]
         self.programs = self.service.directory / "programs"
@@ -327,6 +329,8 @@ class UpdateTests(AuditTestCase):
 
 class ManagerTests(AuditTestCase):
     """The smallest update of a direct and an indirect dependency leaves other versions alone."""
+
+    environment = FOR_REGISTRY
 
     def use_manager(self, spec: str) -> str:
         """Lock the site's packages with a manager, which stays in PATH; return its name."""

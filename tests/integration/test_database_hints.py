@@ -16,7 +16,7 @@ from tests.integration.test_hints import SERVER, HintCase
 from tests.support.databases import (
     NO_MARIADB,
     NO_POSTGRES,
-    SmallPostgres,
+    CopiedPostgres,
     clock,
     server_directory,
     server_user,
@@ -56,7 +56,7 @@ class PostgresTests(ServerCase):
     def setUp(self) -> None:
         super().setUp()
         directory = server_directory(self)
-        server = SmallPostgres(None, clock, directory, server_user())
+        server = CopiedPostgres(None, clock, directory, server_user())
         make_data(directory, server.user)
         (directory / "port").write_text(str(free_port()))
         quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}

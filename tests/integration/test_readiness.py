@@ -31,7 +31,7 @@ def site_with_part():
 
 
 class ReadinessTests(SiteCase):
-    environment = {**SiteCase.environment, SPEED: "20"}
+    environment = {SPEED: "20"}
 
     def unready(self) -> list[str]:
         return [

@@ -15,6 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.apps import nodes
 from tests.support.http import Client, get
 from tests.support.ood import RunningOod, wait_until
+from tests.support.pacing import paced
 
 HOST = "site.example"
 CLIENTS = 6
@@ -68,7 +69,7 @@ class Load:
     def _ask(self) -> None:
         try:
             with Client(self._port, HOST) as client:
-                while not self._stop.wait(0.002):
+                for _ in paced(self._stop, 0.002):
                     answer = client.ask()
                     self.answers += 1
                     if answer.status != 200:

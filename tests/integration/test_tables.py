@@ -53,7 +53,7 @@ def plain_site(**scripts: str) -> dict[str, Any]:
 
 class SiteCase(SynchronousTestCase):
     skip = NO_POSTGRES or (THIS_MACHINES if os.geteuid() == 0 and SYSTEMD.is_dir() else None)
-    environment: Mapping[str, str] = FOR_REGISTRY
+    environment: Mapping[str, str] = {}
 
     def setUp(self) -> None:
         self.service = RunningOod(environment=self.environment)
@@ -450,6 +450,8 @@ class TablesTests(SiteCase):
 
 
 class OrmTests(SiteCase):
+    environment = FOR_REGISTRY
+
     def test_push_of_drizzle_applies_the_schema_or_keeps_the_old_release(self) -> None:
         files = ORMS["drizzle-push"]
         strict = files["drizzle.config.js"].replace("out:", "strict: true, out:")

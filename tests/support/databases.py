@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import atexit
 import os
 import shutil
+import subprocess
 import tempfile
 from collections.abc import Sequence
+from functools import cache
 from pathlib import Path
 from typing import TypeVar, cast
 
@@ -21,6 +24,7 @@ from ood.data.engines.mariadb_server import ManagedMariadb
 from ood.data.engines.postgres import PROGRAMS, ManagedPostgres, PostgresEngine, SystemPostgres
 from ood.data.engines.redis import RedisEngine
 from ood.data.engines.shared import ManagedServer
+from ood.data.serverprocess import make_data
 from ood.model.logins import Login
 from tests.support.ports import free_port
 
@@ -46,6 +50,24 @@ class SmallPostgres(ManagedPostgres):
 
     def init_command(self) -> tuple[str, ...]:
         return (*super().init_command(), "--wal-segsize=1")
+
+
+class CopiedPostgres(ManagedPostgres):
+    """Begins with a copy of an empty server, because ``initdb`` takes longer than most tests."""
+
+    def init_command(self) -> tuple[str, ...]:
+        return ("/bin/cp", "-RT", str(_empty_postgres()), str(self.data))
+
+
+@cache
+def _empty_postgres() -> Path:
+    directory = Path(tempfile.mkdtemp(prefix="ood-db"))
+    directory.chmod(0o755)
+    atexit.register(shutil.rmtree, directory)
+    model = SmallPostgres(reactor, clock, directory, server_user())
+    make_data(directory, model.user)
+    subprocess.check_output([*model.init_command(), "--no-sync"], user=server_user(), cwd=directory)
+    return model.data
 
 
 class SmallMariadb(ManagedMariadb):
@@ -89,7 +111,7 @@ def managed(case: TestCase, kind: type[S]) -> S:
 
 
 def postgres(case: TestCase) -> PostgresEngine:
-    return PostgresEngine(Clients(reactor), managed(case, SmallPostgres))
+    return PostgresEngine(Clients(reactor), managed(case, CopiedPostgres))
 
 
 def as_debian(server: ManagedPostgres) -> PostgresEngine:

@@ -23,6 +23,8 @@ PasswordAuthentication no
 KbdInteractiveAuthentication no
 StrictModes no
 UsePAM no
+# Without this user's .bashrc, which may be slow or print something.
+SetEnv HOME={directory}
 Subsystem sftp internal-sftp
 """
 CLIENT = """

@@ -10,7 +10,7 @@ def unverified(*protocols: str) -> ssl.SSLContext:
 
     :param protocols: protocols to offer by ALPN.
     """
-    context = ssl.create_default_context()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     if protocols:
         context.set_alpn_protocols(list(protocols))

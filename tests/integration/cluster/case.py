@@ -10,6 +10,7 @@ from twisted.trial.unittest import SkipTest, TestCase
 from tests.support.http import Client
 from tests.support.machines import Machine, Machines, why_not
 from tests.support.ood import wait_until
+from tests.support.pacing import paced
 
 SITE = "require('http').createServer((q, s) => s.end('hello')).listen(process.env.PORT)"
 PAUSE_SECONDS = 0.02
@@ -39,12 +40,12 @@ class Visitor:
 
     def _visit(self) -> None:
         with self._network():
-            while not self._end.wait(PAUSE_SECONDS):
+            for _ in paced(self._end, PAUSE_SECONDS):
                 try:
                     with Client(80, self._host, self._address) as client:
                         self.connections += 1
                         self._ask(client)
-                        while self._keeps and not self._end.wait(PAUSE_SECONDS):
+                        for _ in paced(self._end, PAUSE_SECONDS) if self._keeps else ():
                             self._ask(client)
                 except OSError as error:
                     self.failures.append(repr(error))

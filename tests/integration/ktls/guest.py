@@ -46,7 +46,7 @@ class Browser:
     """A kept-alive HTTPS connection."""
 
     def __init__(self, port: int) -> None:
-        context = ssl.create_default_context()
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         raw = socket.create_connection(("127.0.0.1", port), SLOW_SECONDS)
         self.sock = context.wrap_socket(raw, server_hostname=HOST)

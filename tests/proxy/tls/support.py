@@ -32,7 +32,7 @@ def trusting(
     trusted: Sequence[Certificate] = (SITE, OTHER),
 ) -> ssl.SSLContext:
     """Return a client context that trusts the test certificates."""
-    context = ssl.create_default_context()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     for one in trusted:
         context.load_verify_locations(cadata=one.chain_pem.decode())
     context.maximum_version = newest
