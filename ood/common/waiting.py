@@ -53,9 +53,11 @@ class WaitingRequests:
             waiter.errback(self._refusal())
         return waiter
 
-    def release(self) -> None:
-        """Let all requests continue."""
+    def release(self, has_room: Callable[[], bool] = lambda: True) -> None:
+        """Let the requests continue, oldest first, as long as there is room for them."""
         for waiter in list(self._timers):
+            if not has_room():
+                return
             if waiter in self._timers:  # an earlier one's callback may have ended it
                 self._forget(waiter)
                 waiter.callback(None)

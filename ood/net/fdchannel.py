@@ -106,6 +106,11 @@ class FdChannel:
         """Whether messages are queued because the peer isn't reading."""
         return bool(self._queue)
 
+    @property
+    def full(self) -> bool:
+        """Whether no further message can be queued."""
+        return len(self._queue) >= self._queue_messages_max
+
     def fileno(self) -> int:
         return self._sock.fileno()
 
@@ -135,10 +140,7 @@ class FdChannel:
         return self._enqueue(data, fd, pause=error.errno in _RETRIED)
 
     def _enqueue(self, data: bytes, fd: int, *, pause: bool = False) -> bool:
-        if (
-            len(self._queue) >= self._queue_messages_max
-            or self._queued_bytes + len(data) > self._queue_bytes_max
-        ):
+        if self.full or self._queued_bytes + len(data) > self._queue_bytes_max:
             return False
         try:
             copy = os.dup(fd) if fd >= 0 else -1

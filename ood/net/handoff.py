@@ -187,6 +187,11 @@ class HandoffChannel(Handoffs):
         """Whether nothing is in transit in either direction."""
         return not (self.pending or self._channel.blocked or self.descriptors)
 
+    @property
+    def full(self) -> bool:
+        """Whether the process has to read before it can get another connection."""
+        return self._channel.full
+
     def fileno(self) -> int:
         return self._channel.fileno()
 

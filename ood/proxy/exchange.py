@@ -115,7 +115,10 @@ class Exchange(Handler):
             upstream = upstreams.take(app, worker, fresh=fresh, grpc=request.grpc, once=once)
             if upstream is None and worker is not None:
                 self._tried = (*self._tried, worker)
-                self._retry_or_fail()
+                if worker.remote:
+                    self._retry_or_fail()
+                else:  # it may just be busy, so keep the tries for waiting
+                    self._attempt(fresh=fresh)
                 return
         if upstream is None and self._context.machines is not None:
             is_first = self._routed.passed_on and not self._retried

@@ -64,11 +64,6 @@ class Worker(Backend):
         state = self._state
         return state.accepting and not (state.port or state.http2 or self.channel)
 
-    @property
-    def is_behind(self) -> bool:
-        """Whether connections are queued because the worker doesn't read its channel."""
-        return self.channel is not None and self.channel.load >= BLOCKED
-
     # -- messages from the service
 
     def update(self, state: WorkerState) -> None:
@@ -243,15 +238,18 @@ class WorkerPool:
         worker.accepting = accepting
         self._accepting = [worker for worker in self.all if worker.accepting]
         self._sockets = [worker for worker in self._accepting if worker.channel is not None]
-        self.resume()
+        if self._accepting:
+            self.resume()
+        elif self._obstacle is not None:
+            self._waiting.refuse()
 
     def resume(self) -> None:
         """Let the waiting requests continue if a worker can take them."""
-        if len(self._waiting) and self._has_room():
-            self._waiting.release()
+        if len(self._waiting):
+            self._waiting.release(self._has_room)
 
     def _has_room(self) -> bool:
-        return any(not worker.is_behind for worker in self._accepting)
+        return any(worker.channel is None or not worker.channel.full for worker in self._accepting)
 
     # -- workers
 
@@ -321,7 +319,7 @@ class WorkerPool:
         Unless it is just slow, its process has exited, which the end of its socket will show soon.
         Until then it must get no other connections.
         """
-        if worker.channel is not None and not worker.is_behind:
+        if worker.channel is not None and worker.channel.load < BLOCKED:
             self.accept(worker, False)
 
     def give_again(self, entry: Entry, without: Worker) -> None:

@@ -13,10 +13,10 @@ from twisted.internet.task import Clock
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.common.waiting import AVAILABLE_SECONDS
+from ood.common.waiting import WAITING_MAX
 from ood.errors import UnavailableError
 from ood.interfaces import IBackends
-from ood.net.handoff import REST_SECONDS
+from ood.net.handoff import BLOCKED, REST_SECONDS
 from ood.net.ktls import as_ktls
 from ood.net.returned import ReturnedSocket
 from ood.proxy import messages as m
@@ -112,6 +112,36 @@ class PoolTestCase(SynchronousTestCase):
         self.addCleanup(given.close)
         self.assertTrue(self.pool.hand_off(given, self.refused, key))
         return given
+
+
+class FullWorkerTests(PoolTestCase):
+    def setUp(self) -> None:
+        super().setUp()
+        (self.process,) = self.start(1)
+        self.addCleanup(self.forget, 1)
+        while self.connect():
+            pass
+
+    def connect(self, _: None = None) -> bool:
+        upstream = self.pool.connect()
+        if upstream is not None:
+            upstream.sock.close()
+        return upstream is not None
+
+    def test_oldest_requests_get_the_places_that_become_free(self) -> None:
+        waiting = [self.pool.when_available().addCallback(self.connect) for _ in range(WAITING_MAX)]
+        self.assertNoResult(waiting[0])
+        freed = self.process.hear()
+        self.process.say("ack", freed)
+        self.machine.pump()
+        self.assertTrue(all(map(self.successResultOf, waiting[:freed])))
+        self.assertFalse(any(request.called for request in waiting[freed:]))
+
+    def test_waiting_ends_when_the_app_stops(self) -> None:
+        waiting = self.pool.when_available()
+        self.update(availability={"site": Availability("it is stopped", 0)})
+        self.set(1, accepting=False)
+        self.failureResultOf(waiting, UnavailableError)
 
 
 class HandOffTests(PoolTestCase):
@@ -222,26 +252,12 @@ class HandOffTests(PoolTestCase):
         self.start(1)
         sock = self.connection()
         self.addCleanup(sock.close)
-        while not self.worker(1).is_behind:
+        while getattr(self.worker(1).channel, "load", 0) < BLOCKED:
             self.hand_off(sock)
         (other,) = self.start(2)
         for _ in range(20):
             self.hand_off(sock)
         self.assertEqual(other.hear(), 20)
-
-    def test_requests_wait_while_the_only_worker_does_not_read(self) -> None:
-        self.start(1)
-        sock = self.connection()
-        self.addCleanup(sock.close)
-        while not self.worker(1).is_behind:
-            self.hand_off(sock)
-        late = self.pool.when_available()
-        self.clock.advance(AVAILABLE_SECONDS)
-        self.failureResultOf(late, UnavailableError)
-        waiting = self.pool.when_available()
-        self.assertNoResult(waiting)
-        self.start(2)
-        self.successResultOf(waiting)
 
     def test_returned_connection_goes_to_its_preferred_worker(self) -> None:
         """A returned connection goes to its preferred worker, however busy, if that one accepts."""

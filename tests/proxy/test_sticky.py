@@ -5,6 +5,7 @@ import re
 import msgspec
 from hypothesis import given
 from hypothesis import strategies as st
+from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.interfaces import Backend
@@ -15,7 +16,7 @@ from ood.proxy.core.forward import Peer
 from ood.proxy.core.heads import Request, parse_request, parse_response
 from ood.proxy.core.routed import RoutedRequest
 from ood.proxy.sticky import Stickiness
-from ood.testing.workerpool import FakeBackend
+from ood.testing.workerpool import FakeBackend, FakeWorkerPool
 from tests.proxy.support import ProxyTestCase, Server, Wire
 from tests.support.ports import free_port
 
@@ -256,3 +257,21 @@ class ByAddressTests(StickyTestCase):
         await self.eventually(lambda: bool(taken))
         self.assertEqual([b"\x7f\0\0\1"], self.pool.keys)
         taken[0].close()  # type: ignore[attr-defined]
+
+
+class BusyWorkersTests(StickyTestCase):
+    sticky = "ip"
+
+    async def test_request_waits_however_many_workers_are_busy(self) -> None:
+        address = self.app.backends[0].address
+        self.app.backends[:] = [FakeBackend(Backend("site", index), address) for index in range(5)]
+        room: Deferred[None] = Deferred()
+        busy = self.patch(FakeWorkerPool, "connect", lambda *_: None)
+        unused = [room]
+        self.patch(FakeWorkerPool, "when_available", lambda *_: unused.pop())
+        client = await self.client()
+        client.send(GET)
+        await self.eventually(lambda: not unused)
+        busy.restore()
+        room.callback(None)
+        self.assertIn(b" 200 ", await self.ask(self.backend, client, b""))
