@@ -13,6 +13,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from ood.common.clock import stamp, wall_time
+from ood.common.speed import wait_seconds
 from ood.control.homepage import Page
 from ood.detect.detection import unshown_frontend
 from ood.detect.directory import Directory
@@ -114,7 +115,7 @@ class FirstStart:
             if (event.kind, event.app) == ("death", name):
                 self._clock.callLater(0, decide, survived=False)  # the death is recorded by then
 
-        timer = self._clock.callLater(seconds, completed, "time")
+        timer = self._clock.callLater(wait_seconds(seconds), completed, "time")
         unsubscribe = self._events.subscribe(on_event)
         pages = [Page(0)]
         page = Deferred.fromCoroutine(self._home_page(placed.main_host(name), app)).addCallback(
@@ -177,13 +178,13 @@ class FirstStart:
         ]
 
     async def _home_page(self, host: str, app: IApp) -> Page:
-        began = self._clock.seconds()
+        began, settling = self._clock.seconds(), wait_seconds(SETTLING_SECONDS)
         while True:
             page = await self._ask_page(app, host, "/")
-            patience = READY_SECONDS_MAX if page.status == UNAVAILABLE else SETTLING_SECONDS
+            patience = READY_SECONDS_MAX if page.status == UNAVAILABLE else settling
             if page.status < SERVER_ERROR or self._clock.seconds() >= began + patience:
                 return page
-            await deferLater(self._clock, RETRY_SECONDS)
+            await deferLater(self._clock, wait_seconds(RETRY_SECONDS))
 
     def _raise_death(self, name: str, app: IApp) -> None:
         last = next(iter(app.deaths().deaths), None)

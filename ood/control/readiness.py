@@ -9,6 +9,7 @@ from shlex import quote
 
 from twisted.internet.task import deferLater
 
+from ood.common.speed import wait_seconds
 from ood.control.parts import Parts
 from ood.deploy.releases.envfiles import absent_databases
 from ood.deploy.releases.tables import has_tables
@@ -90,11 +91,11 @@ async def _stays_empty(parts: Parts, name: str) -> bool:
     uptimes = [worker.uptime_ms / 1000 for worker in workers if worker.state == "online"]
     if not uptimes:
         return False
-    deadline = parts.clock.seconds() + CREATING_SECONDS - max(uptimes)
+    deadline = parts.clock.seconds() + wait_seconds(CREATING_SECONDS) - max(uptimes)
     while not await has_tables(parts.databases, name):
         if parts.clock.seconds() >= deadline:
             return True
-        await deferLater(parts.clock, RETRY_SECONDS)
+        await deferLater(parts.clock, wait_seconds(RETRY_SECONDS))
     return False
 
 

@@ -20,6 +20,7 @@ from twisted.logger import Logger
 
 from ood.common.background import Background
 from ood.common.daemons import RunningProcess, running_in, start_program
+from ood.common.ports import first_port
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.common.userfiles import user_exists
 from ood.data.logins import LOOPBACK
@@ -215,8 +216,8 @@ def make_data(directory: Path, user: pwd.struct_passwd | None) -> None:
 
 def free_server_port(directory: Path, first: int) -> int:
     """Return a port for a new server, among others whose directories are named after theirs."""
-    ports = (port for port in range(first, 65536) if not (directory / str(port)).exists())
-    return next(filter(port_is_free, ports))
+    ports = filter(port_is_free, range(first_port(first), 65536))
+    return next(port for port in ports if not (directory / str(port)).exists())
 
 
 def unused_port() -> int:

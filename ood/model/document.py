@@ -14,6 +14,7 @@ from typing import Any
 
 import msgspec
 
+from ood.common.ports import first_port
 from ood.model.apptypes import LASTING, NODE, PROGRAMS, PROXY, SITES
 from ood.model.names import unknown_app
 from ood.model.nodeversions import SYSTEM
@@ -279,7 +280,7 @@ def free_port(document: Document, is_free: Callable[[int], bool] = lambda _: Tru
     :param is_free: tests whether a port is available.
     """
     taken = {app.port for app in document.apps.values()}
-    candidates = (port for port in range(FIRST_APP_PORT, 65536) if port not in taken)
+    candidates = (port for port in range(first_port(FIRST_APP_PORT), 65536) if port not in taken)
     return next(port for port in candidates if is_free(port))
 
 

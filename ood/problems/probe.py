@@ -10,9 +10,9 @@ from twisted.logger import Logger
 
 from ood.common.background import BackgroundService
 from ood.common.clock import Periodic
+from ood.common.speed import watch_clock
 from ood.errors import UnavailableError
 from ood.model.problems import Trouble
-from ood.problems.speed import watch_clock
 
 HANG_SECONDS = 60.0
 """A look that takes longer hangs, as on a dead network disk."""

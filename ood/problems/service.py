@@ -21,12 +21,12 @@ from zope.interface import implementer
 from ood.common.atomic import replace_file
 from ood.common.clock import Periodic, wall_time
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
+from ood.common.speed import watch_clock
 from ood.errors import NotFoundError, without_logins
 from ood.events import EventBus
 from ood.interfaces.problems import IProblems
 from ood.model.problems import BEGAN, ENDED, LASTS, Problem, ProblemList, Relation, Source, Trouble
 from ood.problems.ledger import Ledger, Moment, Record
-from ood.problems.speed import watch_clock
 
 LOOK_SECONDS = 5.0
 """Interval between looks at the sources: a small part of the two minutes to an announcement."""

@@ -18,8 +18,8 @@ from http.client import HTTPException
 from itertools import count, cycle
 from typing import Any
 
+from ood.common.speed import SPEED
 from ood.problems.ledger import SYMPTOM_SETTLE_SECONDS
-from ood.problems.speed import SPEED
 from tests.backups.quick import KEY, make_repository
 from tests.support.http import Client, get
 from tests.support.mailserver import MailServer

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.problems.speed import SPEED
+from ood.common.speed import SPEED
 from tests.integration.ordinary_life import Life
 from tests.support.apps import nodes
 

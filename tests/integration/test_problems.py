@@ -11,7 +11,7 @@ from typing import Any
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from ood.problems.speed import SPEED
+from ood.common.speed import SPEED
 from tests.backups.quick import KEY, make_repository
 from tests.support.apps import nodes
 from tests.support.http import get

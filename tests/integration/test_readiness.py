@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import subprocess
 
-from ood.problems.speed import SPEED
+from ood.common.speed import SPEED
 from tests.integration.test_tables import CREATE, HOST, SiteCase, plain_site
 from tests.support.http import get
 from tests.support.ood import wait_until

@@ -18,9 +18,10 @@ from typing import Any
 
 import psutil
 
+from ood.common.ports import PORT_BLOCK
 from tests.support import forks
 from tests.support.ipv6 import public_ports
-from tests.support.ports import free_ports
+from tests.support.ports import free_ports, port_block
 
 PATIENCE_SECONDS = 60
 """Default timeout, long enough for a slow and busy machine."""
@@ -92,7 +93,7 @@ class RunningOod:
         path = f"{PROGRAMS}:{os.environ['PATH']}"
         if node is not None:
             path = f"{Path(node).parent}:{path}"
-        places = {"PATH": path, "OOD_HOME": str(self.home)}
+        places = {"PATH": path, "OOD_HOME": str(self.home), PORT_BLOCK: str(port_block())}
         self.environment = {**os.environ, **(environment or {}), **places}
         self.descriptors: list[int] = []
         self._process: subprocess.Popen[bytes] | forks.Process | None = None
@@ -110,6 +111,10 @@ class RunningOod:
         """The service's process id."""
         assert self._process is not None
         return self._process.pid
+
+    @property
+    def is_running(self) -> bool:
+        return self._process is not None and self._process.poll() is None
 
     def command(self) -> list[str]:
         """Return the command line of the service."""
@@ -206,7 +211,6 @@ class RunningOod:
 
     def add(self, name: str, directory: Path, *options: str) -> int:
         """Add and start the app in ``directory``; return its own port."""
-        # Don't let ood assign the port: several services run on a test machine at once.
         (port,) = free_ports(1)
         self.ood("init", name, "--cwd", str(directory), "--port", str(port), *options)
         self.ood("start", name)

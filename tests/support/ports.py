@@ -5,39 +5,39 @@ from __future__ import annotations
 import random
 import socket
 from collections.abc import Iterator
+from functools import cache
 
-LOWEST_PORT = 10_240
-HIGHEST_PORT = 32_767
-"""Ports from 32768 up are ephemeral and would collide with outgoing connections."""
-BLOCK_PORTS = 512
-BLOCKS = range(LOWEST_PORT // BLOCK_PORTS, (HIGHEST_PORT + 1) // BLOCK_PORTS)
+from ood.common.ports import BLOCK_PORTS
+
+BLOCKS = range(10_000, 32_000, BLOCK_PORTS)
+"""Ports from 32768 up are ephemeral. Low blocks go first: workers' ports begin at 20000."""
+SERVICE_PORTS = 480
+"""The start of a block is for the ports that services choose, for their apps and databases."""
 
 
-def _take_block() -> tuple[int, socket.socket | None]:
-    """Reserve a block of ports; return its number and the socket that holds the reservation.
+@cache
+def port_block() -> int:
+    """Reserve a block of ports for this process; return its first port.
 
     A free port can be taken before the test listens on it, so concurrent test processes use
     separate blocks. The reservation is an abstract socket name, which the kernel releases however
-    this process exits. If no block is left, one is shared.
+    this process exits.
     """
-    for block in random.sample(BLOCKS, len(BLOCKS)):
-        sock = socket.socket(socket.AF_UNIX)
-        try:
-            sock.bind(f"\0ood-test-ports-{block}")
-        except OSError:
-            sock.close()
-        else:
-            return block, sock
-    return random.choice(BLOCKS), None
-
-
-_block, _held = _take_block()
+    for first in BLOCKS:
+        with socket.socket(socket.AF_UNIX) as sock:
+            try:
+                sock.bind(f"\0ood-test-ports-{first}")
+            except OSError:
+                continue
+            sock.detach()
+            return first
+    raise AssertionError(f"more than {len(BLOCKS)} test processes need ports")
 
 
 def _turns() -> Iterator[int]:
     """Cycle through this process's ports, so that each is reused as late as possible."""
-    first = _block * BLOCK_PORTS
-    ports = random.sample(range(first, first + BLOCK_PORTS), BLOCK_PORTS)
+    ports = list(range(port_block() + SERVICE_PORTS, port_block() + BLOCK_PORTS))
+    random.shuffle(ports)
     while True:
         yield from ports
 

@@ -12,6 +12,7 @@ from typing import Any, ClassVar, Generic, TypeVar
 
 from twisted.internet.interfaces import IReactorTime
 
+from ood.common.ports import first_port
 from ood.data.clients import Clients, DatabaseError
 from ood.data.serverprocess import DATA, ServerProcess, account, make_data
 from ood.errors import UnavailableError
@@ -98,7 +99,7 @@ class ManagedServer(Server, ABC):
         make_data(self.directory, user)
         await self._clients.run(ClientProgram(arguments=creation), user=user)
         for _ in range(PORT_ATTEMPTS):
-            port = next(one for one in range(self.usual_port, 65536) if port_is_free(one))
+            port = next(filter(port_is_free, range(first_port(self.usual_port), 65536)))
             (self.directory / PORT).write_text(str(port), "ascii")
             try:
                 await self._server.ready(self._responds)

@@ -7,12 +7,12 @@ from collections.abc import Callable, Sequence
 
 from twisted.internet.interfaces import IReactorFDSet, IReactorTime
 
+from ood.common.speed import watch_clock
 from ood.interfaces import Backend, BackendConnection
 from ood.model.document import App
 from ood.net.connect import connect_local
 from ood.problems.sources.looking import ANSWER_SECONDS
 from ood.problems.sources.visiting import Address, visit
-from ood.problems.speed import watch_clock
 from ood.procmon.app import NodeApp
 from ood.procmon.workers.worker import Worker
 from ood.traffic.traffic import Traffic

@@ -14,6 +14,7 @@ from typing import Any
 from twisted.internet.defer import Deferred, DeferredList
 from twisted.python.failure import Failure
 
+from ood.common.speed import wait_seconds
 from ood.errors import OodError, WorkerError
 from ood.model.document import App
 from ood.procmon.baseapp import needs_new_workers, with_runtime_settings
@@ -460,7 +461,8 @@ class Restart:
         """Return how long to watch a new worker; nothing is at risk if no old one is serving."""
         if self._trusted or not any(slot.is_online for slot in self._slots.values()):
             return 0
-        return min(max(self._app.settings.min_uptime / 1000, min_seconds), PROBATION_SECONDS_MAX)
+        seconds = max(self._app.settings.min_uptime / 1000, min_seconds)
+        return wait_seconds(min(seconds, PROBATION_SECONDS_MAX))
 
     def _stop_seconds(self) -> float:
         """Return how long draining and stopping a worker may take."""

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.clock import wall_time
+from ood.common.speed import wait_seconds
 from ood.common.userfiles import as_user_of
 from ood.model.document import App
 from ood.model.globs import Globs
@@ -77,7 +78,7 @@ class Trust:
         if worker is None:
             return False
         uptime = self._app.context.clock.seconds() - worker.started
-        return uptime >= FIRST_PROBATION_SECONDS or self._knows(worker.settings)
+        return uptime >= wait_seconds(FIRST_PROBATION_SECONDS) or self._knows(worker.settings)
 
     def _changed(self, target: App) -> bool:
         """Whether the app's files may have changed since the first of its workers started."""

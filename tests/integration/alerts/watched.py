@@ -13,7 +13,7 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.problems.speed import SPEED
+from ood.common.speed import SPEED
 from tests.support.apps import nodes
 from tests.support.http import get
 from tests.support.mailserver import Mail, MailServer

@@ -1,4 +1,4 @@
-"""A faster clock, so that tests needn't wait minutes for a problem."""
+"""Faster time, so that tests needn't sit out the periods for which ood watches something."""
 
 from __future__ import annotations
 
@@ -10,7 +10,9 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from zope.interface import implementer
 
 SPEED = "OOD_WATCH_SPEED"
-"""Environment variable for tests: how many times faster the list and its sources run."""
+"""Environment variable for tests: how many times faster problems are found and announced."""
+WAIT_SPEED = "OOD_WAIT_SPEED"
+"""The same for a command's waits: probation, an app's first start, and its first tables."""
 
 
 @implementer(IReactorTime)
@@ -35,3 +37,8 @@ def watch_clock(clock: IReactorTime) -> IReactorTime:
     """Return the clock for intervals of watching. Timeouts of real work need the real one."""
     speed = os.environ.get(SPEED)
     return _FastClock(clock, float(speed)) if speed else clock
+
+
+def wait_seconds(seconds: float) -> float:
+    """Return the real duration of a period for which a command watches an app."""
+    return seconds / float(os.environ.get(WAIT_SPEED) or 1)
