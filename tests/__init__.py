@@ -12,20 +12,18 @@ from hypothesis import HealthCheck, settings
 from hypothesis.internal.conjecture import providers
 
 # No deadlines, because a busy machine is slow. Examples are the same in every run, so that a
-# failure points to a code change; set OOD_TEST_EXPLORE=1 to search for new ones.
-_explore = bool(os.environ.get("OOD_TEST_EXPLORE"))
+# failure points to a code change.
 settings.register_profile(
     "ood",
     deadline=None,
     suppress_health_check=[HealthCheck.too_slow],
-    derandomize=not _explore,
-    max_examples=500 if _explore else 50,
+    derandomize=True,
+    max_examples=50,
 )
 settings.load_profile("ood")
-if not _explore:
-    # Hypothesis mixes in constants of the modules imported so far, which depend on the tests that
-    # a process has happened to get. It has no setting for this.
-    providers.is_local_module_file = lambda _: False
+# Hypothesis mixes in constants of the modules imported so far, which depend on the tests that
+# a process has happened to get. It has no setting for this.
+providers.is_local_module_file = lambda _: False
 
 # Raise the open file limit as the service does: some tests need more than the usual 1024.
 _, _most = resource.getrlimit(resource.RLIMIT_NOFILE)

@@ -1,7 +1,6 @@
 """Kill the service at each file operation while it replaces a site's data.
 
-Each run is a separate process, so that nothing survives the kill. A sample of kill points is tried
-by default; ``OOD_DATA_KILLS=all`` tries them all.
+Each run is a separate process, so that nothing survives the kill.
 """
 
 from __future__ import annotations
@@ -29,7 +28,7 @@ CHANGES = frozenset(
     {"chmod", "chown", "link", "mkdir", "rename", "replace", "rmdir", "symlink", "unlink", "write"}
 )
 """Python functions that change files; these calls are the only distinct kill points."""
-KILLS = os.environ.get("OOD_DATA_KILLS", "4")
+KILLS = 4
 KILLED = 9
 
 
@@ -67,12 +66,6 @@ def changes(work: Callable[[], None], killed_at: int = 0) -> int:
     return int(told or killed_at)
 
 
-def moments(count: int) -> list[int]:
-    """Return the kill points to try, out of ``count`` changes."""
-    every = range(1, count + 1)
-    return list(every) if KILLS == "all" else sorted(random.Random(27).sample(every, int(KILLS)))
-
-
 def done(work: Coroutine[Any, Any, Any]) -> None:
     """Run a coroutine that completes synchronously."""
     results: list[object] = []
@@ -86,6 +79,10 @@ class KilledTests(SynchronousTestCase):
         self.top = Path(tempfile.mkdtemp(prefix="ood-", dir="/tmp"))
         self.addCleanup(shutil.rmtree, self.top)
         self.top.chmod(0o711)
+
+    def moments(self, count: int) -> list[int]:
+        """Return the kill points to try, out of ``count`` changes."""
+        return sorted(random.Random(27).sample(range(1, count + 1), KILLS))
 
     def home(self, number: int) -> Path:
         """Return a copy of the home directory, preserving file owners."""
@@ -106,7 +103,7 @@ class KilledTests(SynchronousTestCase):
             done(Machine(home).sites.load("shop", saved))
 
         put_back = []
-        for change in moments(changes(partial(load, self.home(0)))):
+        for change in self.moments(changes(partial(load, self.home(0)))):
             home = self.home(change)
             changes(partial(load, home), change)
             found = Machine(home).state()
@@ -126,7 +123,7 @@ class KilledTests(SynchronousTestCase):
         def load(home: Path) -> None:
             done(Machine(home).sites.load("shop", saved))
 
-        for change in moments(changes(partial(load, self.home(0)))):
+        for change in self.moments(changes(partial(load, self.home(0)))):
             home = self.home(change)
             changes(partial(load, home), change)
             again = Machine(home)
@@ -134,3 +131,8 @@ class KilledTests(SynchronousTestCase):
                 done(again.sites.load("shop", saved))
             self.assertEqual(again.state(), machine.state(), f"killed before change {change}")
             shutil.rmtree(home)
+
+
+class EveryKillPointTests(KilledTests):
+    def moments(self, count: int) -> list[int]:
+        return list(range(1, count + 1))

@@ -13,11 +13,10 @@ from twisted.internet.defer import Deferred
 from tests.data.test_handover import HandoverCase, put
 
 DIRECTORIES = ("", "up/", "up/thumbs/", "public/", "public/up/")
-SEEDS = range(int(os.environ.get("OOD_HANDOVER_SEEDS", "20")))
 STEPS = 7
 
 
-class RandomHandoverTests(HandoverCase):
+class RandomHandoverCase(HandoverCase):
     """:ivar files: the last content of each file that the site has written and not deleted."""
 
     def change(self, release: Path, allowed: Collection[str], *, deletes: bool = True) -> set[str]:
@@ -102,9 +101,18 @@ class RandomHandoverTests(HandoverCase):
                 self.remove(number)
 
 
-for _seed in SEEDS:
-    setattr(
-        RandomHandoverTests,
-        f"test_files_reach_the_current_release_with_seed_{_seed}",
-        lambda self, seed=_seed: self.play(seed),
-    )
+class RandomHandoverTests(RandomHandoverCase):
+    seeds = range(20)
+
+
+class LongRandomHandoverTests(RandomHandoverCase):
+    seeds = range(20, 200)
+
+
+for _case in (RandomHandoverTests, LongRandomHandoverTests):
+    for _seed in _case.seeds:
+        setattr(
+            _case,
+            f"test_files_reach_the_current_release_with_seed_{_seed}",
+            lambda self, seed=_seed: self.play(seed),
+        )

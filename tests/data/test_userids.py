@@ -36,13 +36,14 @@ class UserIdTests(AppDataCase):
 
     def container(self, change_ids: str) -> subprocess.Popen[str]:
         """Start a process in a PID namespace of its own."""
+        if subprocess.run(["unshare", "--pid", "--fork", "true"], check=False).returncode:
+            raise SkipTest("unshare can't create a PID namespace here")
         command = ["unshare", "--pid", "--fork", sys.executable, "-c", ECHO.format(change_ids)]
         process = subprocess.Popen(
             command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, bufsize=1
         )
         self.addCleanup(process.__exit__, None, None, None)
-        if not self.answers(process):
-            raise SkipTest("unshare can't create a PID namespace here")
+        self.assertTrue(self.answers(process))
         return process
 
     def answers(self, process: subprocess.Popen[str]) -> bool:

@@ -39,8 +39,8 @@ TABLE = 'CREATE TABLE "users" ("id" serial PRIMARY KEY, "name" text NOT NULL);'
 
 DRIZZLE = {
     "package.json": _package(
-        "drizzle-orm@0.45 pg@8",
-        "drizzle-kit@0.31",
+        "drizzle-orm@0.45.4 pg@8.23.1",
+        "drizzle-kit@0.31.11",
         **{"db:migrate": "drizzle-kit migrate", "db:push": "drizzle-kit push --force"},
     ),
     "drizzle.config.js": "module.exports = { dialect: 'postgresql', schema: './schema.js',"
@@ -62,7 +62,9 @@ DRIZZLE_MIGRATIONS = {
     },
 }
 PRISMA = {
-    "package.json": _package("@prisma/client@6.19 @prisma/adapter-pg@6.19 pg@8", "prisma@6.19"),
+    "package.json": _package(
+        "@prisma/client@6.19.3 @prisma/adapter-pg@6.19.3 pg@8.23.1", "prisma@6.19.3"
+    ),
     # With an adapter, Prisma needs no engines from outside the registry. The adapter can't read
     # the catalog's types "char" (18) and name (19), so they are declared as text (25).
     "prisma.config.ts": "import { PrismaPg } from '@prisma/adapter-pg'; import pg from 'pg';"
@@ -86,7 +88,8 @@ PRISMA = {
 }
 KNEX = {
     "package.json": _package(
-        "knex@3 pg@8", migrate="knex --knexfile db/knexfile.js migrate:latest && knex seed:run"
+        "knex@3.3.0 pg@8.23.1",
+        migrate="knex --knexfile db/knexfile.js migrate:latest && knex seed:run",
     ),
     "db/knexfile.js": f"exports.production = {{ client: 'pg', connection: {URL} }}",
     "db/migrations/1_users.js": f"exports.up = (db) => db.raw('{TABLE}');exports.down = () => {{}}",
@@ -96,7 +99,7 @@ KNEX = {
     ),
 }
 SEQUELIZE = {
-    "package.json": _package("sequelize@6 mysql2@3"),
+    "package.json": _package("sequelize@6.37.8 mysql2@3.27.0"),
     "models/index.js": "const { Sequelize, TEXT } = require('sequelize');"
     f"const sequelize = new Sequelize({URL});"
     "const User = sequelize.define('users', { name: TEXT }, { timestamps: false });"
@@ -112,10 +115,12 @@ SEQUELIZE_MIGRATIONS = {
     "migrations/1-users.js": "exports.up = (db, { INTEGER, TEXT }) => db.createTable('users',"
     " { id: { type: INTEGER, primaryKey: true, autoIncrement: true }, name: TEXT })",
 }
-TYPESCRIPT = "typescript@5 @types/node@20"
+TYPESCRIPT = "typescript@5.9.3 @types/node@20.19.43"
 TYPEORM = {
     "package.json": _package(
-        "typeorm@0.3 pg@8 reflect-metadata@0.2", f"{TYPESCRIPT} ts-node@10", build="tsc"
+        "typeorm@0.3.31 pg@8.23.1 reflect-metadata@0.2.2",
+        f"{TYPESCRIPT} ts-node@10.9.2",
+        build="tsc",
     ),
     "tsconfig.json": {
         "compilerOptions": {
@@ -172,7 +177,7 @@ MIKRO_ORM_MODULES = {
     "package.json": {
         **_package(
             "@mikro-orm/core@6.6.17 @mikro-orm/postgresql@6.6.17 @mikro-orm/migrations@6.6.17",
-            "@mikro-orm/cli@6.6.17 typescript@5.6 ts-node@10",
+            "@mikro-orm/cli@6.6.17 typescript@5.6.3 ts-node@10.9.2",
             build="tsc",
             start="node server.cjs",
         ),
@@ -199,7 +204,7 @@ MIKRO_ORM_MODULES = {
     ),
 }
 KYSELY = {
-    "package.json": _package("kysely@0.28 pg@8"),
+    "package.json": _package("kysely@0.28.21 pg@8.23.1"),
     "db.js": "const { Kysely, PostgresDialect } = require('kysely');"
     f"const pool = new (require('pg').Pool)({{ connectionString: {URL} }});"
     "module.exports = new Kysely({ dialect: new PostgresDialect({ pool }) });",
@@ -219,12 +224,12 @@ KYSELY_MIGRATOR = {
     "new Migrator({ db, provider }).migrateToLatest().then(() => db.destroy());"
 }
 KYSELY_CTL = {
-    "package.json": _package("kysely@0.28 pg@8", "kysely-ctl@0.19"),
+    "package.json": _package("kysely@0.28.21 pg@8.23.1", "kysely-ctl@0.19.0"),
     "kysely.config.ts": "import kysely from './db.js';"
     "export default { kysely, migrations: { allowJS: true } };",
 }
 SQL_FILE = {
-    "package.json": _package("mysql2@3"),
+    "package.json": _package("mysql2@3.27.0"),
     "shop.sql": """
         CREATE SCHEMA IF NOT EXISTS `shop`; USE shop; CREATE USER me; -- it's mine
         CREATE TABLE `shop`.`users` (name varchar(9), UNIQUE INDEX name (name ASC) VISIBLE)

@@ -1,7 +1,4 @@
-"""Known holes are found, told and closed, under the real service and with a local registry.
-
-OOD_TEST_PROJECTS=all adds more package managers.
-"""
+"""Known holes are found, told and closed, under the real service and with a local registry."""
 
 from __future__ import annotations
 
@@ -22,6 +19,7 @@ from ood.deploy.core.mirrors import YARN_REGISTRY
 from ood.detect.core.managers import CLASSIC_YARN
 from tests import FOR_REGISTRY
 from tests.support import holes
+from tests.support.apps import require_registry
 from tests.support.holes import POLLUTION, REACT2SHELL, publish, write_site
 from tests.support.http import get
 from tests.support.ood import RunningOod, wait_until
@@ -30,11 +28,19 @@ from tests.support.registry import Registry
 
 BEFORE = {"web": "15.1.0", "parser": "1.2.0", "other": "2.0.0", "page": "first"}
 FIXED = {**BEFORE, "web": "15.1.9", "parser": "1.2.6"}
-MANAGERS = {"pnpm_10": "pnpm@10", "yarn_1": "yarn@1.22.22", "yarn_4": "@yarnpkg/cli-dist@4"}
+MANAGERS = {
+    "pnpm_10": "pnpm@10.34.10",
+    "yarn_1": "yarn@1.22.22",
+    "yarn_4": "@yarnpkg/cli-dist@4.19.0",
+}
 MORE_MANAGERS = {
-    **{f"pnpm_{major}": f"pnpm@{major}" for major in (7, 8, 9, 12)},
-    **{f"yarn_{major}": f"@yarnpkg/cli-dist@{major}" for major in (2, 3)},
-    "bun": "bun@1",
+    "pnpm_7": "pnpm@7.33.7",
+    "pnpm_8": "pnpm@8.15.9",
+    "pnpm_9": "pnpm@9.15.9",
+    "pnpm_12": "pnpm@12.31.0",
+    "yarn_2": "@yarnpkg/cli-dist@2.4.2",
+    "yarn_3": "@yarnpkg/cli-dist@3.8.7",
+    "bun": "bun@1.5.0",
 }
 
 
@@ -327,10 +333,14 @@ class UpdateTests(AuditTestCase):
         self.assertIn("web 15.1.0 has a critical hole", events.read_text())
 
 
-class ManagerTests(AuditTestCase):
+class ManagerCase(AuditTestCase):
     """The smallest update of a direct and an indirect dependency leaves other versions alone."""
 
     environment = FOR_REGISTRY
+
+    def setUp(self) -> None:
+        require_registry()
+        super().setUp()
 
     def use_manager(self, spec: str) -> str:
         """Lock the site's packages with a manager, which stays in PATH; return its name."""
@@ -340,8 +350,8 @@ class ManagerTests(AuditTestCase):
         if not (programs / name).exists():
             fetch = ("npm", "install", "--no-audit", "--prefix", str(prefix), spec)
             env = {**os.environ, **FOR_REGISTRY, "npm_config_dangerously_allow_all_scripts": "true"}
-            if subprocess.run(fetch, env=env, check=False, capture_output=True).returncode:
-                raise SkipTest(f"{spec} can't be installed")
+            done = subprocess.run(fetch, env=env, check=False, capture_output=True, text=True)
+            self.assertEqual(done.returncode, 0, done.stderr)
         self.programs.symlink_to(programs)
         version = self.run_in_source(name, "--version").strip()
         write_site(self.source, self.registry, packageManager=f"{name}@{version}")
@@ -370,6 +380,8 @@ class ManagerTests(AuditTestCase):
         self.secure()
         self.assertEqual(self.served(), FIXED)
 
+
+class ManagerTests(ManagerCase):
     def installs_without_yarns_registry(self, spec: str) -> None:
         self.use_manager(spec)
         self.registry.publish({"name": "yarn", "version": CLASSIC_YARN}, {})
@@ -390,14 +402,18 @@ class ManagerTests(AuditTestCase):
         self.installs_without_yarns_registry(MANAGERS["yarn_4"])
 
 
-def _add_tests() -> None:
-    more = MORE_MANAGERS if os.environ.get("OOD_TEST_PROJECTS") == "all" else {}
-    for name, spec in {**MANAGERS, **more}.items():
+class MoreManagerTests(ManagerCase):
+    """Bun, and the less common versions of pnpm and Yarn."""
 
-        def test(self: ManagerTests, spec: str = spec) -> None:
+
+def _add_tests(case: type[ManagerCase], managers: Mapping[str, str]) -> None:
+    for name, spec in managers.items():
+
+        def test(self: ManagerCase, spec: str = spec) -> None:
             self.closes_holes(spec)
 
-        setattr(ManagerTests, f"test_{name}_closes_holes", test)
+        setattr(case, f"test_{name}_closes_holes", test)
 
 
-_add_tests()
+_add_tests(ManagerTests, MANAGERS)
+_add_tests(MoreManagerTests, MORE_MANAGERS)

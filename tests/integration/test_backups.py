@@ -1,11 +1,7 @@
-"""``ood backup`` and ``ood restore`` with the real service, including kills partway through.
-
-A few kills are tried by default; ``OOD_BACKUP_KILLS=50`` tries more.
-"""
+"""``ood backup`` and ``ood restore`` with the real service, including kills partway through."""
 
 from __future__ import annotations
 
-import os
 import random
 import re
 import subprocess
@@ -17,7 +13,6 @@ from ood.backups.restic import is_installed
 from tests.backups.quick import KEY, make_repository
 from tests.support.ood import OOD, RunningOod
 
-KILLS = int(os.environ.get("OOD_BACKUP_KILLS", "2"))
 FILES = 40
 WORK_SECONDS = 3.0
 """Approximate duration of a backup or a restore."""
@@ -84,10 +79,16 @@ class BackupTests(SynchronousTestCase):
         self.assertIn("Backups have failed", status.stdout)
 
     def test_killed_restore_leaves_the_site_unchanged_or_restored(self) -> None:
+        self.assert_survives(kills=2)
+
+    def test_many_kills_leave_the_site_unchanged_or_restored(self) -> None:
+        self.assert_survives(kills=50)
+
+    def assert_survives(self, kills: int) -> None:
         """After a kill the site is either unchanged or fully restored, and backups still work."""
         service, chance = self.service, random.Random(27)
         service.ood("backup")
-        for number in range(KILLS):
+        for number in range(kills):
             words = (("restore", "docs", "--yes"), ("backup",))[number % 2]
             seconds = chance.uniform(0, WORK_SECONDS)
             self.write("new")

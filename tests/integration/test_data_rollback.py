@@ -1,7 +1,6 @@
 """Rollback of code and data under the real service, with clients connected.
 
-``OOD_ROLLBACK_KILLS=50`` also kills the service that many times during updates and rollbacks;
-``tests.data.test_killed`` does so at each single file operation.
+``tests.data.test_killed`` kills the service at each single file operation.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ from tests.support.apps import nodes
 from tests.support.http import get
 from tests.support.ood import OOD, RunningOod, wait_until
 
-KILLS = int(os.environ.get("OOD_ROLLBACK_KILLS", "0"))
+KILLS = 50
 SEED = int(os.environ.get("OOD_ROLLBACK_SEED", "27"))
 NOTES = 3
 SERVER = """
@@ -50,7 +49,7 @@ def node_with_sqlite() -> str | None:
     return next((path for version, path in nodes().items() if version > 22), None)
 
 
-class DataRollbackTests(SynchronousTestCase):
+class NotesCase(SynchronousTestCase):
     """A notes site deployed from a git repository."""
 
     if node_with_sqlite() is None:
@@ -93,6 +92,8 @@ class DataRollbackTests(SynchronousTestCase):
     def ask(self, path: str = "/") -> str:
         return str(get(self.service.http_port, HOST, path).json()["text"])
 
+
+class DataRollbackTests(NotesCase):
     def test_rollback_restores_data_that_a_release_destroyed(self) -> None:
         """Rolling back a release that destroyed data restores it, and clients see no errors."""
         self.commit("v2")
@@ -108,6 +109,8 @@ class DataRollbackTests(SynchronousTestCase):
         self.service.ood(*typed, "--yes")
         self.assertEqual(self.ask(), "v2 0 0")
 
+
+class KilledTests(NotesCase):
     def test_code_and_data_are_both_old_or_both_new_after_a_kill(self) -> None:
         """After a kill at any point, code and data are both old or both new."""
         chance = random.Random(SEED)
@@ -134,11 +137,6 @@ class DataRollbackTests(SynchronousTestCase):
             self.assertIn(found, (before, after) if number >= 0 else (after,), told)
             if command[0] == "update" and found == after:
                 self.ask("/ruin")
-
-    if KILLS == 0:
-        test_code_and_data_are_both_old_or_both_new_after_a_kill.skip = (
-            "OOD_ROLLBACK_KILLS is not set"
-        )
 
     def kill_during(self, command: list[str], seconds: float) -> None:
         """Kill the service during a command, then start it again."""

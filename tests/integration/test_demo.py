@@ -18,7 +18,6 @@ from tests.support.ood import wait_until
 ROOT = Path(__file__).parents[2]
 DEMO_SECONDS = 400
 """The first run installs ood and perhaps Node; all others take a few seconds."""
-UNREACHABLE = re.compile("NewConnectionError|ConnectTimeout|ProxyError|Read timed out")
 ADDRESS = re.compile(r"http://127\.0\.0\.1:(\d+)/")
 
 
@@ -61,12 +60,6 @@ class Demo(SynchronousTestCase):
         """Return what the demo printed."""
         return self.output.read_text()
 
-    def skip_offline(self) -> None:
-        """Skip the test if the demo could not download ood's dependencies."""
-        text = self.text()
-        if "pip install failed" in text and UNREACHABLE.search(text):
-            self.skipTest("the package index can't be reached")
-
     def nothing_left(self, processes: list[psutil.Process]) -> None:
         """Check that the demo's processes and files are gone."""
         running = [one for one in processes if one.is_running() and one.status() != "zombie"]
@@ -82,7 +75,6 @@ class Demo(SynchronousTestCase):
         """``--once`` ends with status 0 after the printed address has answered."""
         demo = self.start("--once")
         status = demo.wait(DEMO_SECONDS)
-        self.skip_offline()
         self.assertEqual(status, 0, self.text())
         self.assertRegex(self.text(), rf"{ADDRESS.pattern} answers\n$")
         self.nothing_left([])
@@ -93,7 +85,6 @@ class Demo(SynchronousTestCase):
         wait_until(
             lambda: "Ctrl-C" in self.text() or demo.poll() is not None, "an address", DEMO_SECONDS
         )
-        self.skip_offline()
         address = ADDRESS.search(self.text())
         assert address, self.text()
         answer = get(int(address[1]), f"127.0.0.1:{address[1]}")

@@ -1,7 +1,4 @@
-"""Load dumps into real databases while killing ood, the database server or the command.
-
-``OOD_LOAD_KILLS`` sets the number of kills per engine.
-"""
+"""Load dumps into real databases while killing ood, the database server or the command."""
 
 from __future__ import annotations
 
@@ -19,13 +16,13 @@ from ood.plugins.ood_databases import SYSTEMD
 from tests.support.databases import NO_MARIADB, NO_REDIS
 from tests.support.ood import OOD, RunningOod, wait_until
 
-KILLS = int(os.environ.get("OOD_LOAD_KILLS", "0"))
+KILLS = 12
 SEED = int(os.environ.get("OOD_TEST_SEED", "27"))
 VICTIMS = ("ood", "server", "command")
 LOAD_SECONDS = 2.0
 """Approximate duration of a load once its dump is staged."""
 TABLES, ROWS = 40, 500
-MISSING = NO_MARIADB or NO_REDIS or ("" if KILLS else "OOD_LOAD_KILLS is not set")
+MISSING = NO_MARIADB or NO_REDIS
 
 
 class KilledLoadTests(SynchronousTestCase):
@@ -91,7 +88,6 @@ class KilledLoadTests(SynchronousTestCase):
             dumps[letter] = str(service.directory / f"{letter}.dump")
             service.ood("database", "dump", "shop", dumps[letter], "--engine", engine)
         whole = {letter: letter * TABLES * ROWS for letter in "ab"}
-        found = []
         for number in range(KILLS):
             letter = "ab"[number % 2 == 0]
             command = [*OOD, "database", "load", "shop", dumps[letter], "--engine", engine]
@@ -108,8 +104,6 @@ class KilledLoadTests(SynchronousTestCase):
             wait_until(lambda: self.ask(engine, "SELECT 1\n"), "the server answers")
             state = self.state(engine)
             self.assertIn(state, whole.values(), f"{engine}, {number}: {victim}, {len(state)}")
-            found.append((victim, state[0] == letter))
-        print(engine, found)
 
     def begun(self, load: subprocess.Popen[bytes]) -> None:
         """Wait until the command has staged its dump."""

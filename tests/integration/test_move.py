@@ -1,7 +1,4 @@
-"""Move sites between two services through a real SSH server.
-
-``OOD_MOVE_KILLS=50`` also kills the command or one of the services that many times.
-"""
+"""Move sites between two services through a real SSH server."""
 
 from __future__ import annotations
 
@@ -25,7 +22,7 @@ from tests.support.databases import NO_POSTGRES
 from tests.support.http import get
 from tests.support.ood import OOD, RunningOod, wait_until
 
-KILLS = int(os.environ.get("OOD_MOVE_KILLS", "0"))
+KILLS = 50
 SEED = int(os.environ.get("OOD_MOVE_SEED", "27"))
 NOTES = 3
 PAUSE_SECONDS = 0.05
@@ -250,8 +247,6 @@ class DirectoryTests(MoveCase):
 
 class KilledTests(MoveCase):
     database = HAS_DATABASE
-    if KILLS == 0:
-        skip = "OOD_MOVE_KILLS is not set"
 
     def test_site_is_intact_on_exactly_one_machine_after_any_kill(self) -> None:
         """After any kill, the site is intact on exactly one machine and can move again."""

@@ -1,18 +1,17 @@
-"""Next.js with several workers and with sleep; ``OOD_TEST_NEXT`` may name another version."""
+"""Next.js with several workers and with sleep."""
 
 from __future__ import annotations
 
-import json
 import os
 import re
 import shutil
 from contextlib import ExitStack
 from pathlib import Path
 
-from twisted.trial.unittest import SkipTest, SynchronousTestCase
+from twisted.trial.unittest import SynchronousTestCase
 
 from tests import FOR_REGISTRY
-from tests.support.apps import SOURCES, UNREACHABLE
+from tests.support.apps import SOURCES, require_registry
 from tests.support.http import Client, get
 from tests.support.ood import RunningOod, wait_until
 
@@ -26,6 +25,7 @@ class NextTests(SynchronousTestCase):
     """One test, because the build takes most of the time."""
 
     def setUp(self) -> None:
+        require_registry()
         self.service = RunningOod(environment=FOR_REGISTRY)
         self.addCleanup(self.service.close)
         self.service.start()
@@ -37,14 +37,7 @@ class NextTests(SynchronousTestCase):
         self.add(source)
 
     def add(self, source: Path) -> None:
-        if version := os.environ.get("OOD_TEST_NEXT"):
-            package = json.loads((source / "package.json").read_text())
-            package["dependencies"] = {"next": version}
-            (source / "package.json").write_text(json.dumps(package))
-            (source / "package-lock.json").unlink()
         made = self.service.run("init", self.name, str(source), seconds=BUILD_SECONDS)
-        if made.returncode != 0 and UNREACHABLE.search(made.stdout + made.stderr):
-            raise SkipTest("the npm registry can't be reached")
         self.assertEqual(made.returncode, 0, made.stdout + made.stderr)
 
     def client(self) -> Client:
@@ -92,3 +85,10 @@ class NextTests(SynchronousTestCase):
         with self.client() as client:
             for path in WAYS:
                 self.assertEqual(self.prices(path, [client]), {"100"}, path)
+
+
+class Next16Tests(NextTests):
+    def add(self, source: Path) -> None:
+        for name in ("package.json", "package-lock.json"):
+            shutil.copy(SOURCES / "open-tab/next" / name, source)
+        super().add(source)

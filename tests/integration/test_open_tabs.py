@@ -1,19 +1,17 @@
 """A tab that was opened before an update loads the rest of its scripts after it, in Chromium.
 
-Each project is built twice. Those other than Vite's run if ``OOD_TEST_PROJECTS`` names them, or is
-``all``.
+Each project is built twice.
 """
 
 from __future__ import annotations
 
-import os
 import shutil
 from typing import TYPE_CHECKING
 
-from twisted.trial.unittest import SkipTest, SynchronousTestCase
+from twisted.trial.unittest import SynchronousTestCase
 
 from tests import FOR_REGISTRY
-from tests.support.apps import SOURCES, UNREACHABLE
+from tests.support.apps import SOURCES, require_registry
 from tests.support.browser import Browser
 from tests.support.ood import RunningOod
 
@@ -21,14 +19,11 @@ if TYPE_CHECKING:
     from playwright.sync_api import Page
 
 BUILD_SECONDS = 900
-ALWAYS = "vite"
 
 
 class OpenTabTests(SynchronousTestCase):
     def start(self, project: str) -> None:
-        chosen = os.environ.get("OOD_TEST_PROJECTS", "").split(",")
-        if project != ALWAYS and project not in chosen and chosen != ["all"]:
-            raise SkipTest(f"OOD_TEST_PROJECTS doesn't name {project}")
+        require_registry()
         self.browser = Browser()
         self.addCleanup(self.browser.close)
         self.service = service = RunningOod(environment=FOR_REGISTRY)
@@ -43,8 +38,6 @@ class OpenTabTests(SynchronousTestCase):
 
     def build(self, *arguments: str) -> None:
         made = self.service.run(*arguments, seconds=BUILD_SECONDS)
-        if made.returncode != 0 and UNREACHABLE.search(made.stdout + made.stderr):
-            raise SkipTest("the npm registry can't be reached")
         self.assertEqual(0, made.returncode, made.stdout + made.stderr)
 
     def update(self) -> None:

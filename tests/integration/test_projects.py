@@ -1,33 +1,30 @@
 """Two commands bring up each of a range of unmodified projects and npm apps.
 
-Each is fetched from the npm registry, installed and built, so these are the slowest tests. The
-largest, and variants of others, need ``OOD_TEST_PROJECTS=all``; ``OOD_TEST_PROJECTS=next,ghost``
-runs the named ones.
+Each is fetched from the npm registry, installed and built, so these are the slowest tests.
 """
 
 from __future__ import annotations
 
 import json
-import os
 import shutil
 import tempfile
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from twisted.trial.unittest import SkipTest, SynchronousTestCase
+from twisted.trial.unittest import SynchronousTestCase
 
 from tests import FOR_REGISTRY
-from tests.support.apps import SOURCES, UNREACHABLE
+from tests.support.apps import SOURCES, require_registry
 from tests.support.http import get
 from tests.support.ood import RunningOod
 
 BUILD_SECONDS = 1800
 """The largest apps have thousands of packages."""
 LONGEST_SECONDS = 60
-"""Slower projects are tested only on request."""
+"""Slower projects belong to :class:`LargeProjectTests`."""
 VARIANTS = {"npm-8", "yarn-3", "pnpm-8", "pnpm-9", "pnpm-11", "next", "sveltekit", "vite"}
-"""Also on request: versions between two tested ones, and sources that other tests build, too."""
+"""Versions between two tested ones, and sources that other tests build, too."""
 
 
 class Project(NamedTuple):
@@ -85,24 +82,14 @@ PROJECTS: Mapping[str, Project] = {
     "express-generator": Project(10, {"/": "Welcome to Express"}),
     "angular": Project(90, {"/": "Hello, Angular"}),
     "astro-server": Project(70, {"/": "Hello from astro-server.example"}),
-    "cloudcmd": Project(300, {"/": "cloudcmd"}, "@18"),
-    "uptime-kuma": Project(180, {"/setup-database": "Uptime Kuma"}),
-    "ghost": Project(200, {"/": "Ghost"}),
-    "directus": Project(200, {"/admin/login": "Directus"}),
+    "cloudcmd": Project(300, {"/": "cloudcmd"}, "@18.8.11"),
+    "uptime-kuma": Project(180, {"/setup-database": "Uptime Kuma"}, "@2.0.0-dev.0"),
+    "ghost": Project(200, {"/": "Ghost"}, "@6.65.0"),
+    "directus": Project(200, {"/admin/login": "Directus"}, "@12.4.1"),
 }
 
 FRONT_ENDS = {"front-and-api": "projects/vite", "sveltekit-and-api": "projects/sveltekit"}
 """Front-end sources for the projects that pair one with an API."""
-
-
-def chosen(wanted: str) -> Sequence[str]:
-    """Return the projects of this run."""
-    if wanted == "all":
-        return tuple(PROJECTS)
-    if wanted:
-        return tuple(wanted.split(","))
-    quick = (name for name, project in PROJECTS.items() if project.seconds <= LONGEST_SECONDS)
-    return [name for name in quick if name not in VARIANTS]
 
 
 def written(name: str, place: Path) -> Path:
@@ -116,10 +103,11 @@ def written(name: str, place: Path) -> Path:
     return place
 
 
-class ProjectTests(SynchronousTestCase):
+class ProjectCase(SynchronousTestCase):
     """Each project is purged after its test."""
 
     def setUp(self) -> None:
+        require_registry()
         self.service = RunningOod(environment=FOR_REGISTRY)
         self.addCleanup(self.service.close)
         self.service.start()
@@ -143,8 +131,6 @@ class ProjectTests(SynchronousTestCase):
         name = f"{project}.example"
         self.addCleanup(self.service.run, "delete", name, "--purge")
         made = self.service.run("init", name, self.source(project), seconds=BUILD_SECONDS)
-        if made.returncode != 0 and UNREACHABLE.search(made.stdout + made.stderr):
-            raise SkipTest("the npm registry can't be reached")
         self.assertEqual(made.returncode, 0, made.stdout + made.stderr)
         self.service.ood("start", name)
         for path, text in PROJECTS[project].pages.items():
@@ -153,15 +139,32 @@ class ProjectTests(SynchronousTestCase):
             self.assertIn(text, answer.body.decode())
 
 
-def _add_tests() -> None:
-    """Add a test method for each project of this run."""
-    for project in chosen(os.environ.get("OOD_TEST_PROJECTS", "")):
+class ProjectTests(ProjectCase):
+    """Projects that come up within ``LONGEST_SECONDS``."""
 
-        def test(self: ProjectTests, project: str = project) -> None:
+
+class VariantProjectTests(ProjectCase):
+    """The projects of ``VARIANTS``."""
+
+
+class LargeProjectTests(ProjectCase):
+    """Projects that take minutes."""
+
+
+def _case_for(project: str) -> type[ProjectCase]:
+    if project in VARIANTS:
+        return VariantProjectTests
+    return LargeProjectTests if PROJECTS[project].seconds > LONGEST_SECONDS else ProjectTests
+
+
+def _add_tests() -> None:
+    for project in PROJECTS:
+
+        def test(self: ProjectCase, project: str = project) -> None:
             self.comes_up(project)
 
         test.__doc__ = f"{project} answers."
-        setattr(ProjectTests, f"test_{project.replace('-', '_')}", test)
+        setattr(_case_for(project), f"test_{project.replace('-', '_')}", test)
 
 
 _add_tests()

@@ -14,9 +14,9 @@ from tests.support.http import Client
 from tests.support.load import SERVER, Load
 from tests.support.ood import RunningOod, wait_until
 
-FULL = bool(os.environ.get("OOD_TEST_ROLL_FULL"))
-"""Run the full matrix: every Node with and without npm. Takes a few minutes."""
-KEEP_ALIVE, SHORT, RESTARTS = (200, 16, 3) if FULL else (48, 4, 1)
+KEEP_ALIVE, SHORT = 48, 4
+HEAVY_LOAD = 200, 16
+"""Numbers of keep-alive clients and of clients with short connections."""
 RELEASES = (20, 22, 24)
 """Node versions to test, where available."""
 
@@ -34,27 +34,28 @@ def site(service: RunningOod, text: str = SERVER) -> Path:
 class LoadTests(SynchronousTestCase):
     """Two workers are replaced under clients of every style."""
 
+    keep_alive, short = KEEP_ALIVE, SHORT
+    restarts = 1
+
     def roll(self, node: str, *options: str) -> None:
         """Restart under load; assert that new processes serve and that no client noticed."""
         with RunningOod(node=node) as service:
             service.add("site", site(service), "--instances", "2", *options)
-            load = Load(service.http_port, KEEP_ALIVE, SHORT)
+            load = Load(service.http_port, self.keep_alive, self.short)
             load.start()
             try:
                 before = self.pids(service)
-                wait_until(lambda: load.requests > KEEP_ALIVE, "the load runs")
-                for _ in range(RESTARTS):
+                wait_until(lambda: load.requests > self.keep_alive, "the load runs")
+                for _ in range(self.restarts):
                     service.ood("restart", "site")
                 after = self.pids(service)
-                enough = load.requests + KEEP_ALIVE
+                enough = load.requests + self.keep_alive
                 wait_until(lambda: load.requests > enough, "the load goes on")
             finally:
                 load.stop()
         self.assertEqual((len(before), len(after), before & after), (2, 2, set()))
         self.assertEqual((load.failures[:5], load.closes), ([], 0), load.requests)
-        self.assertGreater(load.requests, KEEP_ALIVE * 2)
-        if FULL:
-            print(f"{node} {options}: {load.requests} requests, 0 failures, 0 closes")
+        self.assertGreater(load.requests, self.keep_alive * 2)
 
     @staticmethod
     def pids(service: RunningOod) -> set[int]:
@@ -68,6 +69,9 @@ class LoadTests(SynchronousTestCase):
             self.skipTest("there is no node")
         return [found[one] for one in RELEASES if one in found] or list(found.values())[-1:]
 
+    def chosen_for_npm(self) -> list[str]:
+        return self.chosen()[-1:]
+
     def test_clients_do_not_notice_a_restart_under_node(self) -> None:
         """Clients don't notice the restart of an app that Node runs directly."""
         for node in self.chosen():
@@ -75,9 +79,16 @@ class LoadTests(SynchronousTestCase):
 
     def test_clients_do_not_notice_a_restart_under_npm(self) -> None:
         """Clients don't notice the restart of an app that runs by ``npm start``."""
-        every = self.chosen()
-        for node in every if FULL else every[-1:]:
+        for node in self.chosen_for_npm():
             self.roll(node, "--interpreter", "npm", "--script", "start")
+
+
+class HeavyLoadTests(LoadTests):
+    keep_alive, short = HEAVY_LOAD
+    restarts = 3
+
+    def chosen_for_npm(self) -> list[str]:
+        return self.chosen()
 
 
 MANY = 5
@@ -89,6 +100,8 @@ if (process.env.NODE_APP_INSTANCE > 2) { console.log('there are three already');
 
 class TogetherTests(SynchronousTestCase):
     """Many workers are replaced under clients of every style."""
+
+    keep_alive, short = KEEP_ALIVE, SHORT
 
     def setUp(self) -> None:
         if not nodes():
@@ -107,12 +120,12 @@ class TogetherTests(SynchronousTestCase):
 
     def under_load(self, *command: str) -> subprocess.CompletedProcess[str]:
         """Run a command under load, and assert that no client noticed."""
-        load = Load(self.service.http_port, KEEP_ALIVE, SHORT)
+        load = Load(self.service.http_port, self.keep_alive, self.short)
         load.start()
         try:
-            wait_until(lambda: load.requests > KEEP_ALIVE, "the load runs")
+            wait_until(lambda: load.requests > self.keep_alive, "the load runs")
             done = self.service.run(*command)
-            enough = load.requests + KEEP_ALIVE
+            enough = load.requests + self.keep_alive
             wait_until(lambda: load.requests > enough, "the load goes on")
         finally:
             load.stop()
@@ -149,7 +162,7 @@ class TogetherTests(SynchronousTestCase):
             "let bytes", "setImmediate(() => { throw new Error('oh') }); let bytes"
         )
         (self.site / "server.js").write_text(text)
-        load = Load(self.service.http_port, SHORT, SHORT)
+        load = Load(self.service.http_port, self.short, self.short)
         load.start()
         try:
             done = self.service.run("deploy", "site")
@@ -160,6 +173,10 @@ class TogetherTests(SynchronousTestCase):
         after = self.serving()
         self.assertEqual(set(after.values()), set(before.values()))
         self.assertEqual(len(before.keys() & after.keys()), MANY - 1)
+
+
+class HeavyTogetherTests(TogetherTests):
+    keep_alive, short = HEAVY_LOAD
 
 
 BAD_RELEASES = {

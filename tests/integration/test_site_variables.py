@@ -10,7 +10,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 from ood.plugins.ood_databases import SYSTEMD
 from tests import FOR_REGISTRY
 from tests.integration.test_databases import AS, THIS_MACHINES
-from tests.support.apps import UNREACHABLE
+from tests.support.apps import require_registry
 from tests.support.databases import NO_MONGODB, NO_POSTGRES
 from tests.support.http import get
 from tests.support.ood import RunningOod, wait_until
@@ -58,8 +58,6 @@ class SiteVariableTests(SynchronousTestCase):
     def said(self, *arguments: str, status: int = 0) -> str:
         """Run a command, and return its output on one line."""
         done = self.service.run(*arguments, seconds=INIT_SECONDS)
-        if done.returncode != status and UNREACHABLE.search(done.stdout + done.stderr):
-            raise SkipTest("the npm registry can't be reached")
         self.assertEqual(done.returncode, status, done.stdout + done.stderr)
         return " ".join((done.stdout + done.stderr).split())
 
@@ -103,6 +101,7 @@ class SiteVariableTests(SynchronousTestCase):
         self.assertLessEqual({"mark", "other", "other-plain"}, {*os.listdir(data)})
 
     def test_libsql_keeps_its_rows_across_an_update(self) -> None:
+        require_registry()
         scripts = {"build": "node server.js build", "start": "node server.js"}
         package = {"scripts": scripts, "dependencies": {"@libsql/client": "0.15.15"}}
         self.init({"package.json": package, "server.js": ADS})
@@ -113,6 +112,7 @@ class SiteVariableTests(SynchronousTestCase):
         self.assertEqual(self.page(), "1")
 
     def test_database_name_in_the_code_is_the_cause_and_its_advice_helps(self) -> None:
+        require_registry()
         if NO_POSTGRES or (os.geteuid() == 0 and SYSTEMD.is_dir()):
             raise SkipTest(NO_POSTGRES or THIS_MACHINES)
         cause = "fixes the database's name 'postgres' (server.js, line 4)"
@@ -130,6 +130,7 @@ class SiteVariableTests(SynchronousTestCase):
         self.assertEqual(self.page(), "rooms")
 
     def test_site_is_not_ready_until_it_can_reach_its_postgres(self) -> None:
+        require_registry()
         if NO_POSTGRES or (os.geteuid() == 0 and SYSTEMD.is_dir()):
             raise SkipTest(NO_POSTGRES or THIS_MACHINES)
 
@@ -171,6 +172,7 @@ class SiteVariableTests(SynchronousTestCase):
         self.assertNotIn("not ready", self.said("start", NAME))
 
     def test_added_mongodb_is_migrated_and_later_deletions_are_named(self) -> None:
+        require_registry()
         if NO_MONGODB:
             raise SkipTest(NO_MONGODB)
         change = (
@@ -207,6 +209,7 @@ class SiteVariableTests(SynchronousTestCase):
         self.assertTrue((self.service.home / "apps" / NAME / "data/cache/a.db").exists())
 
     def test_server_that_crashes_under_nodemon_is_restarted(self) -> None:
+        require_registry()
         scripts = {"start": "cd server && nodemon index.js"}
         package = {"scripts": scripts, "dependencies": {"nodemon": "3.1.10"}}
         answer = (

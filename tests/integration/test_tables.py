@@ -1,7 +1,6 @@
 """A site's tables are created by what its project has, and its rows survive an update.
 
-Real ORMs are installed from the npm registry: ``OOD_TEST_ORMS=all`` runs every one, and
-``OOD_TEST_ORMS=knex,kysely`` the named ones. Drizzle's push is tested in every run.
+Real ORMs are installed from the npm registry.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 from ood.plugins.ood_databases import SYSTEMD
 from tests import FOR_REGISTRY
 from tests.integration.orms import ORMS, server
-from tests.support.apps import UNREACHABLE
+from tests.support.apps import require_registry
 from tests.support.databases import NO_MARIADB, NO_POSTGRES
 from tests.support.http import get
 from tests.support.ood import RunningOod, wait_until
@@ -68,8 +67,6 @@ class SiteCase(SynchronousTestCase):
     def ood(self, *arguments: str, status: int = 0) -> str:
         done = self.service.run(*arguments, seconds=BUILD_SECONDS)
         output = done.stdout + done.stderr
-        if done.returncode != status and UNREACHABLE.search(output):
-            raise SkipTest(f"a download is not available: {output[-500:]}")
         self.assertEqual(done.returncode, status, output)
         return output
 
@@ -449,9 +446,15 @@ class TablesTests(SiteCase):
         self.assertEqual(self.users("ada"), ["ada"])
 
 
-class OrmTests(SiteCase):
+class OrmCase(SiteCase):
     environment = FOR_REGISTRY
 
+    def setUp(self) -> None:
+        require_registry()
+        super().setUp()
+
+
+class OrmTests(OrmCase):
     def test_push_of_drizzle_applies_the_schema_or_keeps_the_old_release(self) -> None:
         files = ORMS["drizzle-push"]
         strict = files["drizzle.config.js"].replace("out:", "strict: true, out:")
@@ -468,6 +471,8 @@ class OrmTests(SiteCase):
         self.assertIn("has not applied the schema", self.update(status=1))
         self.assertEqual(self.users(), ["ada"])
 
+
+class EveryOrmTests(OrmCase):
     def keeps_a_user(self, name: str) -> None:
         engine = "mariadb" if name.endswith("mariadb") else "postgres"
         if engine == "mariadb" and NO_MARIADB:
@@ -479,13 +484,12 @@ class OrmTests(SiteCase):
 
 
 def _add_tests() -> None:
-    wanted = os.environ.get("OOD_TEST_ORMS", "")
-    for name in ORMS if wanted == "all" else filter(None, wanted.split(",")):
+    for name in ORMS:
 
-        def test(self: OrmTests, name: str = name) -> None:
+        def test(self: EveryOrmTests, name: str = name) -> None:
             self.keeps_a_user(name)
 
-        setattr(OrmTests, f"test_{name.replace('-', '_')}_keeps_a_user_across_an_update", test)
+        setattr(EveryOrmTests, f"test_{name.replace('-', '_')}_keeps_a_user_across_an_update", test)
 
 
 _add_tests()

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from twisted.trial.unittest import SkipTest
 
 from ood.plugins.ood_databases import SYSTEMD
+from tests.support.apps import require_registry
 from tests.support.browser import inaccessible
 from tests.support.databases import NO_POSTGRES, NO_REDIS
 from tests.support.ood import OOD, wait_until
@@ -116,6 +117,7 @@ class FormTests(WebPageCase):
         self.assertEqual((stored["scheduler"], "check" in stored), ("rr", True))
 
     def test_secrets_are_absent_until_asked_for_and_survive_a_save(self) -> None:
+        require_registry()
         secrets = {
             "env": {"KEY": f"{SECRET}\r\nline", "SHOWN": f"{SECRET}\r\n", "OLD": SECRET},
             "args": ["--token", SECRET],
@@ -178,6 +180,7 @@ class FormTests(WebPageCase):
         return source
 
     def test_new_app_gets_its_variables_and_database(self) -> None:
+        require_registry()
         if NO_REDIS:
             raise SkipTest(NO_REDIS)
         source = self.add("whole")
@@ -288,6 +291,7 @@ class FormTests(WebPageCase):
         self.said("shop has its earlier database")
 
     def test_database_can_be_dumped_loaded_and_removed_with_a_way_back(self) -> None:
+        require_registry()
         if NO_POSTGRES or HAS_OWN_SERVER:
             raise SkipTest(NO_POSTGRES or "root's databases would be in this machine's own server")
         self.addCleanup(self.service.run, "database", "remove", "shop", "--yes")

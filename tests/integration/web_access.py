@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from tests.support.apps import require_registry
 from tests.support.browser import inaccessible
 from tests.support.webpage import VIEWS, WebPageCase
 
@@ -147,6 +148,7 @@ class Access(WebPageCase):
 
     def test_axe_finds_no_violations_in_any_view(self) -> None:
         """axe-core finds no violations in any view, light or dark, or in a dialog."""
+        require_registry()
         found = {}
         self.addCleanup(self.page.emulate_media, color_scheme="light")
         for view in VIEWS:

@@ -1,7 +1,6 @@
 """Simulated histories.
 
-There are 100 by default; ``OOD_RAFT_HISTORIES=10000`` runs more. A failure names its seed, and
-``python -m ood.raft.simulate --seed N`` repeats it.
+A failure names its seed, and ``python -m ood.raft.simulate --seed N`` repeats it.
 """
 
 from __future__ import annotations
@@ -15,17 +14,17 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.raft import simulate
 from ood.raft.sim.history import play
 
-HISTORIES = int(os.environ.get("OOD_RAFT_HISTORIES", "100"))
-
 PARTS = 4
 FIRST_SEED = int(os.environ.get("OOD_RAFT_FIRST_SEED", "1"))
 
 
 class SimulationTests(SynchronousTestCase):
+    histories = 100
+
     def check(self, part: int) -> None:
         """Run one of several parts, so that test processes can share them."""
-        first = FIRST_SEED + part * HISTORIES // PARTS
-        last = FIRST_SEED + (part + 1) * HISTORIES // PARTS
+        first = FIRST_SEED + part * self.histories // PARTS
+        last = FIRST_SEED + (part + 1) * self.histories // PARTS
         results = [play(seed) for seed in range(first, last)]
         self.assertEqual([(r.seed, r.problem) for r in results if r.problem], [])
         average = sum(result.answered for result in results) / len(results)
@@ -49,6 +48,10 @@ class SimulationTests(SynchronousTestCase):
         """The same seed gives the same history, step by step."""
         self.assertEqual(play(7), play(7))
         self.assertNotEqual(play(7).steps, play(8).steps)
+
+
+class LongSimulationTests(SimulationTests):
+    histories = 2000
 
 
 class CommandTests(SynchronousTestCase):

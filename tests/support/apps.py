@@ -5,26 +5,35 @@ from __future__ import annotations
 import fcntl
 import hashlib
 import os
-import re
 import shutil
 import subprocess
 import tempfile
 from functools import cache
 from pathlib import Path
-from typing import NoReturn
 
 from twisted.trial.unittest import SkipTest
 
 from tests import FOR_REGISTRY
 
 SOURCES = Path(__file__).parent.parent / "apps"
-INSTALL_SECONDS = 180
+INSTALL_SECONDS = 600
 INSTALLED = ".installed"
-UNREACHABLE = re.compile(
-    r"EAI_AGAIN|ENOTFOUND|ECONNREFUSED|ECONNRESET|ETIMEDOUT|ENETUNREACH|EHOSTUNREACH"
-    r"|ERR_SOCKET_TIMEOUT|UNABLE_TO_GET_ISSUER_CERT|SELF_SIGNED_CERT"
-)
-_missing: list[str] = []
+
+
+def require_registry() -> None:
+    """Call this before a test that downloads from npm; a download that fails later is a failure.
+
+    :raises SkipTest: npm is missing, or its configured registry doesn't answer.
+    """
+    if shutil.which("npm") is None:
+        raise SkipTest("npm is not installed")
+    if not _registry_answers():
+        raise SkipTest("the npm registry can't be reached")
+
+
+@cache
+def _registry_answers() -> bool:
+    return _npm(_cache(), "ping", "--fetch-retries=1", "--fetch-timeout=20000").returncode == 0
 
 
 def installed(name: str) -> Path:
@@ -63,41 +72,26 @@ def _hash(source: Path) -> str:
 
 
 def _install(source: Path, directory: Path) -> None:
-    npm = shutil.which("npm")
-    if _missing:
-        raise SkipTest(_missing[0])
-    if npm is None:
-        raise SkipTest("npm is not installed")
+    require_registry()
     shutil.rmtree(directory, ignore_errors=True)
     shutil.copytree(source, directory, ignore=shutil.ignore_patterns("node_modules"))
-    done = _npm_ci(npm, directory)
-    if done.returncode != 0 and UNREACHABLE.search(done.stderr):
-        _unreachable()
+    options = ("--omit=dev", "--no-audit", "--no-fund", "--prefer-offline", "--fetch-timeout=60000")
+    done = _npm(directory, "ci", *options)
     assert done.returncode == 0, done.stderr
     (directory / INSTALLED).touch()
 
 
-def _npm_ci(npm: str, directory: Path) -> subprocess.CompletedProcess[str]:
-    command = [npm, "ci", "--omit=dev", "--no-audit", "--no-fund", "--prefer-offline"]
-    try:
-        return subprocess.run(
-            [*command, "--fetch-timeout=60000"],
-            check=False,
-            cwd=directory,
-            env={**os.environ, **FOR_REGISTRY},
-            stdin=subprocess.DEVNULL,
-            capture_output=True,
-            text=True,
-            timeout=INSTALL_SECONDS,
-        )
-    except subprocess.TimeoutExpired:
-        _unreachable()
-
-
-def _unreachable() -> NoReturn:
-    """Skip this test and any later ones that would wait for the registry."""
-    _missing.append("the npm registry can't be reached")
-    raise SkipTest(_missing[0])
+def _npm(directory: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(
+        ["npm", *arguments],
+        check=False,
+        cwd=directory,
+        env={**os.environ, **FOR_REGISTRY},
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        timeout=INSTALL_SECONDS,
+    )
 
 
 def nodes() -> dict[int, str]:

@@ -70,9 +70,9 @@ class Browser:
         self._driver = _Driver.acquire()
         try:
             self._chromium = self._launch(path)
-        except Error as error:
+        except Error:
             _Driver.release()
-            raise SkipTest(f"chromium does not start here: {error}") from None
+            raise
         self.faults: list[str] = []
 
     def _launch(self, path: str) -> Chromium:
@@ -105,10 +105,7 @@ class Browser:
 
 
 def inaccessible(page: Page) -> list[str]:
-    """Return the accessibility violations that axe-core finds.
-
-    :raises SkipTest: axe-core can't be installed.
-    """
+    """Return the accessibility violations that axe-core finds."""
     if not page.evaluate("typeof axe === 'object'"):
         page.evaluate((installed("axe") / "node_modules/axe-core/axe.min.js").read_text())
     found: list[str] = page.evaluate(AXE)

@@ -53,14 +53,8 @@ class MemoryLimit:
         return True
 
     def add(self, pid: int) -> None:
-        """Move a process into the group.
-
-        :raises SkipTest: processes can't be moved here.
-        """
-        try:
-            (self._path / "cgroup.procs").write_text(str(pid))
-        except OSError as error:
-            raise SkipTest(f"no process can be put into a control group here: {error}") from error
+        """Move a process into the group."""
+        (self._path / "cgroup.procs").write_text(str(pid))
 
     def remove(self) -> None:
         """Remove the group, which must be empty."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from pathlib import Path
-from unittest import SkipTest
 
 from tests.support.ood import RunningOod
 
@@ -16,11 +15,8 @@ class PeakMemory:
         edges = service.edges()
         assert edges
         self._pids = [service.pid, *(edge.pid for edge in edges)]
-        try:
-            for pid in self._pids:
-                Path(f"/proc/{pid}/clear_refs").write_text("5")
-        except OSError as error:
-            raise SkipTest(f"this kernel can't reset a process's peak memory: {error}") from None
+        for pid in self._pids:
+            Path(f"/proc/{pid}/clear_refs").write_text("5")
         self._before = self._peak()
 
     def growth(self) -> int:

@@ -32,13 +32,10 @@ def alone(place: Path, *, wait: bool = True) -> Iterator[None]:
         yield
 
 
-def text(name: str, make: Callable[[], str], *, wait: bool = True) -> str:
-    """Return the result of ``make``, which is called only once per run.
-
-    :raises BlockingIOError: another process is calling ``make`` and ``wait`` is false.
-    """
+def text(name: str, make: Callable[[], str]) -> str:
+    """Return the result of ``make``, which is called only once per run."""
     place = directory(name)
-    with alone(place, wait=wait):
+    with alone(place):
         made = place / "text"
         if not made.exists():
             found = make()

@@ -61,7 +61,7 @@ class Result:
 def obstacle() -> str | None:
     """Return why user-mode Linux can't run here, or None if it can.
 
-    :raises GuestFailed: the kernel boots, but our init fails.
+    :raises GuestFailed: the kernel boots, but our init or Python fails.
     """
     for program in (KERNEL, "ip", "ipvsadm"):
         path = os.environ.get("PATH", "") + ":/usr/sbin:/sbin"
@@ -71,7 +71,9 @@ def obstacle() -> str | None:
         result = run([sys.executable, "-c", "print(1)"], seconds=60, modules=("ip_vs",))
     except (OSError, NoGuestHere) as error:
         return f"user-mode Linux does not run here: {error}"
-    return None if result.status == 0 else f"user-mode Linux: {result.errors[-300:]}"
+    if result.status != 0:
+        raise GuestFailed(f"Python fails in user-mode Linux: {result.errors[-300:]}")
+    return None
 
 
 def run(command: Sequence[str], *, seconds: float, modules: Sequence[str] = IPVS_MODULES) -> Result:

@@ -35,9 +35,6 @@ def userspace():
 
 
 def kernel():
-    obstacle = runner.obstacle()
-    if obstacle:
-        return json.dumps([None, obstacle])
     try:
         done = runner.run([*COMMAND, "ipvs"], seconds=RUN_SECONDS)
     except runner.GuestFailed as error:
@@ -50,17 +47,7 @@ PLAYS = {"ipvs": kernel, "userspace": userspace}
 
 @cache
 def played(kind):
-    """Return the results of an engine's scripts, which run once per test run.
-
-    If another process is already running them, this process runs the other engine's meanwhile.
-    """
-    for one in (kind, *PLAYS):
-        try:
-            found = once.text(f"played-{one}", PLAYS[one], wait=False)
-        except BlockingIOError:
-            continue
-        if one == kind:
-            return json.loads(found)
+    """Return the results of an engine's scripts, which run once per test run."""
     return json.loads(once.text(f"played-{kind}", PLAYS[kind]))
 
 
@@ -71,8 +58,6 @@ def results(output, errors):
 
 def report(case, found, name):
     problems, errors = found
-    if problems is None:
-        raise SkipTest(errors)
     if name not in problems:
         case.fail(f"{name} was not played:\n{errors[-3000:]}")
     if problems[name] is not None:
@@ -86,6 +71,8 @@ def tests_of(kind):
         def test(self):
             if kind == "userspace" and name in SIX and not has_ipv6():
                 raise SkipTest("this machine has no IPv6")
+            if kind == "ipvs" and (obstacle := runner.obstacle()):
+                raise SkipTest(obstacle)
             report(self, played(kind), name)
 
         test.__doc__ = script.__doc__

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 from functools import partial
 from pathlib import Path
 
@@ -27,12 +26,8 @@ require('node:http').createServer((request, response) => {
 SCHEMA = 'datasource db { provider = "postgresql" url = env("DATABASE_URL") }'
 
 
-LONG = "" if os.environ.get("OOD_CLUSTER_DATABASE") else "OOD_CLUSTER_DATABASE is not set"
-"""Opt-in because it takes 30 s; tests.cluster.features covers the same without processes."""
-
-
 class DatabaseTests(ClusterCase):
-    skip = NO_POSTGRES or LONG or None
+    skip = NO_POSTGRES or None
 
     def sql(self, machine: Machine, text: str) -> tuple[int, list[str]]:
         """Run SQL through the site's worker on a machine; return status and result."""

@@ -22,8 +22,6 @@ from tests.store.conformance import unchanged, with_email
 from tests.support.etcd import MISSING, Etcds, clock, patiently, run, until
 
 MACHINES = ("one", "two", "three")
-SECONDS = float(os.environ.get("OOD_TEST_STATE_SECONDS", "12"))
-"""Duration of fault injection; longer runs find more."""
 SEED = int(os.environ.get("OOD_TEST_SEED", "27"))
 
 
@@ -90,6 +88,7 @@ class History:
 class Linearizability(TestCase):
     skip = MISSING or None
     timeout = 400
+    fault_seconds = 12
 
     async def setUp(self):
         self.random = random.Random(SEED)
@@ -141,7 +140,7 @@ class Linearizability(TestCase):
         """No acknowledged change is lost, no refused one applied, and all agree on the order."""
         for store in self.stores.values():
             await patiently(lambda: store.update(unchanged))  # noqa: B023 - in this round
-        end = clock.seconds() + SECONDS
+        end = clock.seconds() + self.fault_seconds
         disturbing = run(self.disturb(end))
         changing = [run(self.change_all_the_time(name, end)) for name in MACHINES]
         for one in (disturbing, *changing):
@@ -163,3 +162,7 @@ class Linearizability(TestCase):
         except AssertionError as error:
             self.fail(f"seed {SEED}: {error}")
         self.assertTrue(any(change.done for change in self.history.changes.values()))
+
+
+class LongLinearizability(Linearizability):
+    fault_seconds = 120

@@ -8,7 +8,6 @@ import os
 import sys
 import time
 from collections import Counter
-from unittest import SkipTest
 
 from tests.integration.promises.playing import Player
 from tests.integration.transcript import Transcript, tally
@@ -34,12 +33,9 @@ def main(kind: type[Player]) -> int:
             sys.exit(f"seed {current}: {reason}")
         transcript = Transcript(current)
         player = kind(transcript)
-        try:
-            for finding in player.play(lambda _: time.monotonic() < end):
-                print(f"{finding.report}\n", flush=True)
-                summary.append(f"seed {current}, {finding.step}: {finding.reason.splitlines()[0]}")
-        except SkipTest as error:
-            print(f"seed {current} is given up: {error}", flush=True)
+        for finding in player.play(lambda _: time.monotonic() < end):
+            print(f"{finding.report}\n", flush=True)
+            summary.append(f"seed {current}, {finding.step}: {finding.reason.splitlines()[0]}")
         counts += transcript.counts
         print(f"seed {current} played: {player.summary()}", flush=True)
     print(f"{len(summary)} broken promises in {counts.total()} commands ({tally(counts)})")

@@ -5,7 +5,6 @@ No part of such a response reaches another client.
 
 from __future__ import annotations
 
-import os
 import re
 from typing import NamedTuple
 
@@ -20,7 +19,6 @@ from twisted.internet.threads import blockingCallFromThread, deferToThread
 from tests.proxy.attacks.oracle import ATTACKER, BYSTANDER, OracleTestCase, at_once
 from tests.proxy.support import Server, Wire
 
-EXAMPLES = int(os.environ.get("OOD_FUZZ_EXAMPLES", "150"))
 GOOD = b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nbystander"
 SMUGGLED = b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nstray"
 HEAD = b"HTTP/1.1 200 OK\r\n"
@@ -280,11 +278,13 @@ def mutated(draw: st.DrawFn) -> bytes:
 class FuzzTests(AnswersTestCase):
     """Whatever an app sends, its client gets exactly one response or a clear failure."""
 
+    examples = 150
+
     def test_complete_response_matches_what_h11_reads_from_the_app(self) -> Deferred[None]:
         """A response that is complete for the client matches h11's reading of the app's bytes."""
 
         @settings(
-            max_examples=EXAMPLES,
+            max_examples=self.examples,
             deadline=None,
             suppress_health_check=list(HealthCheck),
             database=None,
@@ -304,3 +304,7 @@ class FuzzTests(AnswersTestCase):
                 assert (status, body) in readings, (found, answer, late)
 
         return deferToThread(test)
+
+
+class LongFuzzTests(FuzzTests):
+    examples = 5000

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Sequence
 
 from h2.config import H2Configuration
@@ -21,7 +20,6 @@ from tests.proxy.attacks.test_smuggling import RULES
 from tests.proxy.h2client import Answer, Client, Http2TestCase
 from tests.proxy.hypersession import HyperSession
 
-EXAMPLES = int(os.environ.get("OOD_FUZZ_EXAMPLES", "150"))
 INNER = b"GET /inner HTTP/1.1\r\nHost: site.localhost\r\n\r\n"
 GET = [(b":method", b"GET"), (b":path", b"/")]
 POST = [(b":method", b"POST"), (b":path", b"/")]
@@ -220,9 +218,11 @@ HEADS = st.tuples(
 class FuzzTests(Http2OracleTestCase):
     """Whatever a stream contains, h11 and Node agree on what reaches the app."""
 
+    examples = 150
+
     def test_nearly_valid_stream_produces_at_most_one_request(self) -> Deferred[None]:
         @settings(
-            max_examples=EXAMPLES,
+            max_examples=self.examples,
             deadline=None,
             suppress_health_check=list(HealthCheck),
             database=None,
@@ -260,3 +260,11 @@ class HyperFuzzTests(FuzzTests):
 
     def session(self) -> Http2Session:
         return HyperSession()
+
+
+class LongFuzzTests(FuzzTests):
+    examples = 5000
+
+
+class LongHyperFuzzTests(HyperFuzzTests):
+    examples = 5000

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 from itertools import pairwise
 from pathlib import Path
@@ -18,8 +17,6 @@ from ood.model.rules import Route
 from tests.proxy.attacks.oracle import OracleTestCase, Told
 
 CORPUS = Path(__file__).with_name("requests.txt")
-EXAMPLES = int(os.environ.get("OOD_FUZZ_EXAMPLES", "150"))
-"""Examples per fuzz test. The default takes seconds; use 20,000 for a manual run."""
 STATUS = re.compile(rb"HTTP/1\.1 ([2-5][0-9][0-9]) ")
 RULES: dict[str, Any] = {
     "routes": {"/api": Route("site", strip=True)},
@@ -192,11 +189,13 @@ FIELDS = st.sampled_from(
 class FuzzTests(SmugglingTestCase):
     """Whatever is sent, h11 and Node agree on what reaches the app."""
 
+    examples = 150
+
     def fuzzed(self, data: st.SearchStrategy[bytes]) -> Deferred[None]:
         """Run hypothesis in a thread, because it blocks on each example."""
 
         @settings(
-            max_examples=EXAMPLES,
+            max_examples=self.examples,
             deadline=None,
             suppress_health_check=list(HealthCheck),
             database=None,
@@ -226,3 +225,11 @@ class RulesFuzzTests(FuzzTests):
 
     keys = RULES
     pipe = False
+
+
+class LongFuzzTests(FuzzTests):
+    examples = 5000
+
+
+class LongRulesFuzzTests(RulesFuzzTests):
+    examples = 5000

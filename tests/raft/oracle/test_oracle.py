@@ -1,7 +1,6 @@
 """Feeds the same events to etcd's RawNode and ours; leaders, commits and logs must agree.
 
 Needs Debian's golang-go and golang-etcd-server-dev, and is skipped without them.
-``OOD_RAFT_ORACLE=500`` plays more runs.
 
 Only behaviour that both implementations must share is compared. Elections are never triggered by a
 timeout, because etcd randomizes those. After message loss the two may be at different points in
@@ -26,7 +25,6 @@ from ood.raft.sim.script import Script
 
 GOPATH = Path("/usr/share/gocode")
 
-RUNS = int(os.environ.get("OOD_RAFT_ORACLE", "40"))
 
 STEPS = 60
 
@@ -159,6 +157,8 @@ class Pair:
 
 
 class OracleTests(SynchronousTestCase):
+    runs = 40
+
     def setUp(self) -> None:
         if shutil.which("go") is None or not (GOPATH / "src/go.etcd.io/etcd/raft").exists():
             raise SkipTest("golang-go and golang-etcd-server-dev are not installed")
@@ -183,7 +183,7 @@ class OracleTests(SynchronousTestCase):
     def test_agrees_with_etcd(self) -> None:
         """After random events and healing, the nodes of both have the same state."""
         led = 0
-        for seed in range(RUNS):
+        for seed in range(self.runs):
             random = Random(seed)
             etcd = Etcd(self.program)
             self.addCleanup(etcd.close)
@@ -193,4 +193,8 @@ class OracleTests(SynchronousTestCase):
                     led += pair.leader() is not None
                     ours, theirs = pair.pictures()
                     self.assertEqual(ours, theirs, f"seed {seed}: {pair.done}")
-        self.assertGreater(led, RUNS)
+        self.assertGreater(led, self.runs)
+
+
+class LongOracleTests(OracleTests):
+    runs = 500

@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import os
 import random
 import re
 from collections.abc import Callable, Sequence
 from subprocess import CompletedProcess
-from unittest import SkipTest
 
 from tests.integration.promises.cluster.address import AddressWatch
 from tests.integration.promises.cluster.registry import Registry
@@ -26,8 +24,6 @@ UNREACHABLE = re.compile(
 )
 """How ood refuses a command when machines miss each other's heartbeats."""
 ATTEMPTS = 5
-OVERLOAD = 8
-"""Load per core above which a cluster may be unable to form, or to keep its majority."""
 
 
 class Cluster(Server):
@@ -55,13 +51,10 @@ class Cluster(Server):
         self.removed: Machine | None = None
         self.with_backups: set[Machine] = set()
         self.stalls = 0
+        self._random = random.Random(0)
 
     def start(self) -> None:
-        try:
-            self.machines.form()
-        except AssertionError:
-            _give_up_if_overloaded()
-            raise
+        self.machines.form()
         self.ood(self.machine, "cluster", "address", ADDRESS)
 
     def close(self) -> None:
@@ -94,13 +87,14 @@ class Cluster(Server):
                 return done
             self.stalls += 1
             self.wait_for_agreement()
-        _give_up_if_overloaded()
         return done
 
     def visit(self, app: str, path: str, body: bytes) -> Answer:
         """Send a request to the floating address or to any machine, even a removed one."""
         machines = [*self.members, *filter(None, [self.address.barred])]
-        address = random.choice([ADDRESS, *(machine.address for machine in machines if machine.on)])
+        address = self._random.choice(
+            [ADDRESS, *(machine.address for machine in machines if machine.on)]
+        )
         with self.machines.client.network():
             return request(address, app, path, body, WRITE_SECONDS)
 
@@ -146,8 +140,3 @@ class Cluster(Server):
                 machine.start()
         self.away.clear()
         self.wait_for_agreement()
-
-
-def _give_up_if_overloaded() -> None:
-    if (load := os.getloadavg()[0]) > OVERLOAD * (os.cpu_count() or 1):
-        raise SkipTest(f"at a load of {load:.0f}, this host can't keep a cluster together")
