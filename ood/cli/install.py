@@ -21,6 +21,7 @@ import ood
 from ood.cli import polkit
 from ood.cli.access import ApiError
 from ood.cli.doctor.gather import document_of, listeners, service_ports
+from ood.cli.localbackups import restore_advice
 from ood.cli.root import command
 from ood.cli.session import Invocation
 from ood.cli.switchover import REFUSALS, bring_up
@@ -276,7 +277,7 @@ def install(invocation: Invocation, machine: Machine) -> None:
         },
         f"ood is running and starts at boot.  Home: {home}  Unit: {unit}",
         *(f"{app} no longer responds.  To start it again: ood start {quote(app)}" for app in lost),
-        *([] if known.apps else [NEXT]),
+        *([] if known.apps else [*restore_advice(home), NEXT]),
     )
 
 
@@ -396,7 +397,7 @@ def uninstall(invocation: Invocation, machine: Machine) -> None:
         done = "ood was stopped and its service removed."
     if packaged:
         done = "ood was stopped and won't start at boot. To remove it: apt remove ood"
-    kept = f"Settings, logs and certificates remain in {home}"
+    kept = f"Apps, their data and the settings remain in {home}"
     invocation.output.result({"removed": existed, "home": home}, done, kept)
 
 

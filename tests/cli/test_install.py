@@ -309,6 +309,16 @@ class InstallTests(SynchronousTestCase):
         install(self.invocation, self.machine)
         self.assertNotIn("ood init", self.out.getvalue(), "its administrator knows how")
 
+    def test_installation_without_apps_points_to_local_backups(self) -> None:
+        self.invocation.home = str(self.base)
+        repository = self.base / "backups/repository"
+        (repository / "snapshots").mkdir(parents=True)
+        install(self.invocation, self.machine)
+        self.assertNotIn("ood restore", self.out.getvalue())
+        (repository / "snapshots/1").touch()
+        install(self.invocation, self.machine)
+        self.assertIn(f"ood restore --home {self.base} --from {repository}", self.out.getvalue())
+
     def test_packaged_and_changed(self) -> None:
         """An administrator's own unit is kept. A non-default home gets its own unit."""
         self.package("1")

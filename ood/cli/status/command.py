@@ -11,6 +11,7 @@ import click
 from ood.api.types import app_path
 from ood.cli.access import ApiError
 from ood.cli.gaps import gap_lines
+from ood.cli.localbackups import restore_advice
 from ood.cli.names import APP
 from ood.cli.output import Output
 from ood.cli.root import command
@@ -143,6 +144,9 @@ async def _show_status(session: CommandContext, names: Sequence[str]) -> None:
         output.value(answer)
     else:
         _show_apps(output, answer, problems)
+        if not apps and session.invocation.host is None:
+            for line in restore_advice(session.invocation.home_path):
+                output.advise(line)
         if backups is not None:
             _show_backups(output, backups, problems)
         show_problems(output, problems)
