@@ -1,73 +1,150 @@
-"""Install the package under a real systemd, then back up and restore a site with a database.
-
-The restore simulates a new server. ``test_installed.py`` runs this.
-"""
+"""The life of a server with the Debian package. ``test_installed.py`` runs this in a container."""
 
 from __future__ import annotations
 
-import json
-import os
-import shutil
 from pathlib import Path
 
-from ood.common.system import SYSTEM_PATH
-from tests.integration.upgraded import DPKG, apt, run
+from ood.common.paths import SYSTEM_BACKUPS, SYSTEM_HOME
 from tests.support.container import GIVEN
+from tests.support.guest import prepare, purge_with_data, run
 from tests.support.http import Client, get
+from tests.support.load import Load
 from tests.support.ood import wait_until
 
-SITE = "notes.example"
-HOST = "notes.example.localhost"
-HOMES = ("/var/lib/ood", "/var/log/ood")
+APP = "notes"
+HOST = "notes.localhost"
+SOURCE = Path("/srv/notes")
+KEEP_ALIVE, SHORT = 4, 2
+SERVER = """\
+const { execFileSync } = require('child_process');
+const fs = require('fs');
+const sql = (query) => String(execFileSync('psql', ['-XAtc', query, process.env.DATABASE_URL]));
+sql('CREATE TABLE IF NOT EXISTS notes (name text)');
+fs.mkdirSync('uploads', { recursive: true });
+const server = require('http').createServer(async (request, response) => {
+  let body = '';
+  for await (const chunk of request) body += chunk;
+  if (request.url !== '/notes') return response.end(`${request.url} ${body.length}`);
+  if (request.method === 'POST') {
+    sql(`INSERT INTO notes VALUES ('${body}')`);
+    fs.writeFileSync(`uploads/${body}.txt`, body);
+  }
+  response.end(JSON.stringify({
+    version: VERSION,
+    rows: sql('SELECT name FROM notes ORDER BY name').match(/.+/g),
+    uploads: fs.readdirSync('uploads').map((name) => fs.readFileSync(`uploads/${name}`, 'utf8')),
+  }));
+});
+server.keepAliveTimeout = 120_000;
+server.listen(process.env.PORT);
+"""
+"""Stores each note as a row and as a file, and answers ``Load``. With psql it needs no registry."""
 
 
-def notes() -> int:
-    """Return how many notes the site has."""
-    return int(get(80, HOST).json()["notes"])
+def write_source(version: int) -> None:
+    SOURCE.mkdir(exist_ok=True)
+    (SOURCE / "package.json").write_text('{"scripts": {"start": "node server.js"}}')
+    (SOURCE / "server.js").write_text(SERVER.replace("VERSION", str(version)))
 
 
-def write() -> None:
-    """Add a note."""
+def add_note(name: str) -> None:
     with Client(80, HOST) as client:
-        assert client.ask("/", method="POST").status == 200
+        answer = client.ask("/notes", method="POST", body=name.encode())
+    assert answer.status == 200, answer
 
 
-def lose_server() -> None:
-    """Wipe ood's state and the databases, to simulate a new machine."""
-    run("systemctl", "stop", "ood")
-    for home in HOMES:
-        shutil.rmtree(home, ignore_errors=True)
-    run("systemctl", "stop", "postgresql")
-    for version in Path("/var/lib/postgresql").iterdir():
-        run("pg_dropcluster", "--stop", version.name, "main")
-        run("pg_createcluster", version.name, "main")
-    run("systemctl", "start", "postgresql")
-    run("systemctl", "start", "ood")
+def assert_notes(*names: str, version: int = 2) -> None:
+    answer = get(80, HOST, "/notes")
+    assert answer.status == 200, answer
+    assert answer.json() == {"version": version, "rows": [*names], "uploads": [*names]}, answer
 
 
-def main() -> None:
-    """Print the number of notes at each stage, and the commands' output."""
-    os.environ["PATH"] = SYSTEM_PATH
-    del os.environ["PYTHONPATH"]
-    Path("/usr/sbin/policy-rc.d").unlink(missing_ok=True)  # images block service starts
-    run("sh", "-ec", f"cp -a {DPKG} {DPKG}.own; rm -r {DPKG}; mv {DPKG}.own {DPKG}")
-    run("systemctl", "start", "postgresql")
-    apt("install", f"{GIVEN}/ood.deb")
-    told = [run("ood", "init", SITE, f"{GIVEN}/site.tar.gz", "--database", "postgres")]
-    told.append(run("ood", "start", SITE))
-    counts = [notes()]
-    write()
-    counts.append(notes())
-    told.append(run("ood", "backup", "--to", "/srv/backups"))
-    key = run("ood", "backup", "key").split()[-1]
-    Path("/root/key").write_text(key)
-    write()
-    lose_server()
-    told.append(run("ood", "restore", "--from", "/srv/backups", "--key-file", "/root/key", "--yes"))
-    wait_until(lambda: get(80, HOST).status == 200, "the site answers again")
-    counts.append(notes())
-    print(json.dumps({"notes": counts, "told": told}))
+def set_up_server() -> None:
+    run("ln", "-sf", f"{GIVEN}/node", "/usr/local/bin/node")
+    servers = Path("/usr/lib/postgresql").glob("*/bin/initdb")
+    version = max(int(path.parents[1].name) for path in servers)
+    run("pg_createcluster", "--start", "--locale=C.UTF-8", str(version), "main")
 
+
+def install() -> str:
+    output = run("dpkg", "--install", f"{GIVEN}/ood.deb")
+    assert "ood is running and starts at boot" in output, output
+    run("systemctl", "is-enabled", "ood")
+    return output
+
+
+def deploy() -> None:
+    write_source(1)
+    run("ood", "init", APP, str(SOURCE), "--database", "postgres")
+    run("ood", "start", APP)
+    add_note("a")
+    assert_notes("a", version=1)
+
+
+def update_under_load() -> None:
+    write_source(2)
+    load = Load(80, KEEP_ALIVE, SHORT, host=HOST)
+
+    def wait_for_traffic() -> None:
+        enough = load.requests + 20
+        wait_until(lambda: load.failures or load.requests > enough, "visitors are served")
+
+    load.start()
+    try:
+        wait_for_traffic()
+        run("ood", "update", APP)
+        wait_for_traffic()
+    finally:
+        load.stop()
+    assert not load.failures, load.failures
+    assert_notes("a")
+
+
+def back_up_and_restore() -> None:
+    run("ood", "backup")
+    add_note("b")
+    run("ood", "restore", APP, "--yes")
+    assert_notes("a")
+
+
+def purge_and_reinstall() -> None:
+    add_note("c")  # in no backup
+    output = run("dpkg", "--purge", "ood")
+    assert f"remain in {SYSTEM_HOME}" in output, output
+    assert not Path("/opt/ood").exists()
+    assert "ActiveState=inactive" in run("systemctl", "show", "ood")
+    install()
+    wait_until(lambda: get(80, HOST).status == 200, "the app answers again")
+    assert_notes("a", "c")
+    assert "ProtectProc=invisible" in run("systemctl", "show", "ood")
+
+
+def purge_with_consent() -> None:
+    output = purge_with_data()
+    assert not SYSTEM_HOME.exists(), output
+
+
+def restore_on_a_new_installation() -> None:
+    command = f"ood restore --from {SYSTEM_BACKUPS}"
+    for output in (install(), run("ood", "status")):
+        assert command in output, output
+    run(*command.split(), "--yes")
+    assert_notes("a")
+
+
+STEPS = (
+    prepare,
+    set_up_server,
+    install,
+    deploy,
+    update_under_load,
+    back_up_and_restore,
+    purge_and_reinstall,
+    purge_with_consent,
+    restore_on_a_new_installation,
+)
 
 if __name__ == "__main__":
-    main()
+    for step in STEPS:
+        step()
+        print(step.__name__, flush=True)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 import sys
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -33,6 +32,4 @@ class GroupTests(SynchronousTestCase):
         self.assertEqual({**RIGHT, "strays": ["parent"]}, self.found("tree"))
 
     def test_limits_and_cleanup_hold_under_the_real_service(self) -> None:
-        if not os.environ.get("OOD_TEST_SYSTEMD"):
-            self.skipTest("OOD_TEST_SYSTEMD is not set: this takes more than a minute")
         self.assertEqual(RIGHT, self.found("service"))

@@ -1,51 +1,28 @@
-"""The Debian package under a real systemd, with a site that needs a database."""
+"""The Debian package under a real systemd, from installation to purge."""
 
 from __future__ import annotations
 
-import json
 import shutil
-import tempfile
 from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.integration.test_upgrade import ROOT, build, run
+from tests.integration.installed import STEPS
 from tests.support import container
-
-SERVER = """\
-const http = require('http');
-const { Pool } = require('pg');
-const pool = new Pool({ connectionString: process.env.DATABASE_URL });
-const ready = pool.query('CREATE TABLE IF NOT EXISTS notes (id serial PRIMARY KEY)');
-http.createServer(async (request, response) => {
-  await ready;
-  if (request.method === 'POST') await pool.query('INSERT INTO notes DEFAULT VALUES');
-  const { rows } = await pool.query('SELECT count(*)::int AS notes FROM notes');
-  response.end(JSON.stringify(rows[0]));
-}).listen(process.env.PORT);
-"""
+from tests.support.package import built_package
 
 
 class InstalledTests(SynchronousTestCase):
-    def setUp(self) -> None:
+    def test_app_keeps_its_data_through_update_restore_and_purge(self) -> None:
+        package = built_package()
         if missing := container.lacks():
             self.skipTest(missing)
-        self.given = Path(tempfile.mkdtemp(prefix="ood-installed-", dir="/tmp"))
-        self.addCleanup(shutil.rmtree, self.given)
-
-    def write_site(self) -> None:
-        """Write the site's archive, including its packages: the container has no network."""
-        site = self.given / "site"
-        site.mkdir()
-        (site / "server.js").write_text(SERVER)
-        package = {"name": "notes", "version": "1.0.0", "scripts": {"start": "node server.js"}}
-        (site / "package.json").write_text(json.dumps(package))
-        run("npm", "install", "--no-package-lock", "pg", cwd=site)
-        run("tar", "-czf", self.given / "site.tar.gz", "-C", self.given, "site")
-
-    def test_restore_on_a_new_server_has_the_data_of_the_last_backup(self) -> None:
-        """A site stores data, and a restore on a new server has the data of the last backup."""
-        self.write_site()
-        shutil.copy(build(ROOT, self.given / "dist"), self.given / "ood.deb")
-        found = json.loads(container.run("tests.integration.installed", {}, self.given))
-        self.assertEqual(found["notes"], [0, 1, 1], found["told"])
+        for program in ("node", "pg_createcluster", "restic", "debconf"):
+            if shutil.which(program) is None:
+                self.skipTest(f"{program} is not installed")
+        given = Path(self.mktemp()).absolute()
+        given.mkdir()
+        shutil.copy(package, given / "ood.deb")
+        shutil.copy(str(shutil.which("node")), given)
+        output = container.run("tests.integration.installed", {}, given)
+        self.assertEqual(output.split(), [step.__name__ for step in STEPS])

@@ -12,15 +12,15 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests import FOR_REGISTRY
+from tests.integration.upgraded import PACKAGED
 from tests.support import container
+from tests.support.package import built_package
 
 ROOT = container.ROOT
 FIRST = "574ef39"
 """The release that was installed with pip."""
-PACKAGED = "34c36461"
-"""The first release that was a Debian package."""
 BUILT = ROOT / ".venv-test" / "released"
-"""Caches that release's package, which takes minutes to build."""
+"""Caches the packages of releases, which take minutes to build."""
 BUILD_SECONDS_MAX = 1200
 
 
@@ -29,7 +29,7 @@ def run(*command: str | Path, cwd: Path = ROOT) -> None:
     done = subprocess.run(
         command,
         cwd=cwd,
-        env={**os.environ, **FOR_REGISTRY},
+        env={**os.environ, **FOR_REGISTRY, "MYPYC_OPT_LEVEL": "0"},
         capture_output=True,
         text=True,
         timeout=BUILD_SECONDS_MAX,
@@ -44,9 +44,11 @@ def check_out(commit: str, target: Path) -> None:
     run("git", "checkout", "-q", commit, cwd=target)
 
 
-def build(source: Path, target: Path) -> Path:
-    """Build the package into ``target``, unless one is already there; return its path."""
+def build(commit: str, source: Path) -> Path:
+    """Return a release's package; unless it is cached, build it from a checkout in ``source``."""
+    target = BUILT / commit
     if not list(target.glob("ood_*.deb")):
+        check_out(commit, source)
         run("sh", "scripts/build", target, cwd=source)
     (package,) = target.glob("ood_*.deb")
     return package
@@ -54,6 +56,7 @@ def build(source: Path, target: Path) -> Path:
 
 class UpgradeTests(SynchronousTestCase):
     def setUp(self) -> None:
+        self.package = built_package()
         if missing := container.lacks():
             self.skipTest(missing)
         if subprocess.run(["git", "cat-file", "-e", FIRST], cwd=ROOT, check=False).returncode:
@@ -68,13 +71,11 @@ class UpgradeTests(SynchronousTestCase):
         run("/usr/bin/python3", "-m", "venv", self.given / "pip")
         wanted = (f"{self.given}/release[node]", "setuptools>=68", "wheel")
         run(self.given / "pip/bin/pip", "download", "-q", "-d", self.given / "wheels", *wanted)
-        before = BUILT / PACKAGED
-        if not list(before.glob("ood_*.deb")):
-            check_out(PACKAGED, self.given / "packaged")
-        shutil.copy(build(self.given / "packaged", before), self.given / "before.deb")
-        shutil.copy(build(ROOT, self.given / "dist"), self.given / "now.deb")
+        for commit in PACKAGED:
+            shutil.copy(build(commit, self.given / commit), self.given / f"{commit}.deb")
+        shutil.copy(self.package, self.given / "now.deb")
         output = container.run("tests.integration.upgraded", {}, self.given)
-        for release, line in zip((FIRST, PACKAGED), output.splitlines(), strict=True):
+        for release, line in zip((FIRST, *PACKAGED), output.splitlines(), strict=True):
             found = json.loads(line)
             self.assertEqual((found["missing"], found["failures"]), ([], []), f"{release}: {line}")
             self.assertTrue(found["kept"], "the old service loads files of the new one")

@@ -6,15 +6,14 @@
 from __future__ import annotations
 
 import json
-import os
 import shutil
-import subprocess
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
-from ood.common.system import SYSTEM_PATH
 from tests.support.container import GIVEN
+from tests.support.guest import prepare, purge_with_data, run
 from tests.support.http import get
 from tests.support.load import SERVER, Load
 from tests.support.ood import wait_until
@@ -27,23 +26,8 @@ APPS = {
 }
 """One app of each type; ``site`` gets port 3001."""
 KEEP_ALIVE, SHORT = 0, 4
-DPKG = "/var/lib/dpkg"
-"""dpkg's database of installed packages."""
-
-
-def run(*command: str) -> str:
-    """Run a command and return its output; fail with the journal if it fails."""
-    done = subprocess.run(command, check=False, capture_output=True, text=True, cwd="/")
-    if done.returncode != 0:
-        journal = run("journalctl", "-n", "40", "-o", "cat")
-        raise AssertionError(f"{command}: {done.stdout}{done.stderr}\n{journal}")
-    return done.stdout
-
-
-def apt(*arguments: str) -> str:
-    """Run apt-get non-interactively."""
-    os.environ["DEBIAN_FRONTEND"] = "noninteractive"
-    return run("apt-get", "-y", "-o", "Dpkg::Use-Pty=0", *arguments)
+PACKAGED = ("34c36461", "fe049873")
+"""Releases that were Debian packages: the first and the latest."""
 
 
 def write_sites() -> None:
@@ -64,14 +48,13 @@ def from_pip() -> None:
     run("ood", "install")
 
 
-def from_package() -> None:
-    """Install the first release that was a package."""
-    apt("install", f"{GIVEN}/before.deb")
+def from_package(commit: str) -> None:
+    run("dpkg", "--install", f"{GIVEN}/{commit}.deb")
 
 
 def purge() -> None:
     """Remove ood completely."""
-    apt("purge", "ood")
+    purge_with_data()
     Path("/usr/local/bin/ood").unlink(missing_ok=True)
 
 
@@ -115,19 +98,15 @@ def upgrade(install: Callable[[], None]) -> dict[str, object]:
 
 def main() -> None:
     """Print the outcome of each release's upgrade."""
-    os.environ["PATH"] = SYSTEM_PATH
-    del os.environ["PYTHONPATH"]
+    prepare()
     for program in ("node", "npm"):  # don't use the host's Node
         while place := shutil.which(program):
             Path(place).unlink()
-    Path("/usr/sbin/policy-rc.d").unlink(missing_ok=True)  # images block service starts
     for place in ("/etc/pip.conf", "/root/.config/pip/pip.conf", "/root/.pip/pip.conf"):
         Path(place).parent.mkdir(parents=True, exist_ok=True)
         Path(place).write_text(f"[global]\nno-index = 1\nfind-links = {GIVEN}/wheels\n")
-    # Copy dpkg's database, or concurrent installations on the host would show through.
-    run("sh", "-ec", f"cp -a {DPKG} {DPKG}.own; rm -r {DPKG}; mv {DPKG}.own {DPKG}")
     write_sites()
-    for install in (from_pip, from_package):
+    for install in (from_pip, *(partial(from_package, commit) for commit in PACKAGED)):
         print(json.dumps(upgrade(install)), flush=True)
 
 

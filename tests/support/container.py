@@ -9,16 +9,38 @@ import sys
 import tempfile
 from pathlib import Path
 
+from tests.support.ood import PROGRAMS
+
 ROOT = Path(__file__).parents[2]
 GIVEN = "/given"
 """Mount point of the test's files in the container."""
-BOOT_SECONDS = 900
-"""Timeout for the container's whole run."""
-START = """\
+RUN_SECONDS = 900
+"""Timeout for the module, after which the container shuts down."""
+BOOT_SECONDS = 300
+"""Additional time for booting and shutting down."""
+START = r"""
 place=$1 groups=$2; shift 2
 for group in $groups; do echo $$ >"$group/cgroup.procs"; done
-mount -t overlay -o "lowerdir=/,upperdir=$place/upper,workdir=$place/work" overlay "$place/root"
-exec "$@"
+
+# The upper layer can't be on an overlay, as /tmp is in Docker.
+mount -t tmpfs tmpfs "$place/layers"
+cd "$place/layers"
+mkdir upper work root private
+mount -t overlay -o lowerdir=/,upperdir=upper,workdir=work overlay root
+
+# The host's changes would show through the overlay, so what other tests change is private. The
+# copy lacks their users, useradd's locks and temporary files, and the host's databases and ood.
+copied="etc var/lib/dpkg var/cache/debconf"
+tar -C / -c --exclude='etc/*.lock' --exclude='etc/*+' --exclude='etc/postgresql/*' \
+    --exclude='ood.service*' --exclude=etc/fstab $copied | tar -C private -x
+(cd private/etc && sed -i '/^ood-/d' passwd shadow group gshadow)
+cp -a --remove-destination "$place/etc" private
+for path in $copied var/lib/postgresql var/log var/tmp; do
+    mkdir -p "private/$path" "root/$path"
+    chmod --reference="root/$path" "private/$path"
+    mount --bind "private/$path" "root/$path"
+done
+exec "$@" --directory="$PWD/root"
 """
 """Script that runs in a private mount namespace and moves to private control groups."""
 MASKED = (
@@ -39,7 +61,8 @@ DRIVER = """\
 After=basic.target
 [Service]
 Type=oneshot
-Environment=HOME=/root PYTHONPATH={root} PATH={path}
+TimeoutStartSec={seconds}
+Environment=OOD_TEST_GUEST=1 HOME=/root PYTHONPATH={root} PATH={path}
 WorkingDirectory={root}
 ExecStart={python} -m {module}
 StandardOutput=file:/out/output
@@ -58,10 +81,11 @@ MANAGER = "[Manager]\nDefaultEnvironment=OOD_SHARED_MACHINE=/:/tmp:/var/tmp:/out
 
 def lacks() -> str:
     """Return why :func:`run` can't be used here, or "" if it can."""
-    if not os.environ.get("OOD_TEST_SYSTEMD"):
-        return "OOD_TEST_SYSTEMD is not set"
     if os.geteuid() != 0 or shutil.which("systemd-nspawn") is None:
         return "this needs root and systemd-nspawn (apt install systemd-container)"
+    probe = subprocess.run(["unshare", "--mount", "true"], capture_output=True, check=False)
+    if probe.returncode != 0 or not all(os.access(group, os.W_OK) for group in _own_groups()):
+        return "this needs namespaces and control groups (docker run --privileged)"
     return ""
 
 
@@ -72,29 +96,35 @@ def run(module: str, units: dict[str, str], given: Path | None = None) -> str:
     :param given: a directory to mount at :data:`GIVEN`.
     """
     place = Path(tempfile.mkdtemp(prefix="ood-systemd-", dir="/tmp"))
-    for name in ("upper/etc/systemd/system", "work", "root", "out"):
+    for name in ("etc/systemd/system", "layers", "out"):
         (place / name).mkdir(parents=True)
-    _write_units(place / "upper/etc/systemd/system", module, units)
-    (place / "upper/etc/systemd/system.conf").write_text(MANAGER)
-    (place / "upper/etc/machine-id").write_text("")
+    _write_units(place / "etc/systemd/system", module, units)
+    (place / "etc/systemd/system.conf").write_text(MANAGER)
+    (place / "etc/machine-id").write_text("")
     groups = [path / f"ood-test-{os.getpid()}" for path in _own_groups()]
     alone = ["unshare", "--mount", "sh", "-ec", START, "sh", str(place), " ".join(map(str, groups))]
     boot = ["systemd-nspawn", "--boot", "--register=no", "--keep-unit", "--private-network"]
-    where = [f"--directory={place}/root", f"--bind={place}/out:/out"]
+    boot += [f"--machine=ood-test-{os.getpid()}", "--link-journal=no"]
+    # The overlay lacks the host's other file systems, and /tmp.
+    needed = {ROOT, Path(sys.prefix), Path(sys.base_prefix), PROGRAMS.parent}
+    where = [f"--bind-ro={path}" for path in sorted(needed) if not path.is_relative_to("/usr")]
+    where.append(f"--bind={place}/out:/out")
     if given:
         where.append(f"--bind-ro={given}:{GIVEN}")
     try:
         for group in groups:
             group.mkdir()
-        with (place / "out" / "console").open("wb") as console:
-            subprocess.run(
+        console = place / "out/console"
+        with console.open("wb") as log:
+            done = subprocess.run(
                 [*alone, *boot, *where],
-                check=True,
+                check=False,
                 stdin=subprocess.DEVNULL,
-                stdout=console,
-                stderr=console,
-                timeout=BOOT_SECONDS,
+                stdout=log,
+                stderr=log,
+                timeout=RUN_SECONDS + BOOT_SECONDS,
             )
+        assert done.returncode == 0, console.read_text(errors="replace")
         output, errors = ((place / "out" / name).read_text() for name in ("output", "errors"))
         assert not errors, output + errors
         return output
@@ -117,13 +147,15 @@ def _own_groups() -> list[Path]:
 
 
 def _write_units(directory: Path, module: str, units: dict[str, str]) -> None:
-    driver = DRIVER.format(root=ROOT, path=os.environ["PATH"], python=sys.executable, module=module)
+    driver = DRIVER.format(
+        root=ROOT,
+        path=os.environ["PATH"],
+        python=sys.executable,
+        module=module,
+        seconds=RUN_SECONDS,
+    )
     for name, text in {**units, "driver.service": driver, "driver.target": TARGET}.items():
         (directory / name).write_text(text)
-    default = directory / "default.target"
-    default.unlink(missing_ok=True)
-    default.symlink_to("driver.target")
-    for name in MASKED:
-        unit = directory / f"systemd-{name}.service"
-        unit.unlink(missing_ok=True)
-        unit.symlink_to("/dev/null")
+    (directory / "default.target").symlink_to("driver.target")
+    for name in ("timers.target", *(f"systemd-{name}.service" for name in MASKED)):
+        (directory / name).symlink_to("/dev/null")
