@@ -47,9 +47,9 @@ class RestoredCase(SynchronousTestCase):
         self.machine = machines["new"]
         restore(self.machine, self.archive)
 
-    def answer(self, host: str) -> str:
+    def answer(self, host: str, path: str = "/") -> str:
         with self.machine.network():
-            return get(80, host).body.decode()
+            return get(80, host, path).body.decode()
 
     def check_metrics(self, name: str) -> None:
         """Check that every released metric still exists, with the same labels."""

@@ -17,23 +17,38 @@ HOST_NAME = "vm"
 """Name of the machine that made the backups."""
 
 
-class ThirdReleaseCase(RestoredCase):
-    archive = "data-3.tar.xz"
-    programs = ("node", "restic", "redis-server", POSTGRES)
+class SiteDataCase(RestoredCase):
+    """A home with backups, and with an app whose database has the table ``orders``."""
 
-    def setUp(self) -> None:
-        super().setUp()
-        self.page = (self.machine.directory / "example/docs/index.html").read_text()
+    database_app = ""
 
     def client(self, engine: str, text: str) -> str:
-        """Run ``text`` in the client of one of the shop's databases."""
-        script = 'printf "%s\\n" "$1" | ood database shell shop3.example "$2"'
-        return self.machine.shell("sh", "-c", script, "sh", text, engine)
+        """Run ``text`` in the client of one of the app's databases."""
+        script = 'printf "%s\\n" "$1" | ood database shell "$2" "$3"'
+        return self.machine.shell("sh", "-c", script, "sh", text, self.database_app, engine)
 
     def orders(self) -> str:
         columns = "trim(both '()' from replace(orders::text, ',', ' '))"
         query = f"SELECT '<' || string_agg({columns}, ', ' ORDER BY orders) || '>' FROM orders"
         return self.client("postgres", query).partition("<")[2].partition(">")[0]
+
+    def restore_without(self, *directories: str) -> None:
+        """Delete directories of the example, start the service, and restore the backup."""
+        for name in directories:
+            shutil.rmtree(self.machine.directory / "example" / name)
+        self.machine.start()
+        source = ("--from", f"{EXAMPLE}/backups", "--key-file", f"{EXAMPLE}/recovery-key.txt")
+        self.machine.ood("restore", *source, "--yes")
+
+
+class ThirdReleaseCase(SiteDataCase):
+    archive = "data-3.tar.xz"
+    programs = ("node", "restic", "redis-server", POSTGRES)
+    database_app = "shop3.example"
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.page = (self.machine.directory / "example/docs/index.html").read_text()
 
     def note(self) -> str:
         return self.answer("notes3.example").strip()
@@ -80,9 +95,5 @@ class HomeTests(ThirdReleaseCase):
 
 class NewMachineTests(ThirdReleaseCase):
     def test_backup_alone_brings_every_site_back(self) -> None:
-        for name in ("home", "docs", "src"):
-            shutil.rmtree(self.machine.directory / "example" / name)
-        self.machine.start()
-        source = ("--from", f"{EXAMPLE}/backups", "--key-file", f"{EXAMPLE}/recovery-key.txt")
-        self.machine.ood("restore", *source, "--yes")
+        self.restore_without("home", "docs", "src")
         self.assert_whole()
