@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import os
 import tempfile
-from datetime import date
+from datetime import date, datetime, timezone
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +14,7 @@ from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.threads import deferToThread
 from twisted.trial import unittest
 
-from ood.common.clock import MonotonicClock, wall_time
+from ood.common.clock import MonotonicClock
 from ood.deploy.core.lockfiles import package_requirements
 from ood.deploy.nodes import requirements, versions
 from ood.deploy.nodes.releases import MIRROR_VARIABLE
@@ -23,6 +23,7 @@ from ood.deploy.nodes.wheel import unpack
 from ood.errors import InvalidError, UnavailableError
 from ood.model.document import App, Document
 from ood.model.nodeversions import NodeChoice, supported_lts
+from ood.procmon.crashes import site as crash_site
 from ood.procmon.crashes.site import site_facts
 from ood.system.command import NodeRuntime
 from tests.integration.workers import run
@@ -147,9 +148,13 @@ snapshots:
 class AdviceTests(unittest.SynchronousTestCase):
     """The Node version to suggest when native code fails."""
 
+    def setUp(self) -> None:
+        self.now = datetime(2026, 12, 1, tzinfo=timezone.utc)
+        self.patch(crash_site, "wall_time", lambda: self.now)
+
     def test_to_be_had(self) -> None:
         """The suggestion is a supported version, if possible one that the site asks for."""
-        lines = [low[0] for low, _ in supported_lts(wall_time().date()).intervals]
+        lines = [low[0] for low, _ in supported_lts(self.now.date()).intervals]
         for asked, wanted in (("^16", min(lines)), (f"^16 || ^{max(lines)}.1", max(lines))):
             choice = NodeChoice(version="system", lacking=f"engines.node: {asked} is not available")
             app = App(port=3001, cwd=self.mktemp(), script="server.js", node_choice=choice)
@@ -157,7 +162,7 @@ class AdviceTests(unittest.SynchronousTestCase):
 
     def test_not_the_same(self) -> None:
         """The running version is never suggested, and ``newer_node`` is always newer."""
-        oldest, *newer = sorted(low[0] for low, _ in supported_lts(wall_time().date()).intervals)
+        oldest, *newer = sorted(low[0] for low, _ in supported_lts(self.now.date()).intervals)
         app = App(port=3001, cwd=self.mktemp(), script="server.js")
         for node, other, next_one in (
             (None, oldest, "lts"),
