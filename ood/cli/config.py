@@ -96,7 +96,13 @@ class ConfigCommand(OodCommand):
     multiple=True,
     help="Set a key.",
 )
-@click.option("--unset", type=KEY, metavar="KEY", multiple=True, help="Restore a key's default.")
+@click.option(
+    "--unset",
+    type=KEY,
+    metavar="KEY",
+    multiple=True,
+    help="Restore a key's default, or remove a variable.",
+)
 @click.option(
     "--env-file",
     metavar="FILE",

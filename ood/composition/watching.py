@@ -16,6 +16,7 @@ from ood.problems.sources.asking import Asker
 from ood.problems.sources.databases import DatabaseServers
 from ood.problems.sources.disks import Disks
 from ood.problems.sources.errors import Errors
+from ood.problems.sources.examplevalues import UnsafeVariables
 from ood.problems.sources.fatalities import Fatalities
 from ood.problems.sources.health import Health
 from ood.problems.sources.machine import Memory, Processors
@@ -70,6 +71,9 @@ class Watching:
             ),
             "the sites' tables": Unready(
                 clock, store, parts.traffic, parts.controller, problems, masked=parts.masking.masked
+            ),
+            "the apps' variables": UnsafeVariables(
+                store, home.apps, parts.controller.machines.leads, deferToThread
             ),
             "the sites' health": Health(clock, store, asker, problems),
             "the workers' event loops": partial(spinning, programs),

@@ -14,7 +14,7 @@ from ood.control.checks import check_files, check_same, check_user, normalize_ne
 from ood.control.deployments import Deployments
 from ood.control.generatedsecrets import with_renewed_secrets
 from ood.control.machines import Machines
-from ood.control.origins import with_user_changes
+from ood.control.origins import with_user_changes, without_unset_variables
 from ood.control.parts import Parts, changed
 from ood.control.users import NEW, choose_user
 from ood.errors import ConflictError, OodError
@@ -167,8 +167,9 @@ class Configuration:
             before = msgspec.structs.replace(before, port=self.free_port(document))
         app = with_user_changes(changed_app(name, before, changes), changes)
         check_new_guards(to_plain(before), to_plain(app))
-        if app.origins:  # keys that are reset get the release's values
+        if app.origins or before.origins:  # keys that are reset get the release's values
             app = self._deployments.guards.as_released(document, name, app)
+            app = without_unset_variables(before, app, changes)
         if OWNER_KEYS & set(changes):
             check_user(app)
         if FILE_KEYS & set(changes):

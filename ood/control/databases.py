@@ -43,7 +43,7 @@ from ood.interfaces import IReleases, IStore
 from ood.interfaces.data import IDatabaseAdmin, ILimitingEngine, IMeasuringEngine, ISiteCopies
 from ood.model.apptypes import PROXY
 from ood.model.copies import Replaced, split_remarks
-from ood.model.document import App
+from ood.model.document import FOUND, App
 from ood.model.logins import ClientProgram, Connections, Database, DumpFile, Login
 from ood.model.placeholders import DATABASE
 
@@ -230,9 +230,10 @@ class DatabaseAdmin:
             result = await self._secure(app, login, overwrite=overwrite)
             await self._databases.remove(app, engine)
         site = self._store.document.apps.get(app)
-        gone = {} if site is None else dict.fromkeys(_login_variables(site, engine))
-        if gone:
-            await self._configure(app, {f"env.{name}": None for name in gone})
+        if site is not None:  # a release's variables, once unset, wouldn't serve a later database
+            keys = (f"env.{name}" for name in _login_variables(site, engine))
+            if gone := [key for key in keys if site.origins.get(key) != FOUND]:
+                await self._configure(app, dict.fromkeys(gone))
         return result
 
     async def _secure(self, app: str, login: Login, *, overwrite: bool) -> Replaced:

@@ -13,7 +13,11 @@ from typing import Any
 
 import msgspec
 
+from ood.detect.core.databases import DIALECTS
+from ood.detect.core.switches import QUANTITY
+from ood.detect.core.variables import is_plain_value
 from ood.errors import Fault, InvalidError
+from ood.model import placeholders
 from ood.model.document import BY_HAND, FOUND, App, Document, to_plain
 from ood.model.guardwarnings import guard_warnings
 from ood.model.logins import DATABASE
@@ -28,6 +32,8 @@ SCRIPT = "script"
 """The answer that selects the start script; with a source it is detected again in each release."""
 ACCESS_KEYS = frozenset({"basicAuth", "basicAuthPaths", "allow", "deny", "rules"})
 """The keys whose guards apply as soon as, and as long as, a release may answer."""
+_OWN_WORDS = {"x-forwarded-proto"}.union(*(words.values() for words in DIALECTS.values()))
+"""Values that describe ood's proxy and databases."""
 
 
 class Loosening(str):
@@ -65,6 +71,7 @@ def with_release(name: str, app: App, release: Release) -> tuple[App, tuple[str,
         stored_key(APP_KEYS, plain, key): (value, origin)
         for values, origin in ((release.found, FOUND), (release.config, release.config_file))
         for key, value in _entries(values, origin)
+        if not base.is_removed(key)
     }
     overruled: list[str] = []
     app_paths = plain.get(SHARED, [])
@@ -73,7 +80,7 @@ def with_release(name: str, app: App, release: Release) -> tuple[App, tuple[str,
         plain[SHARED] = list(dict.fromkeys((*app_paths, *value)))
     for key, (value, origin) in supplied.items():
         if key in origins or _has(plain, key):
-            if _get(plain, key) != value:
+            if _get(plain, key) != value and not _may_be_switch(key, value, origin):
                 overruled.append(key)
             continue
         kept = tightened(base, key, value)
@@ -161,11 +168,44 @@ def with_user_changes(app: App, changes: Mapping[str, Any]) -> App:
     plain = to_plain(app)
     changes = {stored_key(APP_KEYS, plain, key): value for key, value in changes.items()}
     named = {key for change in changes for key in app.origins if _covers(change, key)}
-    origins = {key: origin for key, origin in app.origins.items() if key not in named}
+    origins = {
+        key: origin
+        for key, origin in app.origins.items()
+        if key not in named or app.is_removed(key)
+    }
     for key, value in changes.items():
         if value is not None and not _has(plain, key):
             origins[key] = BY_HAND  # a default, which releases must not change
     return msgspec.structs.replace(app, origins=origins)
+
+
+def without_unset_variables(before: App, app: App, changes: Mapping[str, Any]) -> App:
+    """Remove for good the detected variables that ``changes`` unset.
+
+    Unsetting all of ``env``, or a user's own value, restores a detected one unless it may be a
+    switch.
+
+    :param app: the result of the changes, with the settings of its release.
+    """
+    removed = {}
+    for name, value in app.env.items():
+        key = f"env.{name}"
+        if app.origins.get(key) == FOUND and changes.keys() & {key, "env"}:
+            # Releases record a user's values, too, and ``ood database`` sets logins as a user.
+            is_same = before.env.get(name) == value and not placeholders.DATABASE.search(value)
+            was_used = is_same or before.origins.get(key) == FOUND
+            if (was_used and key in changes) or _may_be_switch(key, value, FOUND):
+                removed[key] = BY_HAND
+    env = {name: value for name, value in app.env.items() if f"env.{name}" not in removed}
+    return msgspec.structs.replace(app, env=env, origins={**app.origins, **removed})
+
+
+def _may_be_switch(key: str, value: Any, origin: str) -> bool:
+    """Whether a setting may be a switch from an example, which must never return unasked."""
+    head, name = _split(key)
+    if (head, origin) != ("env", FOUND) or value in _OWN_WORDS:
+        return False
+    return is_plain_value(name, value) and (value == "1" or not QUANTITY.fullmatch(value))
 
 
 def _entries(values: Mapping[str, Any], origin: str) -> Iterator[tuple[str, Any]]:

@@ -38,7 +38,7 @@ FOUND = "found"
 
 
 BY_HAND = "set"
-"""Origin of a default value that a user set explicitly, so that no release overrides it."""
+"""Origin of a default that a user set, or a variable that a user removed: releases leave both."""
 
 
 class Settings(ServiceSettings, frozen=True):
@@ -173,6 +173,11 @@ class App(AppSettings, frozen=True, dict=True):
         if self.type == PROXY and self.sticky == "off":
             return {"ipHash": "ip", "cookie": "cookie"}.get(self.balance, "off")
         return self.sticky
+
+    def is_removed(self, key: str) -> bool:
+        """Whether ``key`` is the ``env.NAME`` of a detected variable that a user has unset."""
+        is_absent = key.startswith("env.") and key.removeprefix("env.") not in self.env
+        return is_absent and self.origins.get(key) == BY_HAND
 
     def hosts(self, name: str) -> tuple[str, ...]:
         """Return the host names that this app, called ``name``, answers to."""

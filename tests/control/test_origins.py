@@ -5,7 +5,13 @@ from __future__ import annotations
 from typing import Any
 from unittest import TestCase
 
-from ood.control.origins import with_release, with_user_changes, with_written, without_release
+from ood.control.origins import (
+    with_release,
+    with_user_changes,
+    with_written,
+    without_release,
+    without_unset_variables,
+)
 from ood.errors import InvalidError
 from ood.model.document import App
 from ood.model.release import Release
@@ -82,3 +88,40 @@ class OriginsTests(TestCase):
             with self.assertRaises(InvalidError) as caught:
                 with_release("a", self.app, brought)
             self.assertIn(words, caught.exception.message)
+
+
+class UnsetVariableTests(TestCase):
+    def setUp(self) -> None:
+        self.needed = {"DATABASE_URL": "{postgres.url}", "DB_TYPE": "postgres", "SIZE": "20"}
+        self.release = release({"env": {"OPEN": "1", **self.needed}})
+
+    def variables_after(self, *commands: dict[str, Any]) -> dict[str, str]:
+        """Return the variables after some changes and a switch of releases."""
+        app, _ = with_release("a", App(port=3001, source="/srv/a", release=NAME), self.release)
+        for changes in commands:
+            changed = with_user_changes(changed_app("a", app, changes), changes)
+            app = without_unset_variables(app, with_release("a", changed, self.release)[0], changes)
+        app, overruled = with_release("a", without_release(app), self.release)
+        self.assertEqual(overruled, ())
+        return dict(app.env)
+
+    def test_any_detected_variable_stays_removed(self) -> None:
+        for name in self.release.found["env"]:
+            unset = {f"env.{name}": None}
+            for later in ({}, unset, {"env": None}):
+                self.assertNotIn(name, self.variables_after(unset, later))
+
+    def test_switch_does_not_return_when_the_users_value_is_unset(self) -> None:
+        self.assertEqual(self.variables_after({"env.OPEN": "0"}, {"env.OPEN": None}), self.needed)
+
+    def test_needed_value_returns_when_the_users_value_is_unset(self) -> None:
+        for name, value in self.needed.items():
+            key = f"env.{name}"
+            self.assertEqual(self.variables_after({key: "x"}, {key: None})[name], value)
+
+    def test_resetting_all_variables_removes_switches_only(self) -> None:
+        for value in (None, self.needed):
+            self.assertEqual(self.variables_after({"env": value}), self.needed)
+
+    def test_removed_variable_can_be_set_again(self) -> None:
+        self.assertEqual(self.variables_after({"env.OPEN": None}, {"env.OPEN": "2"})["OPEN"], "2")

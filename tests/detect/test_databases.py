@@ -149,7 +149,7 @@ class DatabaseDetectionTests(SynchronousTestCase):
         }
         found = site("pg", __env__example="A=1", **texts)
         self.needs(found, "postgres")
-        self.assertEqual(found.usual_values(), {})
+        self.assertEqual(found.example_values().adopted, {})
 
 
 class MigrationTests(SynchronousTestCase):

@@ -16,11 +16,10 @@ from ood.detect.core.variables import (
     addresses_in,
     needed_variables,
     secrets_in,
-    usual_values,
 )
 from ood.detect.detection import pages_beside, plan, result
 from ood.errors import SiteWithApi
-from tests.detect.support import Tree, package, program
+from tests.detect.support import Tree, adopted, package, program
 
 LOCK = {"package-lock.json": {}}
 
@@ -700,10 +699,10 @@ class VariableTests(SynchronousTestCase):
         )
         text = "".join(f"{name}={value}\n" for name, value in example.items())
         for name in (".env.example", ".env-sample", "example.env"):
-            found = usual_values(Project(Tree({name: text})), [code])
+            found = adopted(Project(Tree({name: text})), [code])
             self.assertEqual(found, {"COOKIE_NAME": "session", "TOKEN_LIFE": "7d"}, name)
         own = {".env.example": text, ".env": "COOKIE_NAME=x\nTOKEN_LIFE=1d"}
-        self.assertEqual(usual_values(Project(Tree(own)), [code]), {})
+        self.assertEqual(adopted(Project(Tree(own)), [code]), {})
 
     def test_missing_env_files_are_found(self) -> None:
         """Missing env files are found, since Node and env-cmd won't run without them."""

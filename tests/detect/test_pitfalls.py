@@ -30,10 +30,10 @@ from ood.detect.core.planning import STAYS
 from ood.detect.core.project import Project
 from ood.detect.core.schematools import Sources, is_for_development
 from ood.detect.core.scripts import start_command
-from ood.detect.core.variables import unset_variables, usual_values
+from ood.detect.core.variables import unset_variables
 from ood.errors import SiteWithApi
 from ood.model.logins import Login
-from tests.detect.support import Tree, package
+from tests.detect.support import Tree, adopted, package
 
 
 def project(files: dict[str, Any], *dependencies: str) -> Project:
@@ -388,21 +388,21 @@ class SetupTests(SynchronousTestCase):
     def test_log_level_without_a_default_is_info(self) -> None:
         site = project({".env.example": "LOG_LEVEL=debug"})
         use = "log(env.LOG_LEVEL ?? 'warn')"
-        self.assertEqual(usual_values(site, [use]), {})
-        self.assertEqual(usual_values(site, ["LOG_LEVEL: z.enum(A),", use]), {"LOG_LEVEL": "info"})
+        self.assertEqual(adopted(site, [use]), {})
+        self.assertEqual(adopted(site, ["LOG_LEVEL: z.enum(A),", use]), {"LOG_LEVEL": "info"})
 
     def test_readme_stands_in_for_an_example_file(self) -> None:
         readme = "```\nROUNDS=10\nAPI_PORT=5000\nAPI_HOST=api.example\nMAIL_PASSWORD=abc\n```"
         code = "use(env.ROUNDS, env.API_PORT, env.API_HOST, env.MAIL_PASSWORD)"
-        found = usual_values(project({"readme.md": readme}), [code])
+        found = adopted(project({"readme.md": readme}), [code])
         self.assertEqual(found, {"ROUNDS": "10", "API_PORT": "5000"})
 
 
 class SettingsTests(SynchronousTestCase):
     def test_example_environment_becomes_production_if_the_code_has_that(self) -> None:
         site, use = project({".env.example": "STAGE=development"}), "knex(all[process.env.STAGE])"
-        self.assertEqual(usual_values(site, [use]), {"STAGE": "development"})
-        self.assertEqual(usual_values(site, [use, "{ production: {} }"]), {"STAGE": "production"})
+        self.assertEqual(adopted(site, [use]), {"STAGE": "development"})
+        self.assertEqual(adopted(site, [use, "{ production: {} }"]), {"STAGE": "production"})
 
     def test_default_after_a_conversion_makes_a_variable_optional(self) -> None:
         code = "parseInt(process.env.A, 10) || 5; Number(process.env.B)"

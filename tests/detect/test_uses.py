@@ -59,8 +59,12 @@ class DatabaseVariableTests(SynchronousTestCase):
 
     def test_typeorm_without_a_file_gets_the_examples_of_its_own_variables(self):
         files = {".env.example": "TYPEORM_CONNECTION= postgres\nTYPEORM_SYNCHRONIZE=true\n"}
-        self.assertEqual(site(files, "typeorm").usual_values(), {"TYPEORM_CONNECTION": "postgres"})
-        self.assertEqual(site({**files, "ormconfig.json": "{}"}, "typeorm").usual_values(), {})
+        self.assertEqual(
+            site(files, "typeorm").example_values().adopted, {"TYPEORM_CONNECTION": "postgres"}
+        )
+        self.assertEqual(
+            site({**files, "ormconfig.json": "{}"}, "typeorm").example_values().adopted, {}
+        )
 
     def test_refused_user_is_found_in_a_tools_settings(self):
         settings = "exports.a = { dialect: 'mysql', username: 'root', database: 'mine' }"

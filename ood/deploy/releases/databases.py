@@ -17,6 +17,7 @@ from ood.detect.core import appjson
 from ood.detect.core.connections import MONGODB, REDIS
 from ood.detect.core.databases import SQL, USUAL, SiteDatabases, advice, published_logins, question
 from ood.detect.core.databasetls import required_tls
+from ood.detect.core.examplevalues import ExampleValues
 from ood.detect.core.loginadvice import (
     fixed_login,
     inherited_logins,
@@ -115,6 +116,7 @@ async def provide_variables(
     *,
     running: Running | None,
     recorded: Mapping[str, str],
+    examples: ExampleValues,
 ) -> Provided:
     """Give a new site its secrets, default values, address and data directories.
 
@@ -134,10 +136,11 @@ async def provide_variables(
     if app.source is not None and is_new and not before:  # otherwise its data may depend on them
         random |= {name for name in weak if name not in overridden}
     kept = {name: before[name] for name in before if not is_new or name in random} | dict(app.env)
-    usual = site.usual_values()
-    lifetimes = site.lifetimes()
-    wanted = {**lifetimes, **usual, **proxy_variables(project)}
-    wanted |= dict.fromkeys(addresses_in(project), URL)
+    usual = {name: before[name] for name in examples.offered if name in before and not is_new}
+    usual, lifetimes = usual | examples.adopted, site.lifetimes()
+    wanted = (
+        lifetimes | usual | proxy_variables(project) | dict.fromkeys(addresses_in(project), URL)
+    )
     data_paths = site.data_paths() if app.source is not None else {}
     wanted |= {name: DATA + path for name, path in data_paths.items()}
     file = site.variable_of_file() if app.source is not None else ""
@@ -188,6 +191,15 @@ async def provide_variables(
         env[ACTIONS_KEY] = kept.get(ACTIONS_KEY) or _first_actions_key(running)
     steps.context = steps.context.with_variables(filled(env))
     return Provided(env, tuple(notes), migrates=env.get(file) == FILE)
+
+
+def not_adopted(app: str, names: Collection[str]) -> Iterator[str]:
+    if names:
+        yield (
+            f"not set: {', '.join(sorted(names))}. ood takes no switches or command lines from an "
+            f"example .env or a README; if the app needs one: ood config -a {quote(app)} -s "
+            f"{quote(f'env.{min(names)}')} VALUE"
+        )
 
 
 def _essentials(site: SiteDatabases) -> set[str]:
@@ -292,10 +304,12 @@ async def provide(
     databases: IDatabases,
     configured: Mapping[str, str],
     running: Running | None,
+    withheld: Collection[str],
 ) -> Provided:
     """Create the databases of a release; return the variables for them with placeholders.
 
     :param configured: the variables that the site's own file sets.
+    :param withheld: the variables whose example values ood has refused, and doesn't recommend.
     :raises QuestionError: the user can be asked whether to create one.
     """
     wanted = order.answers.get(DATABASE, "")
@@ -350,7 +364,7 @@ async def provide(
     if app.release is None or new:
         notes += development_login(sources, name, {*app.env, *file_variables(site.project)})
     if new or (app.release is None and site.is_in_files()):
-        notes += unset_settings(site, name, {*steps.context.env, *given})
+        notes += unset_settings(site, name, {*steps.context.env, *given, *withheld})
     fixed = {engine: fixed_login(site, engine, port) for engine, port in ports.items()}
     unused = tuple(
         engine

@@ -9,7 +9,7 @@ from pathlib import Path
 from msgspec import structs
 
 from ood.common.background import InThread, completed
-from ood.deploy.releases.databases import Provided, Running, provide, provide_variables
+from ood.deploy.releases.databases import Provided, Running, not_adopted, provide, provide_variables
 from ood.deploy.releases.steps import Steps
 from ood.detect.core.commands import COMMAND_FILE
 from ood.detect.core.databases import SiteDatabases
@@ -64,9 +64,19 @@ class Provision:
         variables = earlier.get("env", {})
         oldest_first = (texts(each.found.get("env")) for each in reversed(records))
         recorded = {key: value for env in oldest_first for key, value in env.items()}
+        examples = await completed(self._in_thread(site.example_values))
         own = await provide_variables(
-            app, variables, site, steps, self._filled, running=running, recorded=recorded
+            app,
+            variables,
+            site,
+            steps,
+            self._filled,
+            running=running,
+            recorded=recorded,
+            examples=examples,
         )
+        withheld = examples.offered.keys() - {*examples.adopted, *own.env, *app.env, *configured}
+        advice = not_adopted(self._name, withheld) if app.release is None else ()
         found = Provided()
         if self._databases is not None:
             found = await provide(
@@ -78,6 +88,7 @@ class Provision:
                 databases=self._databases,
                 configured=configured,
                 running=running,
+                withheld=withheld,
             )
         located = {key: text for key, text in configured.items() if DATA in text}
         given = {**found.env, **app.env}
@@ -91,7 +102,7 @@ class Provision:
         return replace(
             found,
             env={**own.env, **found.env},
-            notes=(*own.notes, *found.notes),
+            notes=(*own.notes, *advice, *found.notes),
             migrates=migrates,
             migrates_at_start=at_start and not migrates,
         )
@@ -106,6 +117,9 @@ class Provision:
         return own if databases is None else with_databases(own, databases.placeholders(self._name))
 
     def _filled(self, env: Mapping[str, str]) -> Mapping[str, str]:
-        """Replace the placeholders in ``env`` as for a worker, except those of databases."""
+        """Replace the placeholders in ``env`` as for a worker, except those of databases.
+
+        Variables that a user has removed are left out.
+        """
         filled = placed(str(self._apps), self._name, structs.replace(self._app, env=env)).env
-        return {key: filled[key] for key in env}
+        return {key: filled[key] for key in env if not self._app.is_removed(f"env.{key}")}

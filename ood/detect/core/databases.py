@@ -20,6 +20,7 @@ from ood.detect.core.connections import (
     TOKEN,
 )
 from ood.detect.core.examples import missing_settings
+from ood.detect.core.examplevalues import ExampleValues
 from ood.detect.core.flow import Text
 from ood.detect.core.passwords import (
     doubtful_passwords,
@@ -41,8 +42,6 @@ from ood.detect.core.variables import (
     is_secret,
     own_variables,
     secrets_in,
-    typeorm_values,
-    usual_values,
 )
 from ood.errors import Choice
 from ood.model.builtin import is_built_in
@@ -309,10 +308,9 @@ class SiteDatabases:
         has_driver = any(map(_SQLITE.search, self.project.dependencies))
         return has_driver and {*self.wanted()} <= {SQLITE, REDIS}
 
-    def usual_values(self) -> dict[str, str]:
-        """Return the example variables that the site needs, except database variables."""
-        found = usual_values(self.project, self._code) | typeorm_values(self.project)
-        return {name: value for name, value in found.items() if name not in self.own_variables}
+    def example_values(self) -> ExampleValues:
+        """Judge the values in the site's examples, which may take a second: call it in a thread."""
+        return ExampleValues(self.project, self.code.files, self.own_variables, self.lifetimes())
 
     def data_paths(self) -> dict[str, str]:
         return data_paths(self.project, self._code)

@@ -42,7 +42,7 @@ VALUES_MAX = 12
 _UPPER_CASE = re.compile(r"[A-Z][A-Z0-9_]+")
 _GETTER = re.compile(r"env|^get$|^getOrThrow$", re.IGNORECASE)
 _SETS = re.compile(r"\bapp\.set\(")
-_INTERPOLATION = re.compile(r"\$\{([^{}]*)\}")
+INTERPOLATION = re.compile(r"\$\{([^{}]*)\}")
 _ALIAS = re.compile(r"[@~]/|#|\$lib/|(?=src/)")
 _EXTENSION = re.compile(r"(?:/index)?(?:\.(?:[cm]?[jt]sx?|json))?$")
 _ENVIRONMENT_MODULES = re.compile(r"\$env/static/\w+|astro:env/server")
@@ -225,7 +225,7 @@ class Flow:
                 self.values(script, tokenize(part, token.line))
                 if index % 2
                 else (Text(part, script.path, token.line),)
-                for index, part in enumerate(_INTERPOLATION.split(token.word))
+                for index, part in enumerate(INTERPOLATION.split(token.word))
                 if part
             )
         if token.is_string and _NODE_CONFIG[0] in script.path:

@@ -127,12 +127,12 @@ def returned(body: Token, depth: int = NESTING_MAX) -> Iterator[Tokens]:
     """Yield the expressions that a function's body returns."""
     for index, token in enumerate(body.inner):
         if token.text == "return":
-            yield _expression(body.inner, index + 1)
+            yield expression_at(body.inner, index + 1)
         elif token.text == "{" and depth:
             yield from returned(token, depth - 1)
 
 
-def _expression(tokens: Tokens, begin: int) -> Tokens:
+def expression_at(tokens: Tokens, begin: int) -> Tokens:
     """Return the expression at ``begin``, which a line break may end."""
     found: list[Token] = []
     for token in tokens[begin : begin + EXPRESSION_TOKENS_MAX]:
@@ -143,7 +143,7 @@ def _expression(tokens: Tokens, begin: int) -> Tokens:
     return found
 
 
-def _chain_before(tokens: Tokens, end: int) -> Tokens:
+def chain_before(tokens: Tokens, end: int) -> Tokens:
     """Return the names, members and calls that end at ``end``, such as ``a.b(c).d``."""
     begin, limit = end, max(0, end - EXPRESSION_TOKENS_MAX)
     while begin > limit:
@@ -185,10 +185,10 @@ class Script:
             elif token.text in {"import", "export"}:
                 self._read_module_statement(tokens[index + 1 : index + EXPRESSION_TOKENS_MAX])
             elif token.text == "function" and text_at(tokens, index + 2) == "(":
-                self._bind(tokens[index + 1].text, _expression(tokens, index))
+                self._bind(tokens[index + 1].text, expression_at(tokens, index))
             elif token.text == "class":
                 self._read_class(tokens[index + 1 : index + EXPRESSION_TOKENS_MAX])
-            elif token.text == "(" and (callee := _callee_before(tokens, index)):
+            elif token.text == "(" and (callee := callee_before(tokens, index)):
                 self.calls.append(Call(callee, split(token.inner, {","})))
             if token.inner and len(above) < NESTING_MAX:
                 is_named = text_at(tokens, index - 1) in {":", "="} and index > 1
@@ -198,7 +198,7 @@ class Script:
                 self._read(token.inner, path)
 
     def _read_assignment(self, tokens: Tokens, index: int) -> None:
-        value, end = _expression(tokens, index + 1), index
+        value, end = expression_at(tokens, index + 1), index
         for before in range(index - 3, max(-1, index - ANNOTATION_TOKENS_MAX), -1):
             if tokens[before].text in {";", "="}:
                 break
@@ -207,7 +207,7 @@ class Script:
                 break
         if text_at(tokens, end - 1) == "{":
             self._destructure(tokens[end - 1], Binding(value))
-        elif target := _chain_before(tokens, end):
+        elif target := chain_before(tokens, end):
             name = "".join(token.text for token in target)
             self._bind(name.replace(f"{DEFAULT}.", "exports."), value)
 
@@ -239,7 +239,7 @@ class Script:
     def _read_module_statement(self, rest: Tokens) -> None:
         """Read what follows ``import`` or ``export``."""
         if text_at(rest, 0) == "default":
-            self.bindings[DEFAULT].append(Binding(_expression(rest, 1)))
+            self.bindings[DEFAULT].append(Binding(expression_at(rest, 1)))
             return
         words = [token.text for token in rest[:6]]
         end = words.index("from") if "from" in words else len(rest)
@@ -253,9 +253,9 @@ class Script:
                 self.bindings[names[-1].text].append(Binding(module, (names[0].text,)))
 
 
-def _callee_before(tokens: Tokens, index: int) -> Tokens:
+def callee_before(tokens: Tokens, index: int) -> Tokens:
     """Return what the parentheses at ``index`` call, without type arguments."""
     if text_at(tokens, index - 1) == ">":
         earlier = range(index - 2, max(0, index - ANNOTATION_TOKENS_MAX), -1)
         index = next((before for before in earlier if tokens[before].text == "<"), index)
-    return () if text_at(tokens, index - 2) == "function" else _chain_before(tokens, index)
+    return () if text_at(tokens, index - 2) == "function" else chain_before(tokens, index)

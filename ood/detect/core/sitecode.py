@@ -25,7 +25,7 @@ _SOURCE = re.compile(r".*\.(?:[cm]?[jt]s|json|ya?ml)|(?:.*/)?bin/www")
 _NO_SOURCES = re.compile(
     r"\..*|.*lock\.(?:json|yaml)|node_modules|dist|build|public|static|tests?|__tests__|docs|locales?"
 )
-_NOT_RUN = re.compile(r".*\.(?:test|spec|d)\.\w+|.*\.ya?ml")
+NOT_RUN = re.compile(r".*\.(?:test|spec|d)\.\w+|.*\.ya?ml")
 DEPTH_MAX = 6
 """How deep in the sources to look: ``src/app/api/auth/login/route.ts`` is five levels down."""
 DIRECTORIES_MAX = 2_000
@@ -87,7 +87,7 @@ class SiteCode:
         files = self.files
         compiled = {f"{path[:-2]}js" for path in files if path.endswith("ts")}
         compiled = {path for path in compiled if files.get(path, "").startswith('"use strict"')}
-        paths = (path for path in files if not (_NOT_RUN.match(path) or path in compiled))
+        paths = (path for path in files if not (NOT_RUN.match(path) or path in compiled))
         return Flow({path: files[path] for path in paths})
 
     @cached_property

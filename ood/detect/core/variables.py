@@ -70,7 +70,7 @@ _PLAIN = re.compile(
     r"[A-Za-z0-9][\w., -]{0,60}",
     re.IGNORECASE,
 )
-"""Values that suit every machine: not switches, paths or addresses."""
+"""Values that suit every machine: not booleans, paths or addresses."""
 _OPERATOR_SUPPLIED = re.compile(
     r"\w*(?:PASS|PASSWORD|PASSWD|PWD|PIN|SECRETS?|CREDENTIALS?|KEYS?|TOKENS?|SALT|USER|USERNAME|LOGIN|ID|PORT"
     r"|HOST|HOSTNAME|SERVER|DOMAINS?|E?MAIL|FROM|PHONE|PATH|FILE|DIR|DIRECTORY)"
@@ -116,21 +116,22 @@ def absent_files(project: Project) -> tuple[str, ...]:
     return tuple(one for one in inside if not project.files.has(one))
 
 
-def usual_values(project: Project, code: Sequence[str]) -> dict[str, str]:
-    """Return values from the ``.env`` examples for variables that have no default in the code.
+def is_plain_value(name: str, value: str) -> bool:
+    """Whether an example's value could suit any machine, unlike a secret, an address or a path."""
+    is_special = _USUAL.fullmatch(name) or _OPERATOR_SUPPLIED.fullmatch(name)
+    return bool(not is_special and _PLAIN.fullmatch(value) and not _PLACEHOLDER.fullmatch(value))
 
-    A project without such a file often shows one in its README.
-    """
+
+def usual_values(project: Project, code: Sequence[str], examples: str) -> dict[str, str]:
+    """Return the values in ``examples`` for variables that have no default in the code."""
     own, found = own_variables(project), dict[str, str]()
-    examples = examples_in(project) or (project.readme,)
-    for name, written in _DEFINED.findall("\n".join(examples)):
+    for name, written in _DEFINED.findall(examples):
         value = unquoted(written)
         if name not in own and _OWN_ADDRESS.fullmatch(f"{name}={value}"):
             found[name] = value
         if name == "LOG_LEVEL" and name not in own and value.islower():
             found[name] = "info"  # the example's is for development
-        known = name in own or _USUAL.fullmatch(name) or _OPERATOR_SUPPLIED.fullmatch(name)
-        if not known and _PLAIN.fullmatch(value) and not _PLACEHOLDER.fullmatch(value):
+        if name not in own and is_plain_value(name, value):
             found[name] = _for_production(value, code)
     if not found:
         return {}

@@ -1,0 +1,55 @@
+"""Values from a site's example .env under the real service."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.support.apps import nodes
+from tests.support.http import get
+from tests.support.ood import RunningOod, wait_until
+
+HOST = "notes.test"
+SERVER = """
+const config = { size: process.env.PAGE_SIZE, mode: process.env.MODE, open: process.env.NO_AUTH };
+require('http').createServer((_, res) => res.end(JSON.stringify(config))).listen(process.env.PORT);
+"""
+
+
+class ExampleValueTests(SynchronousTestCase):
+    if not nodes():
+        skip = "there is no node"
+
+    def setUp(self) -> None:
+        self.service = RunningOod(next(iter(nodes().values())))
+        self.addCleanup(self.service.close)
+        self.service.start()
+
+    def answer(self) -> Any:
+        return get(self.service.http_port, HOST).json()
+
+    def problems(self) -> str:
+        problems = self.service.json("problems")["problems"]
+        return "".join(found["command"] for found in problems if found["kind"] == "variable")
+
+    def test_switch_is_left_out_or_reported_and_stays_removed(self) -> None:
+        ood, site = self.service.ood, self.service.directory / "site"
+        site.mkdir()
+        (site / ".env.example").write_text("PAGE_SIZE=20\nMODE=demo\nNO_AUTH=1\n")
+        (site / "server.js").write_text(SERVER)
+        created = self.service.run("init", HOST, str(site))
+        self.addCleanup(self.service.run, "delete", HOST, "--purge", "--yes")
+        self.assertIn("-s env.NO_AUTH VALUE", created.stdout + created.stderr)
+
+        (site / "server.js").write_text(f"{SERVER}if (config.mode === 'demo') console.log('demo');")
+        ood("update", HOST)
+        ood("start", HOST)
+        self.assertEqual(self.answer(), {"size": "20", "mode": "demo"})
+        wait_until(lambda: "--unset env.MODE &&" in self.problems(), "the switch is reported")
+
+        ood("env", HOST, "--unset", "MODE")
+        wait_until(lambda: not self.problems(), "the problem is over")
+        for command in ("rollback", "deploy"):
+            ood(command, HOST)
+            self.assertEqual(self.answer(), {"size": "20"})

@@ -1,0 +1,51 @@
+"""The problem of an app that has a switch from its examples."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.trial.unittest import SynchronousTestCase
+
+from ood.model.document import FOUND, App, Document
+from ood.problems.sources.examplevalues import UnsafeVariables
+
+
+class UnsafeVariablesTests(SynchronousTestCase):
+    def setUp(self) -> None:
+        apps = Path(self.mktemp()).absolute()
+        release = apps / "shop/releases/1"
+        release.mkdir(parents=True)
+        (release / "README.md").write_text("SIZE=20\nRESET_DB=1 npm start\n")
+        (release / "app.js").write_text("use(process.env.SIZE, Boolean(process.env.RESET_DB))")
+        self.store: Any = SimpleNamespace()
+        self.readings = 0
+        self.source = UnsafeVariables(self.store, apps, lambda _: True, self.in_thread)
+        self.source.startService()
+        self.addCleanup(self.source.stopService)
+
+    def in_thread(self, work: Callable[[], Any]) -> Deferred[Any]:
+        self.readings += 1
+        return maybeDeferred(work)
+
+    def commands(self, *detected: str) -> list[str]:
+        env = {"SIZE": "20", "RESET_DB": "1 npm start"}
+        origins = {f"env.{name}": FOUND for name in detected}
+        app = App(release="1", running=True, env=env, origins=origins)
+        self.store.document = Document(apps={"shop": app})
+        return [trouble.command for trouble in self.source()]
+
+    def test_command_removes_only_the_unsafe_variable(self) -> None:
+        command = "ood config -a shop --unset env.RESET_DB && ood restart shop"
+        self.assertEqual(self.commands("SIZE", "RESET_DB"), [command])
+
+    def test_administrators_value_is_no_problem(self) -> None:
+        self.assertEqual(self.commands("SIZE"), [])
+
+    def test_sources_are_read_once(self) -> None:
+        for _ in range(3):
+            self.commands("RESET_DB")
+        self.assertEqual(self.readings, 1)
