@@ -17,8 +17,9 @@ from tests.integration.generatedrequests.visitors import ask_http2, connected
 from tests.support.apps import nodes
 from tests.support.bundled import script, write_bundled
 from tests.support.http import Answer, Client, get
-from tests.support.ood import RunningOod, wait_until
+from tests.support.ood import wait_until
 from tests.support.ports import free_port
+from tests.support.sharedservice import shared_service
 
 HOST = "bundled.example"
 LOCAL = f"{HOST}.localhost"
@@ -30,9 +31,7 @@ class AssetTestCase(SynchronousTestCase):
     def setUp(self) -> None:
         if not nodes():
             raise SkipTest("there is no node")
-        self.service = RunningOod()
-        self.addCleanup(self.service.close)
-        self.service.start()
+        self.service = shared_service(self)
         self.source = self.service.directory / "site"
         self.port = self.service.http_port
 

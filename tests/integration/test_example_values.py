@@ -8,7 +8,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.apps import nodes
 from tests.support.http import get
-from tests.support.ood import RunningOod, wait_until
+from tests.support.ood import wait_until
+from tests.support.sharedservice import shared_service
 
 HOST = "notes.test"
 SERVER = """
@@ -22,9 +23,7 @@ class ExampleValueTests(SynchronousTestCase):
         skip = "there is no node"
 
     def setUp(self) -> None:
-        self.service = RunningOod(next(iter(nodes().values())))
-        self.addCleanup(self.service.close)
-        self.service.start()
+        self.service = shared_service(self)
 
     def answer(self) -> Any:
         return get(self.service.http_port, HOST).json()

@@ -17,7 +17,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests import FOR_REGISTRY
 from tests.support.apps import SOURCES, require_registry
 from tests.support.http import get
-from tests.support.ood import RunningOod
+from tests.support.sharedservice import shared_service
 
 BUILD_SECONDS = 1800
 """The largest apps have thousands of packages."""
@@ -108,9 +108,7 @@ class ProjectCase(SynchronousTestCase):
 
     def setUp(self) -> None:
         require_registry()
-        self.service = RunningOod(environment=FOR_REGISTRY)
-        self.addCleanup(self.service.close)
-        self.service.start()
+        self.service = shared_service(self, FOR_REGISTRY)
 
     def source(self, project: str) -> str:
         """Return the source argument for ``ood init``."""

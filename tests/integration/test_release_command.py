@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.data.core.written import SIBLINGS_MAX
 from tests.support.apps import nodes
 from tests.support.http import get
-from tests.support.ood import RunningOod
+from tests.support.sharedservice import shared_service
 
 HOST = f"migrated-{os.getpid()}.test"
 SERVER = """
@@ -33,9 +33,7 @@ class ReleaseCommandTests(SynchronousTestCase):
         skip = "it needs node"
 
     def setUp(self) -> None:
-        self.service = RunningOod(next(iter(nodes().values())))
-        self.addCleanup(self.service.close)
-        self.service.start()
+        self.service = shared_service(self)
         self.site = self.service.directory / "site"
         (self.site / "store").mkdir(parents=True)
         files = {

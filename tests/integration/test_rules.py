@@ -14,7 +14,8 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 from tests.support.apps import installed, nodes
 from tests.support.http import ANSWER_SECONDS, Answer, Client, get
 from tests.support.ipv6 import IPV4
-from tests.support.ood import OOD, RunningOod, wait_until
+from tests.support.ood import OOD, wait_until
+from tests.support.sharedservice import shared_service
 from tests.support.unverified import unverified
 
 ECHO = """
@@ -37,12 +38,9 @@ class RulesTestCase(SynchronousTestCase):
     """Each test has its own service with one app."""
 
     def setUp(self) -> None:
-        found = nodes()
-        if not found:
+        if not nodes():
             raise SkipTest("node is not installed")
-        self.service = RunningOod(next(iter(found.values())))
-        self.addCleanup(self.service.close)
-        self.service.start()
+        self.service = shared_service(self)
         self.add("site.example")
 
     def add(self, name: str) -> None:

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.apps import nodes
 from tests.support.http import get
-from tests.support.ood import RunningOod
+from tests.support.sharedservice import shared_service
 
 HOST = f"sealed-{os.getpid()}.test"
 SERVER = """
@@ -31,9 +31,7 @@ class SealedReleaseTests(SynchronousTestCase):
         skip = "it needs node, and root"
 
     def setUp(self) -> None:
-        self.service = RunningOod(next(iter(nodes().values())))
-        self.addCleanup(self.service.close)
-        self.service.start()
+        self.service = shared_service(self)
         site = self.service.directory / "site"
         site.mkdir()
         for name, text in {"server.js": SERVER, "lib.js": "// a library", "db.json": ""}.items():

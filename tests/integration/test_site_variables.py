@@ -13,7 +13,8 @@ from tests.integration.test_databases import AS, THIS_MACHINES
 from tests.support.apps import require_registry
 from tests.support.databases import NO_MONGODB, NO_POSTGRES
 from tests.support.http import get
-from tests.support.ood import RunningOod, wait_until
+from tests.support.ood import wait_until
+from tests.support.sharedservice import shared_service
 from tests.support.sources import write_sources
 
 NAME = "site.example"
@@ -47,9 +48,7 @@ PAGES = """(_, response) => require('fs').readFile('../frontend/dist/index.html'
 
 class SiteVariableTests(SynchronousTestCase):
     def setUp(self) -> None:
-        self.service = RunningOod(environment=FOR_REGISTRY)
-        self.addCleanup(self.service.close)
-        self.service.start()
+        self.service = shared_service(self, FOR_REGISTRY)
         self.source = self.service.directory / "source"
 
     def write(self, files: dict[str, Any]) -> None:

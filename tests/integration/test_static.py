@@ -7,8 +7,9 @@ import json
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.http import get
-from tests.support.ood import RunningOod, wait_until
+from tests.support.ood import wait_until
 from tests.support.ports import free_ports
+from tests.support.sharedservice import shared_service
 
 HOST = "docs.example"
 
@@ -17,9 +18,7 @@ class StaticSiteTests(SynchronousTestCase):
     """The real service, serving only files."""
 
     def setUp(self) -> None:
-        self.service = RunningOod()
-        self.addCleanup(self.service.close)
-        self.service.start()
+        self.service = shared_service(self)
         self.site = self.service.directory / "site"
         self.site.mkdir(mode=0o755)
         (self.site / "index.html").write_text("one")

@@ -19,7 +19,8 @@ from tests.integration.orms import ORMS, server
 from tests.support.apps import require_registry
 from tests.support.databases import NO_MARIADB, NO_POSTGRES
 from tests.support.http import get
-from tests.support.ood import RunningOod, wait_until
+from tests.support.ood import wait_until
+from tests.support.sharedservice import shared_service
 from tests.support.sources import write_sources
 
 HOST = f"tables-{os.getpid()}.test"
@@ -55,9 +56,7 @@ class SiteCase(SynchronousTestCase):
     environment: Mapping[str, str] = {}
 
     def setUp(self) -> None:
-        self.service = RunningOod(environment=self.environment)
-        self.addCleanup(self.service.close)
-        self.service.start()
+        self.service = shared_service(self, self.environment)
         self.source = self.service.directory / "source"
         self.addCleanup(self.service.run, "delete", HOST, "--purge", "--yes")
 

@@ -16,6 +16,7 @@ from tests.integration.test_releases import HOST
 from tests.support.apps import nodes
 from tests.support.http import get
 from tests.support.ood import RunningOod, wait_until
+from tests.support.sharedservice import shared_service
 
 SERVER = """
 const fs = require('fs');
@@ -58,9 +59,7 @@ class UploadTests(SynchronousTestCase):
         skip = "there is no node"
 
     def setUp(self) -> None:
-        self.service = RunningOod(next(iter(nodes().values())))
-        self.addCleanup(self.service.close)
-        self.service.start()
+        self.service = shared_service(self)
         self.site = self.service.directory / "site"
         self.site.mkdir()
         scripts = {"build": "sh build.sh", "start": "node .next/standalone/server.js"}

@@ -21,8 +21,9 @@ from ood.model.remarks import EXPOSED
 from ood.net.interfaces import addresses
 from tests.support.apps import nodes
 from tests.support.http import ANSWER_SECONDS, Client, get
-from tests.support.ood import COMMAND_SECONDS, OOD, RunningOod, wait_until
+from tests.support.ood import COMMAND_SECONDS, OOD, wait_until
 from tests.support.ports import free_ports
+from tests.support.sharedservice import shared_service
 
 NAMED = """
 const server = require('http').createServer((request, response) => {
@@ -60,9 +61,7 @@ class WaysTestCase(SynchronousTestCase):
     def setUp(self) -> None:
         if not nodes():
             raise SkipTest("node is not installed")
-        self.service = RunningOod(next(iter(nodes().values())))
-        self.addCleanup(self.service.close)
-        self.service.start()
+        self.service = shared_service(self)
 
     def set(self, app: str, values: dict[str, str]) -> None:
         pairs = (word for pair in values.items() for word in ("-s", *pair))

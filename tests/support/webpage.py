@@ -79,6 +79,7 @@ class WebPageCase(SynchronousTestCase):
     if not nodes():
         skip = "there is no node"
 
+    shares_fixtures = True
     browser: Browser
     service: RunningOod
     page: Page
