@@ -77,14 +77,14 @@ find_compiler() {
     apt_install gcc libc6-dev python3-dev && [ -e "$headers/Python.h" ]
 }
 
-# install_ood DIRECTORY EXTRAS: install ood from this checkout, with EXTRAS ("[a,b]"), into the
-# virtual environment DIRECTORY. An installation that is up to date is left alone.
+# install_ood DIRECTORY EXTRAS [LOCK]: install ood from this checkout, with EXTRAS ("[a,b]") and the
+# versions in requirements/LOCK, into the virtual environment DIRECTORY, unless that is up to date.
 install_ood() {
     wanted=$(
         "$python" --version
         # Not the settings of linters: they change nothing that is installed.
         awk '/^\[/ { keep = /^\[(metadata|options)/ } keep' "$root/setup.cfg"
-        cat "$root/pyproject.toml"
+        cat "$root/pyproject.toml" ${3:+"$root/requirements/$3"}
         echo "$root $2"
     )
     if [ -x "$1/bin/python" ] && [ "$(cat "$1/ood-installed" 2>/dev/null)" = "$wanted" ]; then
@@ -98,6 +98,8 @@ install_ood() {
     # editable_mode=compat (pip 22.1 or newer): the other modes hide twisted/plugins from Twisted.
     {
         "$1/bin/python" -m pip install -q --disable-pip-version-check 'pip>=22.1' &&
+            { [ -z "${3:-}" ] || "$1/bin/python" -m pip install -q --disable-pip-version-check \
+                --no-deps --require-hashes -r "$root/requirements/$3"; } &&
             "$1/bin/python" -m pip install -q --disable-pip-version-check \
                 --config-settings editable_mode=compat --editable "$root$2"
     } >>"$log" 2>&1 || failed "pip install"

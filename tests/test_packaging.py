@@ -116,9 +116,11 @@ class LockTests(SynchronousTestCase):
     def test_locks_satisfy_setup_cfg_on_every_python(self) -> None:
         config = ConfigParser()
         config.read(ROOT / "setup.cfg")
-        compression = config["options.extras_require"]["compression"]
+        extras = config["options.extras_require"]
+        bundled = config["options"]["install_requires"] + extras["compression"]
         for name, wanted in (
-            ("package.txt", config["options"]["install_requires"] + compression),
+            ("package.txt", bundled),
+            ("test.txt", bundled + extras["test"]),
             ("build.txt", config["mypyc"]["requires"]),
         ):
             pins = self.pins(name)
@@ -129,7 +131,9 @@ class LockTests(SynchronousTestCase):
                     for pin in pins
                     if pin.marker is None or pin.marker.evaluate(python)
                 }
-                for requirement in map(Requirement, wanted.split()):
+                for requirement in map(Requirement, wanted.strip().splitlines()):
+                    if requirement.marker and not requirement.marker.evaluate(python):
+                        continue
                     version = locked.get(canonicalize_name(requirement.name))
                     self.assertTrue(
                         version and version in requirement.specifier,

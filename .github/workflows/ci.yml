@@ -20,7 +20,7 @@ env:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 45
     container:
       image: debian:12
       # Tests create users, mounts and network namespaces, and need an init that reaps orphans.
@@ -35,7 +35,7 @@ jobs:
         with:
           fetch-depth: 0 # upgrade tests check out earlier releases
           persist-credentials: false
-      - run: sh scripts/test --all
+      - run: sh scripts/test --ci
 
   package:
     name: package (${{ matrix.system }} ${{ matrix.release }})

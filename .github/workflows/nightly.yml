@@ -1,0 +1,54 @@
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+env:
+  DEBIAN_FRONTEND: noninteractive
+  LANG: C.UTF-8
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 200
+    strategy:
+      fail-fast: false
+      matrix:
+        group:
+          - alerts
+          - attacks
+          - backups
+          - certificates
+          - cluster
+          - conformance
+          - databases
+          - deployments
+          - kernel
+          - long
+          - orms
+          - package
+          - projects
+          - promises
+          - service
+          - unit
+          - web
+    container:
+      image: debian:12
+      # Tests create users, mounts and network namespaces, and need an init that reaps orphans.
+      options: --privileged --init
+    steps:
+      - name: Install git
+        run: |
+          apt-get update
+          apt-get install -y --no-install-recommends ca-certificates git
+          git config --system --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # upgrade tests check out earlier releases
+          persist-credentials: false
+      - run: sh scripts/test --all ${{ matrix.group }}

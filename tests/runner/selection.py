@@ -1,0 +1,132 @@
+"""Which tests each level of ``scripts/test`` runs.
+
+A pattern names a package, module, class or test below ``tests``; ``*`` stands for any text.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import NamedTuple
+
+JOBS = 5
+"""Tests wait more than they compute: this many workers keep two cores busy."""
+
+
+class Group(NamedTuple):
+    """:ivar patterns: separated by white space."""
+
+    patterns: str
+    jobs: int = JOBS
+
+
+GROUPS = {
+    "long": Group(
+        """*.Long*Tests *.LongLinearizability integration.*.Heavy* integration.*.KilledTests
+        data.test_killed.EveryKillPointTests integration.test_killed_loads
+        integration.test_backups.*.test_many_kills*""",
+        jobs=2,
+    ),
+    "conformance": Group(
+        """raft.oracle.test_oracle.OracleTests raft.test_spec.SpecificationTests certs.test_txacme
+        cluster.test_etcd.NewerVersionTests proxy.attacks.test_llhttp *.test_promtool*
+        integration.test_varnishtest"""
+    ),
+    "package": Group(
+        """integration.test_upgrade integration.test_installed integration.test_package
+        integration.test_unit integration.test_demo""",
+        jobs=2,
+    ),
+    "projects": Group(
+        """integration.test_projects integration.test_nextjs integration.test_open_tabs
+        integration.test_audit.*ManagerTests""",
+        jobs=3,
+    ),
+    "orms": Group("integration.test_tables.*OrmTests", jobs=3),
+    "databases": Group(
+        """data.test_postgres data.test_postgres_dumps data.test_postgres_sites
+        data.test_postgres_staging data.test_mariadb data.test_mariadb_dumps.LoadTests
+        data.test_mongodb.ServerTests integration.test_database* integration.test_mariadb_commands
+        integration.test_postgres_recipes"""
+    ),
+    "deployments": Group(
+        """integration.test_tables integration.test_readiness integration.test_site_variables
+        integration.test_*release* integration.test_push_and_overlap integration.test_uploads_kept
+        integration.test_assets integration.test_example_values"""
+    ),
+    "backups": Group(
+        """integration.test_backups integration.test_restore integration.test_move
+        integration.test_incomplete integration.test_data_rollback compat.test_backup
+        compat.test_site_data compat.test_sandboxed_site"""
+    ),
+    "promises": Group(
+        "integration.promises integration.guarded integration.test_random_commands", jobs=3
+    ),
+    "cluster": Group("integration.cluster integration.raft integration.test_machines_page", jobs=2),
+    "kernel": Group("integration.ktls integration.test_cgroups integration.balancer", jobs=3),
+    "certificates": Group("integration.certs"),
+    "web": Group("integration.test_web_*", jobs=3),
+    "alerts": Group(
+        """integration.alerts integration.test_problems integration.test_mail
+        integration.test_notify integration.test_ordinary_life"""
+    ),
+    "attacks": Group("integration.test_attacks integration.test_h2_attacks", jobs=2),
+    "service": Group("integration"),
+    "unit": Group("*"),
+}
+"""The groups of ``--all``. A test belongs to the first one that matches it."""
+
+LISTS = {
+    "smoke": """
+        integration.test_releases integration.test_rolling.LoadTests.*_under_npm
+        integration.test_service_restart integration.test_static integration.test_remote
+        integration.test_https.*.test_https_works* integration.test_import.*.test_ecosystem_file*
+        """,
+    "journeys": Path(__file__).with_name("journeys.txt").read_text(),
+}
+"""The end-to-end tests of the quick level and of ``--ci``."""
+
+ALLOWED_SKIPS = {
+    "net.test_listen": "root may",
+    "proxy.tls.test_kernel": "the kernel can't do TLS",  # the group "kernel" brings one that can
+    "integration.balancer.test_through_service": "this kernel has IPVS",
+    "data.test_mongodb": "MongoDB and its tools",  # Debian has no package
+}
+"""What ``--ci`` may skip, and how the reason begins."""
+
+
+def patterns_in(text: str) -> list[str]:
+    return [word for line in text.splitlines() for word in line.partition("#")[0].split()]
+
+
+def matches(test: str, pattern: str) -> bool:
+    return fnmatchcase(f"{test}.", f"tests.{pattern}.*")
+
+
+def _matching(tests: Sequence[str], patterns: Iterable[str]) -> list[str]:
+    """:raises LookupError: a pattern matches nothing, so a renamed test can't drop out unseen."""
+    chosen: list[str] = []
+    for pattern in patterns:
+        found = [test for test in tests if matches(test, pattern)]
+        if not found:
+            raise LookupError(f"no test matches {pattern}; correct it in tests/runner")
+        chosen += found
+    return list(dict.fromkeys(chosen))
+
+
+def select(name: str, tests: Sequence[str]) -> list[str]:
+    """Return the members of a list or group among all ``tests``, in the order of its patterns."""
+    if name in LISTS:
+        return _matching(tests, patterns_in(LISTS[name]))
+    earlier = list(GROUPS.values())[: list(GROUPS).index(name)]
+    taken = {test for group in earlier for test in _matching(tests, patterns_in(group.patterns))}
+    members = _matching(tests, patterns_in(GROUPS[name].patterns))
+    return [test for test in members if test not in taken]
+
+
+def may_skip(test: str, reason: str) -> bool:
+    return any(
+        matches(test, pattern) and reason.startswith(start)
+        for pattern, start in ALLOWED_SKIPS.items()
+    )

@@ -1,0 +1,92 @@
+"""The selection of tests for each level, and the verdict on a run."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import yaml
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.runner import results, selection
+from tests.runner.selection import Group
+
+ROOT = Path(__file__).parents[1]
+SAMPLE = """
+from pathlib import Path
+from twisted.trial.unittest import SynchronousTestCase
+
+class Tests(SynchronousTestCase):
+    def test_passes(self): pass
+    def test_fails(self): self.fail()
+    def test_skips(self): self.skipTest("there is no node")
+    def test_fails_once(self):
+        mark = Path(__file__).with_name("mark")
+        self.addCleanup(mark.touch)
+        self.assertTrue(mark.exists())
+"""
+
+
+class SelectionTests(SynchronousTestCase):
+    tests = ("tests.db.A.test_x", "tests.db.B.test_x", "tests.db_dumps.A.test_x")
+
+    def test_each_test_is_in_the_first_group_that_matches_it(self):
+        self.patch(selection, "GROUPS", {"b": Group("*.B"), "db": Group("db"), "rest": Group("*")})
+        members = [selection.select(name, self.tests) for name in ("db", "b", "rest")]
+        self.assertEqual(members, [[test] for test in self.tests])
+
+    def test_journey_that_no_longer_exists_is_an_error(self):
+        self.patch(selection, "LISTS", {"journeys": "db.A # a comment\ndb.Renamed"})
+        error = self.assertRaises(LookupError, selection.select, "journeys", self.tests)
+        self.assertIn("db.Renamed", str(error))
+
+    def test_skip_is_allowed_only_for_its_module_and_reason(self):
+        test = "tests.net.test_listen.BindTests.test_x"
+        self.assertTrue(selection.may_skip(test, "root may"))
+        self.assertFalse(selection.may_skip(test, "no IPv6 here"))
+        self.assertFalse(selection.may_skip(self.tests[0], "root may"))
+
+    def test_nightly_workflow_runs_every_group(self):
+        workflow = yaml.safe_load((ROOT / ".github/workflows/nightly.yml").read_text())
+        groups = workflow["jobs"]["test"]["strategy"]["matrix"]["group"]
+        self.assertCountEqual(groups, selection.GROUPS)
+
+
+class RunTests(SynchronousTestCase):
+    def setUp(self):
+        self.directory = Path(self.mktemp()).absolute()
+        self.directory.mkdir()
+        self.results = self.directory / "results"
+
+    def runner(self, command, *arguments):
+        return subprocess.run(
+            [sys.executable, "-m", "tests.runner", command, self.results, *arguments],
+            cwd=self.directory,
+            env={**os.environ, "PYTHONPATH": str(ROOT)},
+            capture_output=True,
+            text=True,
+            check=False,
+        )
+
+    def test_report_names_failures_unlisted_skips_and_retries(self):
+        (self.directory / "sample.py").write_text(SAMPLE)
+        self.runner("run", "--strict", "--retry", "sample")
+        report = self.runner("report")
+        self.assertEqual(report.returncode, 1)
+        self.assertIn("FAILED   sample.Tests.test_fails\n", report.stdout)
+        self.assertIn("test_skips must not skip: there is no node", report.stdout)
+        self.assertIn("FLAKY    sample.Tests.test_fails_once", report.stdout)
+        self.assertEqual(report.stdout.splitlines()[-1], "2 passed, 2 failed, 0 skipped")
+
+    def test_module_that_cannot_be_imported_fails_the_run(self):
+        (self.directory / "sample.py").write_text("import no_such_module")
+        done = self.runner("run", "sample")
+        self.assertNotEqual(done.returncode, 0)
+        self.assertIn("no_such_module", done.stderr)
+
+    def test_slowest_module_is_listed_first_with_the_sum_of_its_tests(self):
+        durations = {"a.T.test_x": 3, "b.T.test_x": 2, "b.U.test_x": 2}
+        lines = results.report([results.Result(n, "passed", s) for n, s in durations.items()])
+        self.assertEqual([line.split() for line in lines[1:3]], [["4.0", "b"], ["3.0", "a"]])
