@@ -110,14 +110,42 @@ class SwitchTests(SynchronousTestCase):
         for value in ("shop", "20", "7d"):
             self.assertEqual({*DATA} - {*adopting(value, *DATA)}, set(), value)
 
-    def test_amount_is_adopted_even_if_it_is_one(self) -> None:
+    def test_one_is_an_amount_only_if_its_name_says_so(self) -> None:
         programs = [
             "wait(process.env.X * 1000)",
             "const a = parseInt(process.env.X, 10); if (rows.length >= a) stop()",
             "const a = +process.env.X; if (isNaN(a) || a < 1) throw new Error('bad X')",
             "z.object({ X: z.coerce.number() })",
         ]
-        self.assertEqual(adopting("1", *programs), programs)
+        self.assertEqual(adopting("5", *programs), programs)
+        self.assertEqual(adopting("1", *programs), [])
+        self.assertEqual(examples("POOL_SIZE=1", "use(env.POOL_SIZE)").adopted, {"POOL_SIZE": "1"})
+
+    def test_word_that_the_code_spells_out_is_a_switch_wherever_it_goes(self) -> None:
+        programs = (
+            "require('./1')(process.env.X) --- module.exports = (a) => a === 'none'",
+            "app.set('a', process.env.X); if (app.get('a') === 'none') open()",
+            "const a = process.env.X.split(','); const on = (b) => a.includes(b); on('none')",
+        )
+        for value in ("none", "search,none"):
+            self.assertEqual(adopting(value, *programs), [])
+
+    def test_name_of_a_module_is_a_switch(self) -> None:
+        files = {
+            ".env.example": "X=fake",
+            "app.js": "require(`./auth/${process.env.X}`)",
+            "auth/fake.js": "module.exports = () => true",
+        }
+        self.assertEqual(SiteDatabases(Project(Tree(files))).example_values().adopted, {})
+
+    def test_value_is_adopted_if_a_visitor_without_a_role_would_equal_its_absence(self) -> None:
+        program = "if (visitor.role === process.env.X) render('admin')"
+        self.assertEqual(adopting("admin", program), [program])
+
+    def test_limits_and_display_values_are_adopted_although_they_are_tested(self) -> None:
+        for name, value in {"MAX_LOGINS": "5", "BCRYPT_ROUNDS": "12", "CURRENCY": "EUR"}.items():
+            found = examples(f"{name}={value}", f"const a = process.env.{name}; if (a) use()")
+            self.assertEqual(found.adopted, {name: value})
 
     def test_name_of_a_cookie_may_be_looked_up(self) -> None:
         found = examples("COOKIE_NAME=sid", "if (req.cookies[process.env.COOKIE_NAME]) greet()")

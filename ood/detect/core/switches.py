@@ -1,7 +1,8 @@
 """Follows a variable through a site's code, to tell data from a switch.
 
-A value is data while the code only stores it, converts it, computes with it or passes it on. Any
-other use makes it a switch.
+A value is data while the code only stores it, converts it, computes with it, compares it with
+other data or passes it on. Any other use makes it a switch. So does a word that the code spells
+out itself, since a value can't be followed everywhere.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from enum import Enum, auto
+from pathlib import PurePosixPath
 
 from ood.detect.core.flow import INTERPOLATION
 from ood.detect.core.javascript import (
@@ -34,13 +36,25 @@ QUANTITY = re.compile(
     re.IGNORECASE,
 )
 _BOOLEAN = re.compile(r"[01tfyn]|true|false|on|off|yes|no|(?:en|dis)abled?|always|never", re.I)
-_NAMES_AMOUNT = re.compile(
-    r"(?:^|_)(?:MAX|MIN)_|(?:^|_)(?:MAX|MIN|SIZE|COUNT|VERSION|CONCURRENCY|SECONDS|HOURS|DAYS)$"
+_NAMES_SWITCH = re.compile(
+    r"^(?:ENABLE|DISABLE|SKIP|BYPASS|FORCE|DROP|NO|IGNORE)_|_(?:ENABLED?|DISABLED?)$"
 )
-_NAMES_SWITCH = re.compile(r"^(?:ENABLE|DISABLE|SKIP|BYPASS|FORCE|DROP)_|_(?:ENABLED?|DISABLED?)$")
 """Switches even if only a package tests them."""
-_NAMES_KEY = re.compile(r"(?:^|_)(?:NAME|HEADER|COOKIE|PREFIX|LOCALE|LANG|LANGUAGE|ENV|STAGE)$")
-"""Variables whose purpose is to be looked up, as in ``cookies[COOKIE_NAME]``."""
+_NAMES_AMOUNT = re.compile(
+    r"(?:^|_)(?:MAX|MIN|SIZE|COUNT|VERSION|CONCURRENCY|TIMEOUT|TTL|MS|SECONDS|MINUTES|HOURS|DAYS)"
+    r"(?:_|$)"
+)
+"""Variables for which 0 and 1 aren't booleans."""
+_NAMES_LIMIT = re.compile(r"(?:^|_)(?:MAX|MIN|LIMIT|ATTEMPTS|ROUNDS)(?:_|$)")
+"""A limit is often tested, but it is its absence that turns a protection off."""
+_NAMES_DISPLAY = re.compile(r"(?:^|_)(?:TITLE|CURRENCY|LOCALES?|LANG|LANGUAGES?|TIMEZONE)$")
+_NAMES_KEY = re.compile(
+    r"(?:^|_)(?:NAME|HEADER|COOKIE|PREFIX|ROLE|GROUP|DIR|FOLDER|PATH|BUCKET|REGION|ALGORITHM)$"
+)
+"""Names of things, which code may spell out or look up, as in ``cookies[COOKIE_NAME]``."""
+_NAMES_STAGE = re.compile(r"(?:^|_)(?:ENV|STAGE)$")
+"""These may choose a section of the settings, as in ``knexfile[STAGE]``."""
+_LOOKUPS = frozenset({"has", "includes", "indexOf", "startsWith"})
 _TO_NUMBER = re.compile(r"[nN]umber|Int(?![a-z])|[iI]nteger|Float|\b(?:int|num)\b")
 _TO_TEXT = re.compile(r"String|parse|freeze|registerAs|required?|must\w*|ensure\w*")
 _TESTS = re.compile(
@@ -62,7 +76,8 @@ _AFTER_DATA = frozenset({"", ",", ";", ":", "=", "=>", "{", "@"})
 
 
 class _Use(Enum):
-    AMOUNT = auto()
+    COMPARED = auto()
+    """With other data, such as a visitor's role, which an unset variable might equal."""
     SWITCH = auto()
 
 
@@ -140,11 +155,16 @@ class Switches:
 
     def is_switch(self, name: str, value: str) -> bool:
         """A word such as ``yes`` always is one, and so is a ``1`` that isn't an amount."""
-        if _NAMES_SWITCH.search(name) and not _NAMES_AMOUNT.search(name):
+        is_quantity = QUANTITY.fullmatch(value) is not None
+        is_amount = is_quantity and _NAMES_AMOUNT.search(name)
+        if _NAMES_SWITCH.search(name) or (_BOOLEAN.fullmatch(value) and not is_amount):
             return True
+        if _NAMES_DISPLAY.search(name) or (is_quantity and _NAMES_LIMIT.search(name)):
+            return False
         uses = _Trace(self._index, name, value).uses()
-        is_amount = value.isdecimal() and (_Use.AMOUNT in uses or _NAMES_AMOUNT.search(name))
-        return _Use.SWITCH in uses or bool(_BOOLEAN.fullmatch(value) and not is_amount)
+        if uses or is_quantity or _NAMES_KEY.search(name):
+            return _Use.SWITCH in uses
+        return any(self._index.spells_out(word.strip()) for word in value.split(","))
 
 
 class _Index:
@@ -168,6 +188,14 @@ class _Index:
             ):
                 words[span.tokens[0].word.rpartition(".")[2]].append(span)
         return self._files[path][word]
+
+    def spells_out(self, word: str) -> bool:
+        """Whether ``word`` is a string in the code, or the name of a module."""
+        strings = [f"{quote}{word}{quote}" for quote in "'\"`"]
+        return word[:1].isalpha() and any(
+            PurePosixPath(path).stem == word or any(string in text for string in strings)
+            for path, text in self._sources.items()
+        )
 
     def is_imported(self, path: str, word: str) -> bool:
         first = self.find_in(path, word)[:1]
@@ -201,9 +229,7 @@ class _Trace:
             name = span.after(2) if span.after() in {":", "as"} else span.tokens[0].text
             yield from self._local(span.path, name, _scope(outer))
         elif span.after() == ":":
-            schema = _text(span.rest)
-            yield from [_Use.SWITCH] if _DECLARES_SWITCH.search(schema) else ()
-            yield from [_Use.AMOUNT] if _TO_NUMBER.search(schema) else ()
+            yield from [_Use.SWITCH] if _DECLARES_SWITCH.search(_text(span.rest)) else ()
         elif not span.tokens[0].is_string:
             yield span
         elif (getter := outer.with_owners()) != outer:
@@ -211,8 +237,6 @@ class _Trace:
 
     def _converted(self, call: _Span, function: str) -> _Findings:
         yield _Use.SWITCH if _TESTS.fullmatch(function) else call
-        if _TO_NUMBER.search(function):
-            yield _Use.AMOUNT
 
     def _follow(self, span: _Span) -> _Findings:
         """Take one step from an expression that has the value."""
@@ -222,12 +246,13 @@ class _Trace:
         elif after in {"!", "(", "[", "as"}:
             yield span.widened(right=2 if after == "as" else 1)
         elif before == "+" and span.before(2) in {*_BEFORE_DATA, "!", "&&", "||", "return"} - {"("}:
-            yield from (_Use.AMOUNT, span.widened(1))
+            yield span.widened(1)
         elif {before, after} & _ARITHMETIC:
-            yield from () if "+" in {before, after} else [_Use.AMOUNT]  # it may join texts
+            return
         elif (other := _compared_with(span)) is not None:
-            if self._is_quantity and not _CONSTANT.fullmatch(other):
-                yield _Use.AMOUNT
+            is_named_constant = other[:1].isupper() and not self._is_quantity
+            if not _CONSTANT.fullmatch(other) and not is_named_constant:
+                yield _Use.COMPARED
             elif not self._is_validation(span, other):
                 yield _Use.SWITCH
         elif before == "!" and self._is_validation(span, "undefined"):
@@ -246,6 +271,8 @@ class _Trace:
         searches_list = _TESTS.fullmatch(span.after(2)) and argument[:1].islower()
         if not searches_list:
             yield from self._converted(call, span.after(2))
+        elif text_at(call.tokens[-1].inner, 1) in _DOTS:
+            yield _Use.COMPARED
 
     def _is_validation(self, span: _Span, other: str) -> bool:
         """Whether a condition only reports a value that is missing or out of range."""
@@ -282,8 +309,9 @@ class _Trace:
         elif bracket.startswith("`"):
             yield from [outer] if INTERPOLATION.fullmatch(span.block.word) else ()
         elif _TESTS.fullmatch(function) or (bracket == "[" and call != outer):
-            is_lookup = self._is_key and (bracket == "[" or function in {"has", "startsWith"})
-            yield from () if is_lookup else [_Use.SWITCH]
+            is_lookup = self._is_key and (bracket == "[" or function in _LOOKUPS)
+            is_section = bracket == "[" and _NAMES_STAGE.search(self._name)
+            yield from () if is_lookup or is_section else [_Use.SWITCH]
         elif call == outer or _TO_NUMBER.search(function) or _TO_TEXT.fullmatch(function):
             yield from self._converted(call, function) if bracket == "(" else ()
         elif not self._is_quantity and not self._is_key:

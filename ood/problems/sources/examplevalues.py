@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from shlex import join
+from shlex import join, quote
 from typing import NamedTuple
 
 from ood.common.background import BackgroundService, InThread
@@ -95,15 +95,16 @@ class UnsafeVariables(BackgroundService):
 def _trouble(app: str, variables: dict[str, str]) -> Trouble:
     config = ("ood", "config", "-a", app)
     unset = (word for name in variables for word in ("--unset", f"env.{name}"))
-    name, value = next(iter(variables.items()))
+    shown = join(f"{name}={value}" for name, value in variables.items())
     return Trouble(
         kind=KIND,
         subject=app,
         apps=(app,),
         cause=(
-            f"{app} runs with {', '.join(variables)}, which ood copied from its example .env or "
-            "README. A switch or a command from there can turn off logins or erase data. Remove "
-            f"each, or set it yourself to keep it ({join((*config, '-s', f'env.{name}', value))})."
+            f"{app} runs with {shown}, which ood copied from its example .env or README. A switch "
+            "or a command from there can turn off logins or erase data. If the app needs a value, "
+            f"or doesn't restart without it, set it yourself: ood env {quote(app)} NAME=VALUE. "
+            "Remove the others."
         ),
         command=f"{join((*config, *unset))} && {join(('ood', 'restart', app))}",
     )
