@@ -26,7 +26,7 @@ from ood.model.moves import MoveOrder, MoveState, MoveStep
 from ood.model.rules import Route
 from tests.backups.support import Deployments
 from tests.data.support import NEW, OLD, Machine
-from tests.data.test_killed import changes, done, moments
+from tests.data.test_killed import all_moments, changes, done, some_moments
 
 UPSTREAM = "http://192.0.2.1:80"
 STEPS, EXPECTED = 8, 6
@@ -113,6 +113,8 @@ async def move(
 
 
 class MoveTests(SynchronousTestCase):
+    moments = staticmethod(some_moments)
+
     def setUp(self) -> None:
         self.top = Path(tempfile.mkdtemp(prefix="ood-", dir="/tmp"))
         self.addCleanup(shutil.rmtree, self.top)
@@ -309,7 +311,7 @@ class MoveTests(SynchronousTestCase):
                 subprocess.run(["cp", "-a", self.top / name, top], check=True)
             return top
 
-        for change in moments(changes(partial(work, copied(0)))):
+        for change in self.moments(changes(partial(work, copied(0)))):
             top = copied(change)
             changes(partial(work, top), change)
             old, new = Mover(top / "old"), Mover(top / "new")
@@ -320,3 +322,7 @@ class MoveTests(SynchronousTestCase):
                 record = (top / "new/moves/shop.json").read_text()
                 self.assertIn("expect", record, "only in that moment")
             shutil.rmtree(top)
+
+
+class EveryKillPointTests(MoveTests):
+    moments = staticmethod(all_moments)

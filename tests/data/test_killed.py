@@ -66,6 +66,15 @@ def changes(work: Callable[[], None], killed_at: int = 0) -> int:
     return int(told or killed_at)
 
 
+def some_moments(count: int) -> list[int]:
+    """Return the kill points to try, out of ``count`` changes."""
+    return sorted(random.Random(27).sample(all_moments(count), KILLS))
+
+
+def all_moments(count: int) -> list[int]:
+    return list(range(1, count + 1))
+
+
 def done(work: Coroutine[Any, Any, Any]) -> None:
     """Run a coroutine that completes synchronously."""
     results: list[object] = []
@@ -75,14 +84,12 @@ def done(work: Coroutine[Any, Any, Any]) -> None:
 
 
 class KilledTests(SynchronousTestCase):
+    moments = staticmethod(some_moments)
+
     def setUp(self) -> None:
         self.top = Path(tempfile.mkdtemp(prefix="ood-", dir="/tmp"))
         self.addCleanup(shutil.rmtree, self.top)
         self.top.chmod(0o711)
-
-    def moments(self, count: int) -> list[int]:
-        """Return the kill points to try, out of ``count`` changes."""
-        return sorted(random.Random(27).sample(range(1, count + 1), KILLS))
 
     def home(self, number: int) -> Path:
         """Return a copy of the home directory, preserving file owners."""
@@ -134,5 +141,4 @@ class KilledTests(SynchronousTestCase):
 
 
 class EveryKillPointTests(KilledTests):
-    def moments(self, count: int) -> list[int]:
-        return list(range(1, count + 1))
+    moments = staticmethod(all_moments)

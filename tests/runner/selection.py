@@ -24,7 +24,7 @@ class Group(NamedTuple):
 GROUPS = {
     "long": Group(
         """*.Long*Tests *.LongLinearizability integration.*.Heavy* integration.*.KilledTests
-        data.test_killed.EveryKillPointTests integration.test_killed_loads
+        *.EveryKillPointTests integration.test_killed_loads
         integration.test_backups.*.test_many_kills*""",
         jobs=2,
     ),
