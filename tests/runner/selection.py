@@ -23,7 +23,8 @@ class Group(NamedTuple):
 
 GROUPS = {
     "long": Group(
-        """*.Long*Tests *.LongLinearizability integration.*.Heavy* integration.*.KilledTests
+        """raft.*.Long* proxy.attacks.*.Long* data.*.Long* integration.*.Long*
+        integration.*.Heavy* integration.*.KilledTests
         *.EveryKillPointTests integration.test_killed_loads
         integration.test_backups.*.test_many_kills*""",
         jobs=2,
