@@ -77,6 +77,8 @@ class ProblemTests(SynchronousTestCase):
             lambda: get(service.http_port, "api.localhost").status and self.problems(), "it is seen"
         )
         self.mail.wait_for(address, "the site is down", "ood status api")
+        # The next health check rewords the cause, which must not change during a command.
+        wait_until(lambda: "refused" in self.problems()[0]["cause"], "a health check has failed")
         [problem] = self.problems()
         for command, status in (("status", 3), ("doctor", 1)):
             done = service.run(command)
