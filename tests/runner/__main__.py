@@ -56,7 +56,7 @@ def groups() -> None:
 def run(path: Path, names: tuple[str, ...], jobs: int | None, strict: bool, retry: bool) -> None:
     """Run one group or list, or tests by their dotted names; append the results to PATH."""
     name = " ".join(names)
-    if name in (*selection.GROUPS, *selection.LISTS):
+    if name in selection.NAMES:
         known = _load(["tests"])
         tests = [known[test] for test in selection.select(name, list(known))]
         jobs = jobs or (selection.GROUPS[name].jobs if name in selection.GROUPS else selection.JOBS)

@@ -88,6 +88,16 @@ LISTS = {
 }
 """The end-to-end tests of the quick level and of ``--ci``."""
 
+QUICK = "quick"
+NOT_QUICK = """
+    backups.test_backups backups.test_restore cli.test_remote cluster.features.test_apps
+    cluster.features.test_placement cluster.test_etcd cluster.test_process cluster.test_shared
+    store.test_cluster data.test_databases data.test_redis confinement deploy.test_mirrors
+    deploy.test_nodes deploy.test_releases deploy.test_reuse
+    """
+"""Left out of "unit" at the quick level: these run servers or builds, and take half of its time."""
+NAMES = (*GROUPS, *LISTS, QUICK)
+
 ALLOWED_SKIPS = {
     "net.test_listen": "root may",
     "proxy.tls.test_kernel": "the kernel can't do TLS",  # the group "kernel" brings one that can
@@ -118,6 +128,9 @@ def _matching(tests: Sequence[str], patterns: Iterable[str]) -> list[str]:
 
 def select(name: str, tests: Sequence[str]) -> list[str]:
     """Return the members of a list or group among all ``tests``, in the order of its patterns."""
+    if name == QUICK:
+        slow = set(_matching(tests, patterns_in(NOT_QUICK)))
+        return [test for test in select("unit", tests) if test not in slow]
     if name in LISTS:
         return _matching(tests, patterns_in(LISTS[name]))
     earlier = list(GROUPS.values())[: list(GROUPS).index(name)]
