@@ -12,10 +12,10 @@ from typing import Any
 from ood.audit.core.scan import ScanError, ScanOrder
 from ood.common import userfiles
 from ood.deploy.core.pinning import LOCK_BYTES_MAX, yarn_entries
-from ood.detect.core.imports import loaded_files
+from ood.detect.building.workspaces import commands, members, patterns
 from ood.detect.core.project import BrokenPackageError, Project, texts
-from ood.detect.core.workspaces import commands, members, patterns
 from ood.detect.directory import Directory
+from ood.detect.source.imports import loaded_files
 from ood.model import semver
 from ood.model.audit import PACKAGE_NAME
 from ood.system.command import package as manifest_of

@@ -20,7 +20,7 @@ from ood.audit.core.scan import Affected, Scan, ScanOrder
 from ood.common.background import Background, TaskService
 from ood.common.clock import Periodic, stamp, wall_time
 from ood.common.recordfile import RecordFile
-from ood.deploy.archives.unpack import downloader_environment, separate
+from ood.deploy.archives.unpack import downloader_environment
 from ood.errors import ConflictError, OodError
 from ood.events import Event, EventBus
 from ood.interfaces import IAudits
@@ -33,6 +33,7 @@ from ood.system.accounts import find
 from ood.system.command import NodeRuntime
 from ood.system.confinement.confiner import build_home
 from ood.system.runner import Runner
+from ood.system.subprograms import separate
 
 PROGRAM = "ood.audit.program"
 CHECK_INTERVAL = timedelta(hours=4)

@@ -23,7 +23,7 @@ from ood.common.background import InThread, to_the_end
 from ood.common.paths import default_backup_location
 from ood.common.recordfile import RecordFile
 from ood.common.userfiles import remove_tree
-from ood.detect.core.databases import TITLES
+from ood.detect.databases.needs import TITLES
 from ood.interfaces import IStore
 from ood.interfaces.data import ISiteData
 from ood.model.backups import RestoreOrder

@@ -31,8 +31,8 @@ from ood.cli.root import command, group
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.status.problems import ask_problems
 from ood.common.atomic import room_bytes
-from ood.detect.core.databases import TITLES, SiteDatabases, advice, question
 from ood.detect.core.project import Project
+from ood.detect.databases.needs import TITLES, SiteDatabases, advice, question
 from ood.detect.directory import Directory
 from ood.errors import ConflictError, NotFoundError, OodError, OtherSourcesError
 from ood.model.logins import NONE

@@ -19,9 +19,9 @@ from ood.cli.output import Output
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
 from ood.detect.core.plan import Server
-from ood.detect.core.saving import NO_OVERLAP_NOTE
 from ood.detect.directory import Directory
 from ood.detect.inplace import Found, detect, is_worker, saving
+from ood.detect.runtime.saving import NO_OVERLAP_NOTE
 from ood.errors import NotFoundError
 from ood.model.apptypes import NODE, PROGRAMS
 from ood.model.sitefile import OWN_FILE

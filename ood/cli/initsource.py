@@ -13,7 +13,7 @@ from ood.cli.asking import ROOT, confirm_root, is_interactive
 from ood.cli.deploy import run_deployment, with_source
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.status.describe import job_sentence
-from ood.detect.core.databases import SQL, TITLES
+from ood.detect.databases.needs import SQL, TITLES
 from ood.model.logins import ASK, DATABASE
 from ood.model.remarks import IN_PART
 

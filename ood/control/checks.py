@@ -16,10 +16,10 @@ from typing import Any
 import msgspec
 
 from ood.common import userfiles
-from ood.detect.core.imports import loaded_files
 from ood.detect.core.project import BrokenPackageError, Project
-from ood.detect.core.scaling import Sharing, nextjs_fault, sharing
 from ood.detect.directory import Directory
+from ood.detect.runtime.scaling import Sharing, nextjs_fault, sharing
+from ood.detect.source.imports import loaded_files
 from ood.errors import ConflictError, Fault, InvalidError
 from ood.model.apptypes import JOB, PROXY, STATIC
 from ood.model.document import App, Document

@@ -23,21 +23,21 @@ from ood.data.databases import Databases, RemoteDatabase
 from ood.data.engines.alterations import undisturbed
 from ood.data.logins import parse_url
 from ood.data.unpacking import DumpUnpacker
-from ood.detect.core.connections import MONGODB
-from ood.detect.core.databases import SQL, SiteDatabases
-from ood.detect.core.loginadvice import bypasses, login_warnings, other_mongodb, redirections
-from ood.detect.core.migrations import (
+from ood.detect.core.project import BrokenPackageError, Project
+from ood.detect.databases.connections import MONGODB
+from ood.detect.databases.loginadvice import bypasses, login_warnings, other_mongodb, redirections
+from ood.detect.databases.needs import SQL, SiteDatabases
+from ood.detect.directory import Directory
+from ood.detect.orms.tools import Sources
+from ood.detect.schema.migrations import (
     Effect,
     find_step,
     lacks_schema,
     release_commands,
     start_migrates,
 )
-from ood.detect.core.passwords import file_variables
-from ood.detect.core.pitfalls import no_schema
-from ood.detect.core.project import BrokenPackageError, Project
-from ood.detect.core.schematools import Sources
-from ood.detect.directory import Directory
+from ood.detect.schema.pitfalls import no_schema
+from ood.detect.variables.passwords import file_variables
 from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, OodError, UnsafeError
 from ood.interfaces import IReleases, IStore
 from ood.interfaces.data import IDatabaseAdmin, ILimitingEngine, IMeasuringEngine, ISiteCopies

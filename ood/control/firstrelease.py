@@ -29,7 +29,7 @@ from ood.control.progress import DeploymentProgress
 from ood.control.users import NEW
 from ood.data.core.copies import before_failures
 from ood.deploy.releases.ownapi import API, ApiAddress
-from ood.detect.core.planning import DIRECTORY
+from ood.detect.building.planning import DIRECTORY
 from ood.errors import (
     ConflictError,
     Fault,

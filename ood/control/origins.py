@@ -13,9 +13,9 @@ from typing import Any
 
 import msgspec
 
-from ood.detect.core.databases import DIALECTS
-from ood.detect.core.switches import QUANTITY
-from ood.detect.core.variables import is_plain_value
+from ood.detect.databases.needs import DIALECTS
+from ood.detect.variables.names import is_plain_value
+from ood.detect.variables.switches import QUANTITY
 from ood.errors import Fault, InvalidError
 from ood.model import placeholders
 from ood.model.document import BY_HAND, FOUND, App, Document, to_plain

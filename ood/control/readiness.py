@@ -13,15 +13,20 @@ from ood.common.speed import wait_seconds
 from ood.control.parts import Parts
 from ood.deploy.releases.envfiles import absent_databases
 from ood.deploy.releases.tables import has_tables
-from ood.detect.core.connections import MONGODB
-from ood.detect.core.databases import SQL, SiteDatabases, advice
-from ood.detect.core.databasetls import required_tls, tls_demands
-from ood.detect.core.loginadvice import bypasses, fixed_login, login_warnings, old_mongodb_driver
-from ood.detect.core.migrations import lacks_schema
-from ood.detect.core.pitfalls import empty_sqlite, no_schema, sqlite_file
 from ood.detect.core.project import BrokenPackageError, Project
-from ood.detect.core.schematools import Sources
+from ood.detect.databases.connections import MONGODB
+from ood.detect.databases.loginadvice import (
+    bypasses,
+    fixed_login,
+    login_warnings,
+    old_mongodb_driver,
+)
+from ood.detect.databases.needs import SQL, SiteDatabases, advice
+from ood.detect.databases.tls import required_tls, tls_demands
 from ood.detect.directory import Directory
+from ood.detect.orms.tools import Sources
+from ood.detect.schema.migrations import lacks_schema
+from ood.detect.schema.pitfalls import empty_sqlite, no_schema, sqlite_file
 from ood.detect.sqlitefiles import empty_database
 from ood.errors import OodError
 from ood.model.document import App

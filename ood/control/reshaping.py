@@ -15,15 +15,15 @@ from typing import NamedTuple, TypeVar
 from ood.control.datacopies import DataCopies
 from ood.control.parts import Parts
 from ood.deploy.releases.tables import fallen_rows, listed
-from ood.detect.core.connections import MONGODB
-from ood.detect.core.databases import SQL
-from ood.detect.core.erasing import may_erase
-from ood.detect.core.migrations import has_own_tables
-from ood.detect.core.pitfalls import erasures, may_reshape, recovery, refuses_later_migrations
 from ood.detect.core.project import BrokenPackageError, Project
-from ood.detect.core.schematools import Sources, all_migrations
 from ood.detect.core.scripts import start_command
+from ood.detect.databases.connections import MONGODB
+from ood.detect.databases.needs import SQL
 from ood.detect.directory import Directory
+from ood.detect.orms.tools import Sources, all_migrations
+from ood.detect.schema.erasing import may_erase
+from ood.detect.schema.migrations import has_own_tables
+from ood.detect.schema.pitfalls import erasures, may_reshape, recovery, refuses_later_migrations
 from ood.errors import OodError, UnsafeError, WorkerError
 from ood.interfaces.data import IDescribingEngine
 from ood.model.copies import rollback_command

@@ -9,12 +9,12 @@ from pathlib import Path
 from shlex import quote
 
 from ood.control.parts import Parts
-from ood.detect.core.databases import SQL
-from ood.detect.core.inserts import Columns, Inserts, renaming
-from ood.detect.core.migrations import has_own_tables
 from ood.detect.core.project import BrokenPackageError, Project
-from ood.detect.core.schematools import Sources
+from ood.detect.databases.needs import SQL
 from ood.detect.directory import Directory
+from ood.detect.orms.tools import Sources
+from ood.detect.schema.inserts import Columns, Inserts, renaming
+from ood.detect.schema.migrations import has_own_tables
 from ood.errors import OodError
 from ood.interfaces.data import IDescribingEngine
 from ood.model.document import App

@@ -27,14 +27,14 @@ from ood.data.core.gaps import (
     with_addresses,
 )
 from ood.data.logins import includes
-from ood.detect.core.connections import MONGODB
-from ood.detect.core.databases import SQL, TITLES, SiteDatabases
-from ood.detect.core.loginadvice import other_mongodb
 from ood.detect.core.project import BrokenPackageError, Project
-from ood.detect.core.schematools import Sources
 from ood.detect.core.scripts import start_command
-from ood.detect.core.variables import ENV_FILES, own_variables
+from ood.detect.databases.connections import MONGODB
+from ood.detect.databases.loginadvice import other_mongodb
+from ood.detect.databases.needs import SQL, TITLES, SiteDatabases
 from ood.detect.directory import Directory
+from ood.detect.orms.tools import Sources
+from ood.detect.variables.names import ENV_FILES, own_variables
 from ood.model.copies import Gap
 from ood.model.document import App, Settings
 from ood.model.logins import Login

@@ -11,10 +11,10 @@ from pathlib import Path
 from ood.common import userfiles
 from ood.data.clients import Clients, DatabaseError, client_user
 from ood.data.core.dumpfiles import AS_MONGODB_ARCHIVE, TITLES
-from ood.deploy.archives.unpack import separate
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.model.logins import ClientProgram, Login
 from ood.system import accounts
+from ood.system.subprograms import separate
 from ood.text.jsontext import parse_json
 
 PROGRAM = "ood.data.unpackprogram"

@@ -12,16 +12,16 @@ from zope.interface import classImplements
 
 from ood.common import registry
 from ood.detect import frameworks
-from ood.detect.core import frontends, planning, serving, startquestion
+from ood.detect.building import frontends, planning, serving, startquestion
+from ood.detect.building.commands import APPLIED, COMMAND_FILE
 from ood.detect.core.application import AnyApplication, Application
-from ood.detect.core.commands import APPLIED, COMMAND_FILE
-from ood.detect.core.databases import SiteDatabases
 from ood.detect.core.framework import Framework
-from ood.detect.core.migrations import migration_at_start
-from ood.detect.core.plan import Plan, Question, Result, Server, Site
+from ood.detect.core.plan import BuildPlan, Question, Result, Server, Site
 from ood.detect.core.project import BrokenPackageError, Files, Project
-from ood.detect.core.schematools import Sources, all_migrations
+from ood.detect.databases.needs import SiteDatabases
 from ood.detect.interfaces import IDetector
+from ood.detect.orms.tools import Sources, all_migrations
+from ood.detect.schema.migrations import migration_at_start
 
 classImplements(Framework, IPlugin, IDetector)
 classImplements(Application, IPlugin, IDetector)
@@ -40,7 +40,7 @@ def detectors() -> tuple[IDetector, ...]:
 
 def plan(
     files: Files, answers: Mapping[str, str] | None = None, programs: Collection[str] = ()
-) -> Plan:
+) -> BuildPlan:
     """Return how to install and build sources.
 
     :param answers: the user's answers, by the ``option`` of an earlier plan's question.
@@ -52,7 +52,7 @@ def plan(
 
 def result(
     files: Files,
-    made: Plan,
+    made: BuildPlan,
     answers: Mapping[str, str] | None = None,
     *,
     only_files: bool = False,

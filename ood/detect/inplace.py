@@ -7,13 +7,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from ood.detect.core.commands import node_call
-from ood.detect.core.listening import opens_no_port
+from ood.detect.building.commands import node_call
+from ood.detect.building.serving import detector_of, server_framework
 from ood.detect.core.plan import Server
 from ood.detect.core.project import ENDINGS, PACKAGE, BrokenPackageError, Files, Project
-from ood.detect.core.saving import Saving, saving_of
-from ood.detect.core.serving import detector_of, server_framework
 from ood.detect.detection import detectors
+from ood.detect.runtime.listening import opens_no_port
+from ood.detect.runtime.saving import Saving, saving_of
 from ood.errors import NotFoundError
 from ood.model.apptypes import NODE
 

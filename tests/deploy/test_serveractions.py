@@ -7,7 +7,7 @@ from base64 import b64decode, b64encode
 
 from msgspec import structs
 
-from ood.detect.serveractions import MANIFEST
+from ood.detect.variables.serveractions import MANIFEST
 from ood.model.builtin import ACTIONS_KEY
 from ood.model.document import App
 from tests.deploy.test_releases import ReleasesCase, run

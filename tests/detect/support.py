@@ -6,8 +6,8 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
-from ood.detect.core.examplevalues import ExampleValues
 from ood.detect.core.project import Project
+from ood.detect.variables.examplevalues import ExampleValues
 
 
 class Tree:

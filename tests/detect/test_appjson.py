@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.detect.core import appjson
+from ood.detect.building import appjson
 from ood.detect.core.project import Project
 from tests.detect.support import Tree
 

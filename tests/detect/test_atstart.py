@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.detect.core.erasing import emptying_at_start, may_erase
-from ood.detect.core.newcolumns import Column, may_alter, unadded_columns
-from ood.detect.core.schematools import Sources
+from ood.detect.orms.tools import Sources
+from ood.detect.schema.erasing import emptying_at_start, may_erase
+from ood.detect.schema.newcolumns import Column, may_alter, unadded_columns
 from tests.detect.test_pitfalls import project
 
 ERASE = "await User.deleteMany({})"

@@ -2,10 +2,10 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.detect.core.databases import Needs, SiteDatabases
-from ood.detect.core.migrations import schema_step, start_migrates
 from ood.detect.core.project import Project
-from ood.detect.core.schematools import new_migrations
+from ood.detect.databases.needs import Needs, SiteDatabases
+from ood.detect.orms.tools import new_migrations
+from ood.detect.schema.migrations import schema_step, start_migrates
 from tests.detect.support import Tree, package
 
 PRISMA = """

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.detect.core.databases import SiteDatabases
-from ood.detect.core.examplevalues import ExampleValues
 from ood.detect.core.project import Project
+from ood.detect.databases.needs import SiteDatabases
+from ood.detect.variables.examplevalues import ExampleValues
 from tests.detect.support import Tree
 
 NEXT_FILE = " --- "

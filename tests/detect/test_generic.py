@@ -6,25 +6,25 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.detect.core.examples import missing_settings, package_elsewhere, required_settings
-from ood.detect.core.frontends import api_variables, missing_static_directory
-from ood.detect.core.plan import Plan, Question, Result, Server
+from ood.detect.building.examples import missing_settings, package_elsewhere, required_settings
+from ood.detect.building.frontends import api_variables, missing_static_directory
+from ood.detect.core.plan import BuildPlan, Question, Result, Server
 from ood.detect.core.project import Project
-from ood.detect.core.saving import Saving, saving_of
-from ood.detect.core.variables import (
+from ood.detect.detection import pages_beside, plan, result
+from ood.detect.runtime.saving import Saving, saving_of
+from ood.detect.variables.names import (
     absent_files,
     addresses_in,
     needed_variables,
     secrets_in,
 )
-from ood.detect.detection import pages_beside, plan, result
 from ood.errors import SiteWithApi
 from tests.detect.support import Tree, adopted, package, program
 
 LOCK = {"package-lock.json": {}}
 
 
-def served(files: dict[str, Any], built: dict[str, Any] | None = None) -> tuple[Plan, Result]:
+def served(files: dict[str, Any], built: dict[str, Any] | None = None) -> tuple[BuildPlan, Result]:
     """Return plan and result of a project that needs no answers."""
     tree = Tree({**LOCK, **files} if "package.json" in files else files)
     made = plan(tree)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.detect.core.inserts import Inserts
-from ood.detect.core.schematools import Sources
+from ood.detect.orms.tools import Sources
+from ood.detect.schema.inserts import Inserts
 from tests.detect.test_pitfalls import project
 
 COLUMNS = (("users", "name"), ("users", "createdAt"), ("Posts", "text"), ("shop.orders", "id"))

@@ -6,7 +6,7 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.detect.core.managers import manager_of
+from ood.detect.building.managers import manager_of
 from ood.detect.core.project import Project
 from ood.detect.detection import plan
 from tests.detect.support import Tree, package

@@ -8,8 +8,11 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.detect.core.buildmigrations import may_migrate
-from ood.detect.core.migrations import (
+from ood.detect.core.project import Project
+from ood.detect.core.scripts import needs_tools
+from ood.detect.orms.tools import count_migrations
+from ood.detect.schema.buildmigrations import may_migrate
+from ood.detect.schema.migrations import (
     Effect,
     SchemaStep,
     find_step,
@@ -17,9 +20,6 @@ from ood.detect.core.migrations import (
     schema_step,
     seed_command,
 )
-from ood.detect.core.project import Project
-from ood.detect.core.schematools import count_migrations
-from ood.detect.core.scripts import needs_tools
 from tests.detect.support import Tree, package
 from tests.integration import orms
 

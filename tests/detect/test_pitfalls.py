@@ -7,15 +7,25 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect import detection
-from ood.detect.core import pitfalls
-from ood.detect.core.backends import route_warnings
-from ood.detect.core.databases import SiteDatabases
-from ood.detect.core.databasetls import refused_tls, required_tls, tls_demands
-from ood.detect.core.examples import other_programs, uncopied_modules
-from ood.detect.core.frontends import api_variables
-from ood.detect.core.lettercase import corrected_imports
-from ood.detect.core.loginadvice import fixed_login, inherited_logins, other_mongodb, refused_login
-from ood.detect.core.migrations import (
+from ood.detect.building.backends import route_warnings
+from ood.detect.building.examples import other_programs, uncopied_modules
+from ood.detect.building.frontends import api_variables
+from ood.detect.building.lettercase import corrected_imports
+from ood.detect.building.planning import STAYS
+from ood.detect.core.plan import Build
+from ood.detect.core.project import Project
+from ood.detect.core.scripts import start_command
+from ood.detect.databases.loginadvice import (
+    fixed_login,
+    inherited_logins,
+    other_mongodb,
+    refused_login,
+)
+from ood.detect.databases.needs import SiteDatabases
+from ood.detect.databases.tls import refused_tls, required_tls, tls_demands
+from ood.detect.orms.tools import Sources, is_for_development
+from ood.detect.schema import pitfalls
+from ood.detect.schema.migrations import (
     Effect,
     SchemaStep,
     lacks_schema,
@@ -24,13 +34,8 @@ from ood.detect.core.migrations import (
     sessions_step,
     setup_for_file,
 )
-from ood.detect.core.passwords import is_guessable
-from ood.detect.core.plan import Build
-from ood.detect.core.planning import STAYS
-from ood.detect.core.project import Project
-from ood.detect.core.schematools import Sources, is_for_development
-from ood.detect.core.scripts import start_command
-from ood.detect.core.variables import unset_variables
+from ood.detect.variables.names import unset_variables
+from ood.detect.variables.passwords import is_guessable
 from ood.errors import SiteWithApi
 from ood.model.logins import Login
 from tests.detect.support import Tree, adopted, package

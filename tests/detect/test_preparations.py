@@ -9,10 +9,10 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.detect.core.databases import SiteDatabases
-from ood.detect.core.migrations import schema_step
 from ood.detect.core.project import Project
+from ood.detect.databases.needs import SiteDatabases
 from ood.detect.detection import plan, with_migration
+from ood.detect.schema.migrations import schema_step
 from tests.detect.support import Tree, package
 from tests.detect.test_generic import served
 

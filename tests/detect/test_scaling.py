@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from unittest import TestCase
 
-from ood.detect.core.scaling import sharing
+from ood.detect.runtime.scaling import sharing
 
 
 class SharingTests(TestCase):

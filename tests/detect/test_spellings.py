@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.detect.core import variables, workspaces
+from ood.detect.building import workspaces
 from ood.detect.core.project import Project
+from ood.detect.variables import names as variables
 from tests.detect.support import Tree
 
 

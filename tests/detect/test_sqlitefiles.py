@@ -9,11 +9,11 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.detect.core.migrations import step_for_file
-from ood.detect.core.pitfalls import empty_sqlite, sqlite_file
 from ood.detect.core.project import Project
-from ood.detect.core.schematools import Sources
 from ood.detect.directory import Directory
+from ood.detect.orms.tools import Sources
+from ood.detect.schema.migrations import step_for_file
+from ood.detect.schema.pitfalls import empty_sqlite, sqlite_file
 from ood.detect.sqlitefiles import empty_database
 
 

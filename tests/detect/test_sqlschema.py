@@ -7,8 +7,8 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.core.project import Project
-from ood.detect.core.schematools import Sources
-from ood.detect.core.sqlschema import Schema, sql_schema, statements
+from ood.detect.orms.tools import Sources
+from ood.detect.schema.sqlschema import Schema, sql_schema, statements
 from tests.detect.support import Tree
 
 USERS = "CREATE TABLE users (name text)"

@@ -2,7 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.detect.core.commands import start_of_script
+from ood.detect.building.commands import start_of_script
 from ood.detect.core.project import Project
 from ood.detect.detection import plan
 from tests.detect.support import Tree, package

@@ -2,15 +2,15 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.detect.core.databases import SiteDatabases, published_logins
-from ood.detect.core.loginadvice import (
+from ood.detect.core.project import Project
+from ood.detect.databases.loginadvice import (
     bypasses,
     fixed_login,
     login_warnings,
     old_mongodb_driver,
     refused_login,
 )
-from ood.detect.core.project import Project
+from ood.detect.databases.needs import SiteDatabases, published_logins
 from ood.model.logins import Login
 from tests.detect.support import Tree, package
 

@@ -16,7 +16,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 from ood.audit.service import MANUAL
 from ood.common.paths import AUDITS_DIRECTORY
 from ood.deploy.core.mirrors import YARN_REGISTRY
-from ood.detect.core.managers import CLASSIC_YARN
+from ood.detect.building.managers import CLASSIC_YARN
 from tests import FOR_REGISTRY
 from tests.support import holes
 from tests.support.apps import require_registry

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from shlex import quote
 
 from ood.cli.doctor.facts import FAIL, OK, WARN, Finding, MachineFacts
-from ood.detect.core.scaling import NEEDS_STICKY
+from ood.detect.runtime.scaling import NEEDS_STICKY
 from ood.model.upstreams import unverified
 
 ADDRESSES_SHOWN = 3

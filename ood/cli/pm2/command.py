@@ -19,9 +19,9 @@ from ood.cli.pm2.convert import Imported, translate
 from ood.cli.pm2.files import entries_of, gather, is_dump, load, non_app_notes
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
-from ood.detect.core.saving import NO_OVERLAP_NOTE
 from ood.detect.directory import Directory
 from ood.detect.inplace import is_worker, saving
+from ood.detect.runtime.saving import NO_OVERLAP_NOTE
 from ood.errors import OodError
 from ood.model.apptypes import JOB, NODE, PROGRAMS, SITES, WORKER
 

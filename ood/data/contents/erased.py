@@ -8,14 +8,14 @@ from pathlib import Path
 from twisted.internet.task import deferLater
 
 from ood.data.contents.saving import Saver
-from ood.detect.core.connections import REDIS
-from ood.detect.core.erasing import may_erase
-from ood.detect.core.migrations import has_own_tables
-from ood.detect.core.pitfalls import erasures, recovery
 from ood.detect.core.project import BrokenPackageError, Project
-from ood.detect.core.schematools import Sources
 from ood.detect.core.scripts import start_command
+from ood.detect.databases.connections import REDIS
 from ood.detect.directory import Directory
+from ood.detect.orms.tools import Sources
+from ood.detect.schema.erasing import may_erase
+from ood.detect.schema.migrations import has_own_tables
+from ood.detect.schema.pitfalls import erasures, recovery
 from ood.errors import OodError
 from ood.model.copies import Gap
 from ood.model.document import App

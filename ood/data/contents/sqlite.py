@@ -14,9 +14,9 @@ import msgspec
 from ood.common.programs import run_program
 from ood.common.userfiles import NOBODY, Identity
 from ood.data.contents import sqliteprogram
-from ood.deploy.archives.unpack import separate
 from ood.errors import OodError
 from ood.system.accounts import SystemUser
+from ood.system.subprograms import separate
 
 HEADER = b"SQLite format 3\0"
 """First bytes of every database."""

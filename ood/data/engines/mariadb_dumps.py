@@ -32,9 +32,9 @@ from ood.data.core.mariadb_translation import Events, Target
 from ood.data.engines import mariadb_program
 from ood.data.engines.mariadb_program import Compare, Inspect, Job, Load, Outcome
 from ood.data.engines.mariadb_server import LOCKING, QUERY, WITHOUT_COMMANDS, program
-from ood.deploy.archives.unpack import separate
 from ood.model.logins import SECRET_FILE, ClientProgram, LayoutQuery, Login
 from ood.system import accounts
+from ood.system.subprograms import separate
 from ood.text.encoding import TextError
 from ood.text.jsontext import parse_json
 

@@ -49,12 +49,12 @@ from ood.data.engines.alterations import undisturbed
 from ood.data.engines.mongodb_server import TRIAL, MongodbServer, mongod, program
 from ood.data.logins import database_name, new_login, url_of
 from ood.data.serverprocess import free_server_port
-from ood.deploy.archives.unpack import separate
 from ood.errors import OodError
 from ood.interfaces.data import IMeasuringEngine, IRenewingEngine, IStagingEngine
 from ood.model.copies import Adaptation
 from ood.model.logins import ClientProgram, LayoutQuery, Login
 from ood.system import accounts
+from ood.system.subprograms import separate
 
 PROGRAM = "ood.data.engines.mongodb_program"
 USER = "mongodb"

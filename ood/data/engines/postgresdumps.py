@@ -25,10 +25,10 @@ from ood.data.engines import postgresprogram
 from ood.data.engines.postgresloader import Load
 from ood.data.engines.postgresprogram import Answer, Job
 from ood.data.engines.postgresserver import Superuser, program
-from ood.deploy.archives.unpack import separate
 from ood.model.copies import Adaptation
 from ood.model.logins import ClientProgram, Login
 from ood.system import accounts
+from ood.system.subprograms import separate
 
 DUMP, COMPANION = "postgres.dump", "postgres.json"
 KEEPALIVE_SECONDS = 60

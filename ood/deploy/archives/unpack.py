@@ -5,20 +5,17 @@ from __future__ import annotations
 import json
 import os
 import re
-import sys
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
-from pathlib import Path
 
-import ood
 from ood.common import userfiles
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.deploy.archives.entry import NO_ARCHIVE
 from ood.errors import ReleaseError
-from ood.system.accounts import SystemUser, find
-from ood.system.command import ResolvedCommand
+from ood.system.accounts import SystemUser
 from ood.system.runner import CommandResult, Runner
+from ood.system.subprograms import separate
 
 PROGRAM = "ood.deploy.archives.program"
 SECONDS_MAX = 900.0
@@ -26,11 +23,6 @@ SECONDS_MAX = 900.0
 
 _FOR_DOWNLOADS = re.compile(r"SSL_CERT_(FILE|DIR)|(https?|no|all)_proxy|(HTTPS?|NO|ALL)_PROXY")
 """Variables that the program, which runs as the app's user, gets from the app's environment."""
-
-_START = (
-    "import sys, importlib; sys.path.insert(0, sys.argv.pop(1)); "
-    "sys.exit(importlib.import_module(sys.argv.pop(1)).main(*sys.argv[1:]))"
-)
 
 
 @dataclass(frozen=True)
@@ -56,21 +48,6 @@ def downloader_environment(env: Mapping[str, str]) -> dict[str, str]:
     """Return the environment of a program that downloads: ``env`` may name a proxy."""
     passed = {name: text for name, text in env.items() if _FOR_DOWNLOADS.fullmatch(name)}
     return {**SYSTEM_ENVIRONMENT, **passed}
-
-
-def separate(module: str, account: SystemUser, *arguments: str) -> ResolvedCommand:
-    """Return the command that runs a module of ood as ``account``.
-
-    Its ``main`` gets the arguments, followed by the user as ``UID:GID:GROUP,GROUP`` or an empty
-    string, and must change to that user itself.
-    """
-    become = account.other and os.getuid() == 0
-    user = f"{account.uid}:{account.gid}:{','.join(map(str, account.groups))}" if become else ""
-    package = str(Path(ood.__file__).parents[1])
-    program = (sys.executable, "-I", "-X", "utf8", "-c", _START, package, module)
-    return ResolvedCommand(
-        (*program, *arguments, user), "/", find(None, None) if become else account
-    )
 
 
 async def unpack(

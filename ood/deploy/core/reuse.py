@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable, Collection, Iterable
 from typing import NamedTuple
 
-from ood.detect.core.managers import LIFECYCLE, LOCK_FILES
+from ood.detect.building.managers import LIFECYCLE, LOCK_FILES
 
 _INPUT = re.compile(
     r"(?:^|/)(?:package\.(?:json5?|yaml)|pnpm-workspace\.yaml|bunfig\.toml|binding\.gyp"

@@ -9,11 +9,12 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from ood.common import userfiles
-from ood.deploy.archives.unpack import downloader_environment, separate
+from ood.deploy.archives.unpack import downloader_environment
 from ood.errors import UnavailableError
 from ood.model.nodeversions import SAFER, Version, format_version, parse_version
 from ood.system.accounts import nobody
 from ood.system.runner import Runner
+from ood.system.subprograms import separate
 
 NODEJS_ORG = "https://nodejs.org/dist"
 MIRROR_VARIABLE = "NVM_NODEJS_ORG_MIRROR"

@@ -21,7 +21,7 @@ from ood.common.clock import Periodic
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.deploy.nodes.installer import NodeInstaller, Progress, UnusableNodeError
 from ood.deploy.nodes.requirements import NODE_PROGRAMS, RequiredVersion, required_by, today
-from ood.detect.core.commands import start_of_command
+from ood.detect.building.commands import start_of_command
 from ood.detect.core.plan import Server
 from ood.detect.core.project import Project
 from ood.detect.directory import Directory

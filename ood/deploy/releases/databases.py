@@ -13,12 +13,10 @@ from shlex import quote
 from ood.deploy.releases.envfiles import absent_databases, disable_variables, overrides_variables
 from ood.deploy.releases.steps import Steps
 from ood.deploy.releases.tables import leading_elsewhere
-from ood.detect.core import appjson
-from ood.detect.core.connections import MONGODB, REDIS
-from ood.detect.core.databases import SQL, USUAL, SiteDatabases, advice, published_logins, question
-from ood.detect.core.databasetls import required_tls
-from ood.detect.core.examplevalues import ExampleValues
-from ood.detect.core.loginadvice import (
+from ood.detect.building import appjson
+from ood.detect.core.project import Project
+from ood.detect.databases.connections import MONGODB, REDIS
+from ood.detect.databases.loginadvice import (
     fixed_login,
     inherited_logins,
     login_warnings,
@@ -26,8 +24,10 @@ from ood.detect.core.loginadvice import (
     unread_login,
     usual_mongodb,
 )
-from ood.detect.core.passwords import default_values, file_variables, is_guessable, prefers_env_file
-from ood.detect.core.pitfalls import (
+from ood.detect.databases.needs import SQL, USUAL, SiteDatabases, advice, published_logins, question
+from ood.detect.databases.tls import required_tls
+from ood.detect.orms.tools import Sources
+from ood.detect.schema.pitfalls import (
     development_login,
     development_settings,
     erasing_start,
@@ -35,10 +35,15 @@ from ood.detect.core.pitfalls import (
     unset_settings,
     written_passwords,
 )
-from ood.detect.core.project import Project
-from ood.detect.core.schematools import Sources
-from ood.detect.core.variables import addresses_in, proxy_variables
-from ood.detect.serveractions import (
+from ood.detect.variables.examplevalues import ExampleValues
+from ood.detect.variables.names import addresses_in, proxy_variables
+from ood.detect.variables.passwords import (
+    default_values,
+    file_variables,
+    is_guessable,
+    prefers_env_file,
+)
+from ood.detect.variables.serveractions import (
     ACTIONS_KEY_BYTES,
     built_actions_key,
     needs_actions_key,

@@ -7,8 +7,8 @@ from collections.abc import Iterable
 
 from ood.deploy.releases.steps import Steps
 from ood.detect.core.project import Project
-from ood.detect.core.schematools import Sources
 from ood.detect.core.scripts import expanded
+from ood.detect.orms.tools import Sources
 
 _ENDS_WITH_PUSH = re.compile(r"\bdrizzle-kit push(?: [^&;|>]*)?\Z")
 _DONE = re.compile(r"Changes applied|No changes detected")

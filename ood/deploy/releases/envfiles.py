@@ -9,11 +9,11 @@ from shlex import quote
 from msgspec import UNSET, structs
 
 from ood.deploy.releases.steps import Steps
-from ood.detect.core.databases import SQL, SiteDatabases
-from ood.detect.core.erasing import loads_env_file
-from ood.detect.core.passwords import prefers_env_file
-from ood.detect.core.serving import STARTS
-from ood.detect.core.variables import ENV_FILES
+from ood.detect.building.serving import STARTS
+from ood.detect.databases.needs import SQL, SiteDatabases
+from ood.detect.schema.erasing import loads_env_file
+from ood.detect.variables.names import ENV_FILES
+from ood.detect.variables.passwords import prefers_env_file
 from ood.errors import MissingPackagesError, OodError
 from ood.interfaces.data import IDatabases
 from ood.model.logins import Login

@@ -22,8 +22,8 @@ from ood.deploy.releases.installing import install, use_node
 from ood.deploy.releases.managers import command_of, on_machine
 from ood.deploy.releases.mirrors import Mirrors
 from ood.deploy.releases.steps import Steps
-from ood.detect.core import workspaces
-from ood.detect.core.managers import LOCK_FILES, manager_of
+from ood.detect.building import workspaces
+from ood.detect.building.managers import LOCK_FILES, manager_of
 from ood.detect.core.plan import PackageManager
 from ood.detect.core.project import PACKAGE, BrokenPackageError, Project
 from ood.detect.directory import TEXT_BYTES_MAX, Directory

@@ -18,11 +18,11 @@ from ood.deploy.releases.managers import command_of, compile_with_python_3
 from ood.deploy.releases.mirrors import Mirrors
 from ood.deploy.releases.packages import KeptPackages
 from ood.deploy.releases.steps import Steps
-from ood.detect.core.buildmigrations import may_migrate
-from ood.detect.core.managers import LIFECYCLE, LOCK_FILES, without_lock
-from ood.detect.core.plan import Build, Plan
+from ood.detect.building.managers import LIFECYCLE, LOCK_FILES, without_lock
+from ood.detect.core.plan import Build, BuildPlan
 from ood.detect.core.project import Project
 from ood.detect.directory import Directory
+from ood.detect.schema.buildmigrations import may_migrate
 from ood.errors import ReleaseError
 from ood.system.command import OWN_PROGRAMS, NodeRuntime, runnable
 from ood.text.encoding import without_colours
@@ -128,8 +128,8 @@ class Installation:
         steps: Steps,
         runtime: NodeRuntime,
         files: Directory,
-        choose: Callable[[Directory], Plan],
-        builds: Callable[[Plan], Sequence[Build]],
+        choose: Callable[[Directory], BuildPlan],
+        builds: Callable[[BuildPlan], Sequence[Build]],
         *,
         migrating: Callable[[Project, Sequence[str]], AbstractAsyncContextManager[None]],
     ) -> None:
@@ -144,7 +144,7 @@ class Installation:
         self.warnings: tuple[str, ...] = ()
         self.type_errors: ReleaseError | None = None
 
-    async def run(self, plan: Plan) -> Plan:
+    async def run(self, plan: BuildPlan) -> BuildPlan:
         """Install and build; return the plan that was used."""
         assert plan.manager is not None
         build = self._builds(plan)
@@ -190,7 +190,7 @@ class Installation:
         project = Project(self.files, directory)
         return self._migrating(project, scripts) if may_migrate(project, scripts) else nullcontext()
 
-    async def _provide_packages(self, plan: Plan, command: tuple[str, ...], step: str) -> None:
+    async def _provide_packages(self, plan: BuildPlan, command: tuple[str, ...], step: str) -> None:
         """Reuse the packages of an earlier build, or install them and keep them for later ones."""
         assert plan.manager is not None
         reuse, env = self._steps.reuse, self._steps.context.env
@@ -235,7 +235,7 @@ class Installation:
         return True
 
     async def _build_all(
-        self, builds: Sequence[Build], plan: Plan, manager: tuple[str, ...]
+        self, builds: Sequence[Build], plan: BuildPlan, manager: tuple[str, ...]
     ) -> None:
         """Run the build commands, with the caches that the last ones have left."""
         assert plan.manager is not None
@@ -250,7 +250,7 @@ class Installation:
         if caches is not None:
             await reuse.attempt(caches.take_back)
 
-    async def _run_install(self, command: tuple[str, ...], step: str, plan: Plan) -> None:
+    async def _run_install(self, command: tuple[str, ...], step: str, plan: BuildPlan) -> None:
         async with ownscripts.postponed(self._steps, plan, self._manager):
             await self._install_packages(command, step, plan.base)
 
@@ -270,7 +270,7 @@ class Installation:
             await install(self._steps, command, step, directory=directory)
 
     async def _build(
-        self, build: Build, plan: Plan, manager: tuple[str, ...], env: Mapping[str, str]
+        self, build: Build, plan: BuildPlan, manager: tuple[str, ...], env: Mapping[str, str]
     ) -> None:
         """Run a build command; type errors alone don't fail it."""
         assert plan.manager is not None
@@ -306,7 +306,7 @@ class Installation:
         yarn = manager == "yarn" or any(self.files.has(f"{name}/yarn.lock") for name in directories)
         return {**BUILD_ENV, **YARN_BUILD_ENV} if yarn else BUILD_ENV
 
-    async def prune(self, plan: Plan) -> None:
+    async def prune(self, plan: BuildPlan) -> None:
         """Remove build dependencies, if there are any."""
         if self._prune_command:
             await self._steps.reuse.note_writes()
@@ -315,7 +315,7 @@ class Installation:
                 await self._steps.run(self._prune_command, directory=plan.base, installing=True)
             await self.link_manager(plan)  # pnpm removes it from packages of a workspace
 
-    async def link_manager(self, plan: Plan) -> None:
+    async def link_manager(self, plan: BuildPlan) -> None:
         """Let release commands and servers find a package manager that isn't installed."""
         context, program = self._steps.context, self._manager[-1]
         if plan.manager and program.startswith((f"{context.cache}/", f"{context.target}/")):

@@ -16,7 +16,7 @@ from ood.deploy.core.installvariables import SETTINGS_FILES
 from ood.deploy.core.mirrors import YARN_REGISTRY, is_public, mirrors_in, without_mirrors
 from ood.deploy.core.pinning import LOCK_BYTES_MAX
 from ood.deploy.releases.steps import Steps
-from ood.detect.core.managers import CLASSIC_YARN, LOCK_FILES
+from ood.detect.building.managers import CLASSIC_YARN, LOCK_FILES
 from ood.detect.core.plan import PackageManager
 from ood.detect.directory import Directory
 from ood.errors import ReleaseError

@@ -13,7 +13,7 @@ from ood.deploy.archives.unpack import Archive, unpack
 from ood.deploy.core.releases import NpmSource
 from ood.deploy.releases.installing import install
 from ood.deploy.releases.steps import Steps
-from ood.detect.core.managers import LOCK_FILES
+from ood.detect.building.managers import LOCK_FILES
 from ood.detect.core.project import PACKAGE, BrokenPackageError, Project
 from ood.detect.directory import Directory
 from ood.errors import ReleaseError

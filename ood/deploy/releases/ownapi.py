@@ -10,7 +10,7 @@ from collections.abc import Container, Mapping
 from dataclasses import dataclass
 
 from ood.deploy.releases.steps import Steps
-from ood.detect.core.frontends import api_variables
+from ood.detect.building.frontends import api_variables
 from ood.detect.core.project import Project
 from ood.errors import SiteWithApi
 from ood.model.placeholders import URL

@@ -11,8 +11,8 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from ood.deploy.releases.steps import Steps
-from ood.detect.core.managers import LIFECYCLE, run_arguments
-from ood.detect.core.plan import Plan
+from ood.detect.building.managers import LIFECYCLE, run_arguments
+from ood.detect.core.plan import BuildPlan
 from ood.detect.directory import Directory
 from ood.errors import ReleaseError
 from ood.system.command import package
@@ -56,7 +56,7 @@ async def hidden(steps: Steps, directory: str) -> AsyncIterator[None]:
 
 
 @asynccontextmanager
-async def postponed(steps: Steps, plan: Plan, manager: tuple[str, ...]) -> AsyncIterator[None]:
+async def postponed(steps: Steps, plan: BuildPlan, manager: tuple[str, ...]) -> AsyncIterator[None]:
     """Run the project's install scripts after the block, instead of within it.
 
     :param manager: the command of the plan's package manager.
@@ -66,7 +66,7 @@ async def postponed(steps: Steps, plan: Plan, manager: tuple[str, ...]) -> Async
     await run(steps, plan, manager)
 
 
-async def run(steps: Steps, plan: Plan, manager: tuple[str, ...]) -> None:
+async def run(steps: Steps, plan: BuildPlan, manager: tuple[str, ...]) -> None:
     """Run the scripts that :func:`hidden` keeps from an installation."""
     assert plan.manager is not None
     prepares = plan.manager.name != "yarn" or plan.manager.version.startswith("1")

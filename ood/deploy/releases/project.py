@@ -21,32 +21,32 @@ from ood.deploy.releases.releasecommands import ReleaseCommands
 from ood.deploy.releases.steps import Steps
 from ood.deploy.releases.tables import listed
 from ood.detect import detection
-from ood.detect.core import appjson, backends
-from ood.detect.core.examples import (
+from ood.detect.building import appjson, backends
+from ood.detect.building.examples import (
     other_programs,
     package_elsewhere,
     required_settings,
     settings_to_copy,
     uncopied_modules,
 )
-from ood.detect.core.frontends import (
+from ood.detect.building.frontends import (
     LOOPBACK,
     api_variables,
     built_beside,
     missing_static_directory,
 )
-from ood.detect.core.imports import hashes_with_md4
-from ood.detect.core.lettercase import corrected_imports
-from ood.detect.core.managers import LOCK_FILES
-from ood.detect.core.plan import Build, Copy, Plan, Question, Result, Server, Site
-from ood.detect.core.planning import DIRECTORY, STAYS
+from ood.detect.building.lettercase import corrected_imports
+from ood.detect.building.managers import LOCK_FILES
+from ood.detect.building.planning import DIRECTORY, STAYS
+from ood.detect.building.serving import exists, prunable
+from ood.detect.building.startquestion import SCRIPT
+from ood.detect.core.plan import Build, BuildPlan, Copy, Question, Result, Server, Site
 from ood.detect.core.project import PACKAGE, BrokenPackageError, Project
-from ood.detect.core.saving import NO_OVERLAP_NOTE
-from ood.detect.core.serving import exists, prunable
-from ood.detect.core.startquestion import SCRIPT
-from ood.detect.core.variables import absent_files
 from ood.detect.directory import Directory
 from ood.detect.inplace import is_worker, saving
+from ood.detect.runtime.saving import NO_OVERLAP_NOTE
+from ood.detect.source.imports import hashes_with_md4
+from ood.detect.variables.names import absent_files
 from ood.errors import QuestionError, ReleaseError
 from ood.model.apptypes import STATIC, WORKER
 from ood.model.document import FOUND, App, to_plain
@@ -146,7 +146,7 @@ class ProjectBuild:
             return found
         return Detected({**found.settings, "healthPath": path}, found.notes)
 
-    async def _make_frontend(self, plan: Plan) -> Detected:
+    async def _make_frontend(self, plan: BuildPlan) -> Detected:
         """Prepare a server's front end, which is installed and built separately."""
         if self._settled:
             return Detected()
@@ -173,7 +173,7 @@ class ProjectBuild:
         settings = {"rewrites": {f"{backends.API}/*": "/*"}} if strips else {}
         return await self._with_pages(Detected(settings, site._installation.warnings), path)
 
-    async def _hand_to_server(self, front: Detected, plan: Plan, script: str) -> Detected:
+    async def _hand_to_server(self, front: Detected, plan: BuildPlan, script: str) -> Detected:
         """Copy a built front end to the directory that the server serves it from."""
         server = Project(self._files, plan.directory)
         pages = front.settings.get("frontend") or built_beside(Project(self._files), server)
@@ -192,7 +192,7 @@ class ProjectBuild:
         notes = (*found.notes, f"front end: the files in {path}")
         return Detected({**found.settings, "frontend": path}, notes)
 
-    async def _make_ready_with_api(self, plan: Plan) -> Detected:
+    async def _make_ready_with_api(self, plan: BuildPlan) -> Detected:
         """Prepare a server-rendered front end that calls its own site's API."""
         assert self._api is not None
         project, variables = Project(self._files, plan.directory), self._steps.context.env
@@ -241,7 +241,7 @@ class ProjectBuild:
         options = [*found.settings.get("nodeArgs", ()), OLD_OPENSSL]
         return Detected({**found.settings, "nodeArgs": options}, found.notes)
 
-    async def _run_release_commands(self, plan: Plan, found: Detected) -> None:
+    async def _run_release_commands(self, plan: BuildPlan, found: Detected) -> None:
         if self._commands is not None:
             shared = (*self._shared, *found.settings.get("shared", ()))
             env, detected = found.settings.get("env", {}), found.settings.get("interpreter", "node")
@@ -250,11 +250,11 @@ class ProjectBuild:
             start = Server(script or "", interpreter)
             await self._commands.run(self._files, plan, shared, env, start)
 
-    async def _prune(self, plan: Plan) -> None:
+    async def _prune(self, plan: BuildPlan) -> None:
         if self._commands is None or not self._commands.keeps_tools:
             await self._installation.prune(plan)
 
-    async def _write_files(self, plan: Plan) -> None:
+    async def _write_files(self, plan: BuildPlan) -> None:
         """Add or replace the files that installation and build need."""
         for name, text in plan.files.items():
             self._steps.write(os.path.join(plan.directory, name), text)
@@ -265,7 +265,7 @@ class ProjectBuild:
         for name in absent_files(Project(self._files, plan.directory)):
             self._steps.write(name, "")
 
-    async def _make_ready(self, plan: Plan) -> Detected:
+    async def _make_ready(self, plan: BuildPlan) -> Detected:
         await self._write_files(plan)
         if plan.manager is not None:
             plan = await self._installation.run(plan)
@@ -307,7 +307,7 @@ class ProjectBuild:
 
     # -- detection
 
-    def _plan(self, files: Directory | None = None) -> Plan:
+    def _plan(self, files: Directory | None = None) -> BuildPlan:
         programs = on_machine(self._steps.context.env.get("PATH"))
         try:
             plan = detection.plan(files or self._files, self._answers, programs)
@@ -324,7 +324,7 @@ class ProjectBuild:
             return replace(plan, whole=True)
         return plan
 
-    def _result(self, plan: Plan) -> Result:
+    def _result(self, plan: BuildPlan) -> Result:
         result = detection.result(self._files, plan, self._answers, only_files=self._only_files)
         if self._installation.type_errors is not None and not isinstance(result, Result):
             raise self._installation.type_errors
@@ -375,7 +375,7 @@ class ProjectBuild:
 
     # -- building
 
-    def _builds(self, plan: Plan) -> Sequence[Build]:
+    def _builds(self, plan: BuildPlan) -> Sequence[Build]:
         """Return the build commands to run.
 
         :raises ReleaseError: the user wants a build, and there is none.
@@ -385,7 +385,7 @@ class ProjectBuild:
             raise _nothing_to_build()
         return build
 
-    def _is_to_be_built(self, plan: Plan) -> bool:
+    def _is_to_be_built(self, plan: BuildPlan) -> bool:
         """Whether to build: always, unless the user has chosen a program that exists."""
         if self._order.build or not self._settled or self._script is None:
             return True
@@ -394,7 +394,7 @@ class ProjectBuild:
             return not detection.is_built(project)
         return not exists(project, Server(self._script))
 
-    def _prunable_settled(self, plan: Plan) -> bool:
+    def _prunable_settled(self, plan: BuildPlan) -> bool:
         app = self._app
         server = Server(self._script or "", app.interpreter, node_args=app.node_args)
         return prunable(Project(self._files, plan.directory), server)
@@ -410,7 +410,7 @@ class ProjectBuild:
         command = ("cp", "-aT", "--", copy.source, copy.target)
         await self._steps.run(command, COPY_SECONDS_MAX, directory=directory)
 
-    async def _remove_sources(self, plan: Plan, site: Site) -> None:
+    async def _remove_sources(self, plan: BuildPlan, site: Site) -> None:
         """Remove files that a static site doesn't need, including those that aren't public."""
         paths = {
             os.path.join(directory, "node_modules") for directory in (plan.base, plan.directory)

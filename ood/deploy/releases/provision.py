@@ -11,9 +11,9 @@ from msgspec import structs
 from ood.common.background import InThread, completed
 from ood.deploy.releases.databases import Provided, Running, not_adopted, provide, provide_variables
 from ood.deploy.releases.steps import Steps
-from ood.detect.core.commands import COMMAND_FILE
-from ood.detect.core.databases import SiteDatabases
+from ood.detect.building.commands import COMMAND_FILE
 from ood.detect.core.project import Files, Project, texts
+from ood.detect.databases.needs import SiteDatabases
 from ood.interfaces.data import IDatabases
 from ood.model.document import App
 from ood.model.placeholders import DATA, DATABASE, with_databases

@@ -19,11 +19,15 @@ from ood.deploy.releases import drizzle
 from ood.deploy.releases.databases import FILE, Provided
 from ood.deploy.releases.steps import Steps
 from ood.deploy.releases.tables import THEN_REPEAT, SiteTables, listed
-from ood.detect.core.databases import SiteDatabases, advice
-from ood.detect.core.databasetls import refused_tls
-from ood.detect.core.erasing import has_own_login
-from ood.detect.core.loginadvice import refused_login
-from ood.detect.core.migrations import (
+from ood.detect.core.plan import BuildPlan, Server
+from ood.detect.core.project import BrokenPackageError, Files, Project
+from ood.detect.core.scripts import expanded, needs_tools, start_command
+from ood.detect.databases.loginadvice import refused_login
+from ood.detect.databases.needs import SiteDatabases, advice
+from ood.detect.databases.tls import refused_tls
+from ood.detect.orms.tools import Sources, all_migrations, count_migrations, new_migrations
+from ood.detect.schema.erasing import has_own_login
+from ood.detect.schema.migrations import (
     Effect,
     SchemaStep,
     find_step,
@@ -39,20 +43,16 @@ from ood.detect.core.migrations import (
     start_migrates,
     step_for_file,
 )
-from ood.detect.core.newcolumns import may_alter, new_tables, unadded_columns
-from ood.detect.core.passwords import file_variables
-from ood.detect.core.pitfalls import (
+from ood.detect.schema.newcolumns import may_alter, new_tables, unadded_columns
+from ood.detect.schema.pitfalls import (
     VARIABLES_SHOWN,
     creating_auth_tables,
     empties_tables,
     erasing_command,
 )
-from ood.detect.core.plan import Plan, Server
-from ood.detect.core.project import BrokenPackageError, Files, Project
-from ood.detect.core.schematools import Sources, all_migrations, count_migrations, new_migrations
-from ood.detect.core.scripts import expanded, needs_tools, start_command
-from ood.detect.core.sqlschema import Schema
-from ood.detect.core.variables import unset_variables
+from ood.detect.schema.sqlschema import Schema
+from ood.detect.variables.names import unset_variables
+from ood.detect.variables.passwords import file_variables
 from ood.errors import ReleaseError
 from ood.model.release import MIGRATING
 from ood.system.command import OWN_PROGRAMS
@@ -87,7 +87,7 @@ class ReleaseCommands:
         self.urls = databases.urls
         self.keeps_tools = False
 
-    def need_tools(self, files: Files, plan: Plan) -> bool:
+    def need_tools(self, files: Files, plan: BuildPlan) -> bool:
         """Whether development dependencies must be installed for the commands."""
         project = Project(files, plan.directory)
         if commands := release_commands(project):
@@ -102,7 +102,7 @@ class ReleaseCommands:
         seed = seed_command(owner) if self._tables.is_new else ""
         return needs_tools(owner, f"{step.command}; {seed}", *step.files)
 
-    def _find_step(self, project: Project, plan: Plan) -> tuple[Project, SchemaStep | None]:
+    def _find_step(self, project: Project, plan: BuildPlan) -> tuple[Project, SchemaStep | None]:
         tables = self._tables
         return find_step(project, plan.base, tables.engine, trusts_server=tables.trusts_server)
 
@@ -123,7 +123,7 @@ class ReleaseCommands:
     async def run(
         self,
         files: Files,
-        plan: Plan,
+        plan: BuildPlan,
         shared: Sequence[str],
         of_server: Mapping[str, str],
         start: Server,
@@ -195,7 +195,9 @@ class ReleaseCommands:
             tables.offer_setup(command)
             self.keeps_tools = self.keeps_tools or needs_tools(project, command)
 
-    async def _add_namespace(self, plan: Plan, project: Project, shared: Sequence[str]) -> None:
+    async def _add_namespace(
+        self, plan: BuildPlan, project: Project, shared: Sequence[str]
+    ) -> None:
         is_wanted = self._tables.engine == "postgres" and await self._tables.is_blank()
         if is_wanted and (step := namespace_step(project)):
             with suppress(
@@ -203,14 +205,14 @@ class ReleaseCommands:
             ):  # it is a guess, and a user given by URL may lack the right
                 await self._run(plan, project, {step.title: step.command}, shared, step)
 
-    async def _add_sessions(self, plan: Plan, project: Project, shared: Sequence[str]) -> None:
+    async def _add_sessions(self, plan: BuildPlan, project: Project, shared: Sequence[str]) -> None:
         """This comes last: other steps may refuse a database that has a table, or drop it."""
         step, tables = sessions_step(project), self._tables
         script = step.schema.script if step and step.schema else ""
         if step and (tables.may_be_empty or any(f'"{name}"' in script for name in tables.dropped)):
             await self._run(plan, project, {step.title: step.command}, shared, step)
 
-    async def _run_step(self, plan: Plan, project: Project, shared: Sequence[str]) -> None:
+    async def _run_step(self, plan: BuildPlan, project: Project, shared: Sequence[str]) -> None:
         """Set up the tables of a project that has no release commands of its own."""
         tables = self._tables
         if not self._databases.migrates:
@@ -270,7 +272,7 @@ class ReleaseCommands:
         before = self._current and drizzle.schema_of(Project(self._current, project.directory))
         self._tables.give_up(command, output, is_changed=before != drizzle.schema_of(project))
 
-    async def _fill_file(self, plan: Plan, project: Project, shared: Sequence[str]) -> None:
+    async def _fill_file(self, plan: BuildPlan, project: Project, shared: Sequence[str]) -> None:
         """Apply the project's SQL to the SQLite file that ood has chosen for a new site."""
         name = next((name for name, value in self._databases.env.items() if value == FILE), "")
         url = {**self._steps.context.env, **self._env}.get(name, "")
@@ -294,13 +296,13 @@ class ReleaseCommands:
             self._tables.offer_setup(command)
             self.keeps_tools = needs_tools(project, command)
 
-    def _offer_adoption(self, plan: Plan, project: Project) -> None:
+    def _offer_adoption(self, plan: BuildPlan, project: Project) -> None:
         for engine, variable in self._databases.foreign.items():
             if self._steps.context.is_first and (step := find_step(project, plan.base, engine)[1]):
                 self._tables.offer_adoption(step, variable)
 
     def _offer_seed(
-        self, plan: Plan, project: Project, done: str, *, after_start: bool = False
+        self, plan: BuildPlan, project: Project, done: str, *, after_start: bool = False
     ) -> None:
         seed = seed_command(project)
         if seed and "seed" not in done:
@@ -309,7 +311,7 @@ class ReleaseCommands:
 
     async def _run(
         self,
-        plan: Plan,
+        plan: BuildPlan,
         project: Project,
         commands: Mapping[str, str],
         shared: Sequence[str],
@@ -418,7 +420,7 @@ def _input(schema: Schema | None) -> Iterator[int | None]:
         yield file.fileno()
 
 
-def _for_user(plan: Plan, project: Project, command: str) -> str:
+def _for_user(plan: BuildPlan, project: Project, command: str) -> str:
     """Return the arguments of ``ood run`` for a command in the directory of ``project``."""
     if project.directory == plan.directory:
         return command

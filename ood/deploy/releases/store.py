@@ -43,7 +43,7 @@ from ood.deploy.releases.steps import BuildContext, Progress, Steps
 from ood.deploy.releases.successor import NothingNewError, Successor
 from ood.deploy.releases.tables import MissingColumnsError, SiteTables, with_outcome
 from ood.deploy.releases.unfinished import UnfinishedBuilds
-from ood.detect.core.planning import STAYS
+from ood.detect.building.planning import STAYS
 from ood.detect.core.plugins import plugin_settings
 from ood.detect.core.project import Project, texts
 from ood.detect.directory import Directory

@@ -19,7 +19,7 @@ from ood.deploy.core.releases import ArchiveSource, GitSource, NpmSource, Source
 from ood.deploy.releases.build import source_of
 from ood.deploy.releases.files import ReleaseFiles
 from ood.deploy.releases.fixes import Fixed, Fixing
-from ood.detect.core.databases import SQL
+from ood.detect.databases.needs import SQL
 from ood.errors import InvalidError, OtherSourcesError, ReleaseError, without_logins
 from ood.model import semver
 from ood.model.builtin import built_in_digest

@@ -10,13 +10,13 @@ from shlex import quote
 from msgspec import structs
 
 from ood.deploy.core.commanderrors import PRINTED_LENGTH_MAX, PrintedError
-from ood.detect.core.addresses import leads_to
-from ood.detect.core.connections import MONGODB
-from ood.detect.core.databases import SQL
-from ood.detect.core.migrations import Effect, SchemaStep, has_own_tables, is_journal
-from ood.detect.core.newcolumns import Column
-from ood.detect.core.pitfalls import no_schema
-from ood.detect.core.schematools import Sources
+from ood.detect.databases.addresses import leads_to
+from ood.detect.databases.connections import MONGODB
+from ood.detect.databases.needs import SQL
+from ood.detect.orms.tools import Sources
+from ood.detect.schema.migrations import Effect, SchemaStep, has_own_tables, is_journal
+from ood.detect.schema.newcolumns import Column
+from ood.detect.schema.pitfalls import no_schema
 from ood.errors import OodError, ReleaseError
 from ood.interfaces.data import IDatabases, IDescribingEngine
 from ood.model.logins import Login

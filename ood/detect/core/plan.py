@@ -148,7 +148,7 @@ class Build:
 
 
 @dataclass(frozen=True)
-class Plan:
+class BuildPlan:
     """How a project is installed and built.
 
     All paths are relative to the sources.

@@ -6,8 +6,8 @@ import re
 from collections.abc import Container, Iterator
 from shlex import quote
 
-from ood.detect.core.imports import needs_development
 from ood.detect.core.project import Project
+from ood.detect.source.imports import needs_development
 
 DEPTH_MAX = 4
 """Maximum depth of scripts that call each other."""

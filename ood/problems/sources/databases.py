@@ -19,7 +19,7 @@ from ood.common.background import InThread
 from ood.data.core.gaps import LOCAL_HOSTS
 from ood.data.databases import Databases
 from ood.data.serverprocess import DATA, LOG
-from ood.detect.core.addresses import PORTS
+from ood.detect.databases.addresses import PORTS
 from ood.errors import NotFoundError, OodError
 from ood.interfaces import IStore
 from ood.model.logins import Login

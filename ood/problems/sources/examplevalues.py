@@ -8,10 +8,10 @@ from shlex import join, quote
 from typing import NamedTuple
 
 from ood.common.background import BackgroundService, InThread
-from ood.detect.core.databases import SiteDatabases
 from ood.detect.core.project import BrokenPackageError, Project
-from ood.detect.core.variables import is_plain_value
+from ood.detect.databases.needs import SiteDatabases
 from ood.detect.directory import Directory
+from ood.detect.variables.names import is_plain_value
 from ood.interfaces import IStore
 from ood.model.document import FOUND, App, Document
 from ood.model.problems import Trouble

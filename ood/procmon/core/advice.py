@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import PurePath
 
-from ood.detect.core.databases import TITLES
+from ood.detect.databases.needs import TITLES
 from ood.model.appvalues import PACKAGE_NAME
 
 

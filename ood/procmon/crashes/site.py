@@ -11,15 +11,15 @@ from pathlib import Path
 
 from ood.common import userfiles
 from ood.common.clock import wall_time
-from ood.detect.core.aliases import aliases, resolving_script
-from ood.detect.core.databases import SiteDatabases
-from ood.detect.core.loginadvice import fixed_login, refused_login
-from ood.detect.core.pitfalls import sqlite_directory
 from ood.detect.core.project import BrokenPackageError, Project
-from ood.detect.core.schematools import Sources
-from ood.detect.core.variables import needed_variables
+from ood.detect.databases.loginadvice import fixed_login, refused_login
+from ood.detect.databases.needs import SiteDatabases
 from ood.detect.directory import Directory
 from ood.detect.inplace import is_server, is_worker
+from ood.detect.orms.tools import Sources
+from ood.detect.runtime.aliases import aliases, resolving_script
+from ood.detect.schema.pitfalls import sqlite_directory
+from ood.detect.variables.names import needed_variables
 from ood.errors import OodError
 from ood.model.document import App, to_plain
 from ood.model.nodeversions import Version, supported_lts

@@ -1,0 +1,1 @@
+"""Detects how a project is installed, built and started."""

@@ -1,0 +1,338 @@
+"""Detects how to serve a project in its current state, built or not."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
+
+from ood.detect.building.commands import (
+    NOTHING,
+    Start,
+    by_shell,
+    start_of_command,
+    start_of_script,
+    with_env,
+    without_builds,
+)
+from ood.detect.building.dockerfile import image
+from ood.detect.core.framework import Framework, Output, own_program
+from ood.detect.core.plan import Copy, Result, Server, Serving, Site
+from ood.detect.core.project import ENDINGS, Project, texts
+from ood.detect.interfaces import IDetector
+from ood.detect.source.imports import loaded_files, needs_development
+
+STARTS = (
+    *("start:prod", "start:production", "start-prod", "production", "prod"),
+    *("serve:ssr", "start", "serve:prod", "preview:prod", "server", "serve", "preview"),
+)
+"""Scripts that start a site, beginning with those for production."""
+DEVELOPMENT = ("dev", "start:dev", "develop", "start")
+"""Scripts that start a server if the project has no production script."""
+USUAL_NAMES = ("server", "app", "index", "main")
+"""Usual names of the start file, in order of preference."""
+_LISTENS = re.compile(r"\blisten\s*\(")
+_EXPORTS = re.compile(r"^(?:module\.)?exports\b|^export\s", re.M)
+USUAL_DIRECTORIES = ("", "dist", "build", "lib", "out", "src", "server")
+"""Directories to search for the start file; built code comes before its source."""
+PUBLISHED = (
+    *("dist", "build", "out", "_site", "public", "www", "doc_build", "storybook-static"),
+    *("dist/spa", "dist/client", "dist/browser", "build/client", ".output/public", "html", "site"),
+)
+"""Usual output directories of static site generators."""
+_TITLES = {
+    "express": "Express", "fastify": "Fastify", "koa": "Koa", "hono": "Hono",
+    "@hapi/hapi": "hapi", "restify": "Restify", "polka": "Polka", "sails": "Sails",
+    "@feathersjs/feathers": "Feathers", "@loopback/core": "LoopBack", "socket.io": "Socket.IO",
+}  # fmt: skip
+_ROUTERS = (
+    *("react-router", "react-router-dom", "@tanstack/react-router", "wouter", "@reach/router"),
+    *("vue-router", "@solidjs/router", "@angular/router", "svelte-routing", "aurelia-router"),
+    *("preact-router", "preact-iso", "@vaadin/router", "navigo", "universal-router", "@ionic/core"),
+)
+"""Packages for routing in the browser, where one page answers all paths."""
+_OTHER_RUNTIME = re.compile(r"\b(bun|deno)(?:\s+run)?(?:\s+-\S+)*\s+\S+\.[cm]?[jt]sx?(?:\s|$)")
+_DENO_FILES = ("deno.json", "deno.jsonc")
+_AS_WRITTEN = re.compile(r"(?!.*(?:^|[\s'\"=])/)(?:sh -c ['\"])?(?:node|npm|npx|pnpm|yarn)\s.*")
+"""Container commands that also work outside a container, because their paths are relative."""
+_INSTALLS = re.compile(r"(?:npm|pnpm|yarn)(?: +(?:install|i|ci))?(?: +--\S+)*")
+"""Installs the project's packages, which a release has already."""
+_WATCHES = re.compile(r"\b(?:dev|develop|debug|watch)\b")
+_PROCESS = re.compile(r"^([\w-]+):[ \t]*(\S.*)$", re.M)
+WEB, RELEASE = "web", "release"
+"""Entries of a Procfile: the server, and a command for each deployment."""
+
+generic = Framework(
+    name="generic",
+    title="Node.js",
+    packages=(),
+    outputs=(
+        Output(".output/server/index.mjs", Server(".output/server/index.mjs")),
+        Output("dist/server/entry.mjs", Server("dist/server/entry.mjs")),
+        Output("dist/*/server/index.mjs", Server("dist/*/server/index.mjs")),
+    ),
+)
+
+
+def detector_of(project: Project, detectors: Sequence[IDetector]) -> IDetector | None:
+    return next((one for one in detectors if one.matches(project)), None)
+
+
+def title_of(project: Project, detector: IDetector | None) -> str:
+    """Return the display name of the project's kind."""
+    if detector is not None:
+        return str(detector.title)
+    if not project.package:
+        return "Node.js" if _file(project) else "files"
+    return server_framework(project) or "Node.js"
+
+
+def results(project: Project, detectors: Sequence[IDetector]) -> Iterator[Result]:
+    """Yield the ways to serve the project in its current state, likeliest first."""
+    for result in _results(project, detectors):
+        yield replace(result, prune=result.prune and prunable(project, result.serving))
+
+
+def _results(project: Project, detectors: Sequence[IDetector]) -> Iterator[Result]:
+    detector = detector_of(project, detectors)
+    title = title_of(project, detector)
+    known = list(detector.results(project)) if detector is not None else []
+    is_built = any(isinstance(one.serving, Server) for one in known)
+    starts = [one for one in _starts(project, development=not is_built) if one.serving is not None]
+    for start in starts:
+        if start.plain and exists(project, start.serving):
+            yield _of_framework(known, start) or Result(
+                title, _serving_of(start), project.directory
+            )
+    if known and all(isinstance(one.serving, Site) for one in known):
+        yield from _listening(project, title)
+    yield from known
+    for start in starts:
+        if not start.plain and exists(project, start.serving):
+            serving = _serving_of(start)
+            if not _is_source(project, serving):
+                yield Result(title, serving, project.directory)
+    yield from _contained(project, title)
+    yield from _by_convention(project, title)
+
+
+def _contained(project: Project, title: str) -> Iterator[Result]:
+    """Yield a server whose Dockerfile copies its files to other locations."""
+    server, container = contained_server(project), image(project.text("Dockerfile"))
+    if server is not None:
+        copies = [Copy(*one) for one in container.copies if any(project.matching(one[0]))]
+        relatives = ((one.source, posixpath.relpath(server.script, one.target)) for one in copies)
+        made = (
+            posixpath.join(source, relative)
+            for source, relative in relatives
+            if not relative.startswith("..")
+        )
+        if any(project.has(posixpath.normpath(one)) for one in made):
+            yield Result(title, server, project.directory, copies=tuple(copies))
+
+
+def contained_server(project: Project) -> Server | None:
+    """Return the server that a Dockerfile assembles by copying files, or None."""
+    container = image(project.text("Dockerfile"))
+    start = start_of_command(project, container.start()) if container.copies else None
+    server = start.serving if start is not None and start.plain else None
+    return server if isinstance(server, Server) and not exists(project, server) else None
+
+
+def _listening(project: Project, title: str) -> Iterator[Result]:
+    """Yield a conventionally named server in a project that also builds to static pages."""
+    file = _file(project) if server_framework(project) else None
+    code = (one.text for one in loaded_files(project, [file] if file else []))
+    if file is not None and any(map(_LISTENS.search, code)):
+        yield Result(title, Server(file), project.directory)
+
+
+def _serving_of(start: Start) -> Serving:
+    assert start.serving is not None
+    return start.serving
+
+
+def _of_framework(known: Sequence[Result], start: Start) -> Result | None:
+    """Return the framework's own result for the same file, which has more details."""
+    serving = _serving_of(start)
+    for result in known:
+        if (
+            isinstance(result.serving, Server)
+            and isinstance(serving, Server)
+            and result.serving.script == serving.script
+        ):
+            env = {**result.serving.env, **serving.env}
+            own = replace(result.serving, env=env, node_args=serving.node_args, args=serving.args)
+            return replace(result, serving=own)
+    return None
+
+
+def _starts(project: Project, *, development: bool = True) -> Iterator[Start]:
+    """Yield the starts that the project's own files specify.
+
+    :param development: whether the script ``dev`` counts.
+    """
+    if main := main_process(project):
+        command = processes(project)[main]
+        yield start_of_command(project, command) or by_shell(without_builds(project, command))
+    container = image(project.text("Dockerfile"))
+    yield with_env(_start_of_container(project, container.start()), container.env)
+    for name in STARTS:
+        yield start_of_script(project, name)
+    if development and (start := start_of_script(project, DEVELOPMENT[0])).plain:
+        yield start
+    if _is_deno(project):
+        tasks = (texts(project.settings(one).get("tasks")) for one in _DENO_FILES)
+        named = next((name for task in tasks for name in STARTS if name in task), None)
+        yield by_shell(f"exec deno task {named}" if named else "exec deno run -A main.ts")
+
+
+def _start_of_container(project: Project, line: str) -> Start:
+    """Return what a Dockerfile starts; many are made for a developer's mounted sources."""
+    parts = [part for part in line.split("&&") if not _INSTALLS.fullmatch(part.strip())]
+    command = "&&".join(parts).strip()
+    if (start := start_of_command(project, command)) is not None:
+        return start
+    if command == "npm start" and "start" not in project.scripts:
+        return NOTHING
+    watching = (part.strip(" \t'\"") for part in parts if _WATCHES.search(part))
+    is_for_developers = any(start_of_command(project, part) == NOTHING for part in watching)
+    return NOTHING if is_for_developers or not _AS_WRITTEN.fullmatch(command) else by_shell(command)
+
+
+def server_framework(project: Project) -> str:
+    """Return the title of the project's server framework; empty if there is none."""
+    return next((title for name, title in _TITLES.items() if name in project.dependencies), "")
+
+
+def started_file(project: Project) -> Serving | None:
+    """Return the server or files that the project starts directly, built or not."""
+    return next((one.serving for one in _starts(project) if one.plain), None)
+
+
+def lacking(project: Project, programs: Collection[str]) -> str:
+    """Return the alternative runtime that a project needs, if it isn't installed."""
+    start = next((project.scripts[name] for name in STARTS if name in project.scripts), "")
+    other = _OTHER_RUNTIME.search(start)
+    found = other[1] if other else "deno" if _is_deno(project) else ""
+    return "" if found in {"", *programs} else found.capitalize()
+
+
+def _is_deno(project: Project) -> bool:
+    return not project.package and any(map(project.has, _DENO_FILES))
+
+
+def processes(project: Project) -> dict[str, str]:
+    """Return the commands in a Procfile by their names."""
+    return {name: text.strip() for name, text in _PROCESS.findall(project.text("Procfile"))}
+
+
+def main_process(project: Project) -> str:
+    """Return the name of a Procfile's server, or of its only program; empty without one."""
+    names = [name for name in processes(project) if name != RELEASE]
+    return WEB if WEB in names else names[0] if len(names) == 1 else ""
+
+
+def exists(project: Project, serving: Serving | None) -> bool:
+    """Whether the server or files already exist."""
+    if isinstance(serving, Site):
+        return project.has(posixpath.join(serving.directory, "index.html"))
+    return serving is not None and (
+        serving.interpreter == "npm" or bool(serving.command_line) or project.has(serving.script)
+    )
+
+
+def _is_source(project: Project, serving: Serving) -> bool:
+    """Whether these files are a project's sources, which must never be published."""
+    return isinstance(serving, Site) and project.has(
+        posixpath.join(serving.directory, "package.json")
+    )
+
+
+def prunable(project: Project, serving: Serving) -> bool:
+    """Whether the result runs without the build's dependencies.
+
+    npm may start any program, and a package that is loaded before the app must be found.
+    """
+    if isinstance(serving, Site):
+        return True
+    if serving.interpreter != "node":
+        return False
+    words = (*serving.node_args, serving.script)
+    if any(name in word for name in project.development for word in words):
+        return False
+    return not needs_development(project, (serving.script, *serving.args))
+
+
+def _by_convention(project: Project, title: str) -> Iterator[Result]:
+    """Yield results for a project that specifies nothing, based on conventional file names."""
+    yield from (replace(one, title=title) for one in generic.results(project))
+    main = project.package.get("main")
+    entry = project.script_file(main) if isinstance(main, str) else None
+    if entry is not None and _EXPORTS.search(project.text(entry)):  # a library with a program
+        program = own_program(project, str(project.package.get("name", "")))
+        entry = program if program and project.has(program) else entry
+    entry = entry or _file(project)
+    if entry is not None and _serves(project):
+        yield Result(title, Server(entry), project.directory)
+    if entry is None and server_framework(project):
+        names = (name for name in DEVELOPMENT if name in project.scripts)
+        yield from (Result(title, Server(name, "npm"), project.directory) for name in names)
+    for directory in PUBLISHED if project.package else ("", *PUBLISHED):
+        site = Site(directory, "index.html" if project.uses(*_ROUTERS) else "")
+        if exists(project, site) and not _is_source(project, site):
+            yield Result(title, site, project.directory)
+    if project.package and not entry and exists(project, Site()):
+        yield Result("files", Site(), project.directory)
+    if entry is not None and not _serves(project):
+        yield Result(title, Server(entry), project.directory)
+
+
+def by_program(project: Project, detectors: Sequence[IDetector]) -> Result | None:
+    """Return the program of an npm package; such an app may contain nothing else."""
+    file = own_program(project, str(project.package.get("name", "")))
+    if file is None or not project.has(file):
+        return None
+    title = title_of(project, detector_of(project, detectors))
+    return Result(title, Server(file), project.directory)
+
+
+def _serves(project: Project) -> bool:
+    """Whether a conventionally named file may be a server."""
+    return not project.package or any(name in project.dependencies for name in _TITLES)
+
+
+def _file(project: Project) -> str | None:
+    paths = (
+        posixpath.join(directory, name) for directory in USUAL_DIRECTORIES for name in USUAL_NAMES
+    )
+    ends = (f"{path}{end}" for path in paths for end in ENDINGS)
+    return next((path for path in ends if project.has(path)), None)
+
+
+def can_serve(project: Project) -> bool:
+    """Whether a package is a server that can be started, whatever scripts it has."""
+    starts = is_server(project) or project.script_file(".") or {*DEVELOPMENT} & {*project.scripts}
+    files = (
+        f"{place}{name}{end}"
+        for place in ("", "src/")
+        for name in USUAL_NAMES
+        for end in (".js", ".ts")
+    )
+    listens = map(_LISTENS.search, map(project.text, files))
+    return bool(server_framework(project) and (starts or any(listens)))
+
+
+def is_server(project: Project) -> bool:
+    """Whether a server's start file is in the project's root."""
+    return any(project.has(name + end) for name in USUAL_NAMES for end in ENDINGS)
+
+
+def chosen(project: Project, script: str, detectors: Sequence[IDetector]) -> Result:
+    """Return the result for a user's choice: a script of package.json, or a file."""
+    title = title_of(project, detector_of(project, detectors))
+    if script in project.scripts:
+        started = start_of_script(project, script).serving or Server(script, "npm")
+        return Result(title, started, project.directory, prune=prunable(project, started))
+    return Result(title, Server(script), project.directory, prune=False)

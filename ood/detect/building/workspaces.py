@@ -1,0 +1,192 @@
+"""Finds the site among several packages in one tree, and the packages it is built from."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+
+from ood.detect.building.managers import LIFECYCLE
+from ood.detect.building.serving import STARTS, can_serve, detector_of
+from ood.detect.core.project import PACKAGE, BrokenPackageError, Project
+from ood.detect.interfaces import IDetector
+
+MEMBERS_MAX = 500
+"""Maximum number of packages to examine: each costs a file read."""
+
+_PNPM_PACKAGES = re.compile(r"^packages:[ \t]*(?:#.*)?\n((?:[ \t]*(?:#.*|-.*)?\n?)+)", re.M)
+_PNPM_INLINE = re.compile(r"^packages:\s*\[([^\]]*)\]", re.M)
+_INLINE_ITEM = re.compile(r"""#.*|([^\s,"']+)""")
+_ITEM = re.compile(r"""^[ \t]*-[ \t]*["']?([^"'#\n]+?)["']?[ \t]*(?:#.*)?$""", re.M)
+_USUAL = ("apps/*", "packages/*", "*")
+"""Patterns for packages if none are specified."""
+_DEEPER = ("*/*", "*/*/*")
+"""Patterns for deeper packages, used if there are none higher up."""
+_DELEGATES = re.compile(
+    r"(?:npm|pnpm|yarn|bun)\s(?:.*\s)?(?:--filter|-F|--workspace|-w|workspace)[\s=]+"
+    r"[\"']?(?:\./)?([\w@/.-]+)"
+)
+"""A script that runs a script of another package in the workspace."""
+_CALLS = re.compile(r"(?:\b(?:npm|pnpm|yarn|bun) (?:run )?|\bnpm:)([\w:.-]+)")
+"""The scripts that a script runs."""
+_DIRECTORIES = re.compile(
+    r"""(?:--prefix[\s=]+|\s-C\s+|\bcd\s+|--cwd[\s=]+|--workspace[\s=]+)["']?([\w@/.-]+)"""
+)
+"""The directories in which a script runs commands."""
+_ACCESSORY = re.compile(
+    r"(?:^|[/-])(?:e2e|tests?|docs?|documentation|examples?|storybook|marketing|landing)(?:$|[/-])"
+)
+"""Auxiliary packages, which are rarely the site to deploy."""
+_INSTALLS = re.compile(
+    r"\b(?:npm|pnpm|yarn|bun)\b[^&|;\n]*?\s(?:install|ci|i)(?![\w:-])|\byarn\s*(?:$|[&;)])", re.M
+)
+
+
+def patterns(root: Project) -> tuple[str, ...]:
+    """Return the patterns of a workspace's packages; empty if it isn't one."""
+    declared = root.package.get("workspaces")
+    if isinstance(declared, dict):
+        declared = declared.get("packages")
+    found = [one for one in declared if isinstance(one, str)] if isinstance(declared, list) else []
+    pnpm = root.text("pnpm-workspace.yaml").replace("\r\n", "\n")
+    if inline := _PNPM_INLINE.search(pnpm):
+        found += filter(None, _INLINE_ITEM.findall(inline[1]))
+    elif block := _PNPM_PACKAGES.search(pnpm):
+        found += _ITEM.findall(block[1])
+    return tuple(one.removeprefix("./").rstrip("/") for one in found)
+
+
+def members(root: Project, wanted: Sequence[str] = ()) -> Sequence[str]:
+    """Return the directories of a tree's packages, without its root.
+
+    :param wanted: patterns; those that begin with ``!`` exclude packages.
+    """
+    found: dict[str, None] = {}
+    for pattern in wanted:
+        names = set(_expanded(root, pattern.lstrip("!")))
+        if pattern.startswith("!"):
+            found = {name: None for name in found if name not in names}
+        else:
+            found.update(dict.fromkeys(sorted(names)))
+    return [name for name in found if "node_modules" not in name][:MEMBERS_MAX]
+
+
+def _expanded(root: Project, pattern: str) -> Iterator[str]:
+    pattern = pattern.replace("/**", "/*").replace("**", "*")
+    for path in root.matching(f"{pattern}/{PACKAGE}"):
+        yield path.removesuffix(f"/{PACKAGE}")
+
+
+def packages(root: Project) -> Sequence[str]:
+    """Return the directories of all packages that are not deep in the tree."""
+    return members(root, patterns(root) or _USUAL)
+
+
+def beside(root: Project) -> Sequence[str]:
+    """Return the directories of packages outside of a workspace."""
+    return () if patterns(root) else packages(root)
+
+
+def started_together(root: Project) -> Sequence[str]:
+    """Return the directories of packages that the root's start script runs side by side."""
+    command = next((_expand_script(root, name) for name in STARTS if name in root.scripts), "")
+    packages = _entered(root, command)
+    return packages if len(packages) > 1 else ()
+
+
+def uninstalled(project: Project, script: str) -> Sequence[str]:
+    """Return the directories of packages that a script works in, and that nothing installs."""
+    if patterns(project) or script not in project.scripts:
+        return ()
+    scripts = commands(project, f"pre{script}", script, *LIFECYCLE)
+    installing = "\n".join(filter(_INSTALLS.search, scripts.splitlines()))
+    entered = _entered(project, _expand_script(project, script))
+    return [one for one in entered if one not in _entered(project, installing)]
+
+
+def _entered(project: Project, command: str) -> Sequence[str]:
+    """Return the directories of the other packages in which a command works."""
+    found = dict.fromkeys(project.path(one) for one in _DIRECTORIES.findall(command))
+    others = (one for one in found if one != project.directory and not one.startswith(("/", "..")))
+    return [one for one in others if project.files.has(f"{one}/{PACKAGE}")]
+
+
+def commands(project: Project, *names: str) -> str:
+    """Return the named scripts that exist and the scripts they run, one per line."""
+    return "\n".join(_expand_script(project, one) for one in names if one in project.scripts)
+
+
+def _expand_script(root: Project, name: str, above: frozenset[str] = frozenset()) -> str:
+    """Return a root script, followed by the scripts that it runs."""
+    command, above = root.scripts[name], above | {name}
+    called = (one for one in _CALLS.findall(command) if one in root.scripts and one not in above)
+    return "\n".join((command, *(_expand_script(root, one, above) for one in called)))
+
+
+def started_by(root: Project) -> str:
+    """Return the directory of the package whose script the root's start script runs.
+
+    :return: empty if there is none.
+    """
+    command = next((root.scripts[name] for name in STARTS if name in root.scripts), "")
+    found = _DELEGATES.match(command)
+    if found is None:
+        return ""
+    packages = {one: Project(root.files, one) for one in members(root, patterns(root))}
+    names = ((one, package.package.get("name")) for one, package in packages.items())
+    return next((one for one, name in names if found[1] in {one, name}), "")
+
+
+def sites(root: Project, detectors: Sequence[IDetector]) -> Sequence[str]:
+    """Return the directories of packages that can be a site, the likeliest first."""
+    declared = members(root, patterns(root) or _USUAL)
+    if not declared and not root.package:
+        declared = next(filter(None, (members(root, (one,)) for one in _DEEPER)), ())
+    found = [name for name in declared if _can_run(Project(root.files, name), detectors)]
+    if whole := _umbrella_package(root, declared, found):
+        return (whole,)
+    return sorted(found, key=lambda name: (bool(_ACCESSORY.search(name)), declared.index(name)))
+
+
+def without_accessories(directories: Sequence[str]) -> Sequence[str]:
+    """Return the packages that aren't documentation, tests and the like."""
+    return [one for one in directories if not _ACCESSORY.search(one)]
+
+
+def _umbrella_package(root: Project, declared: Sequence[str], parts: Sequence[str]) -> str:
+    """Return the package with a program that depends on all ``parts``; empty if none does."""
+    names = {str(Project(root.files, one).package.get("name")) for one in parts}
+    packages = (Project(root.files, one) for one in declared if parts)
+    whole = (one for one in packages if one.package.get("bin") and names <= {*one.dependencies})
+    return next((one.directory for one in whole), "")
+
+
+def _can_run(project: Project, detectors: Sequence[IDetector]) -> bool:
+    try:
+        known = detector_of(project, detectors)
+        starts = any(name in project.scripts for name in STARTS)
+        is_library = "exports" in project.package or "module" in project.package
+    except BrokenPackageError:
+        return False
+    return starts or can_serve(project) or (known is not None and not is_library)
+
+
+def built_before(root: Project, directory: str) -> Sequence[str]:
+    """Return the packages that the one in ``directory`` depends on, in build order."""
+    names = {
+        str(project.package.get("name")): project
+        for project in (Project(root.files, one) for one in members(root, patterns(root)))
+    }
+    order: dict[str, None] = {}
+    _visit(Project(root.files, directory), names, order, frozenset())
+    return [one for one in order if one != directory]
+
+
+def _visit(
+    project: Project, names: Mapping[str, Project], order: dict[str, None], above: frozenset[str]
+) -> None:
+    if project.directory in order or project.directory in above:
+        return
+    for name in (*project.dependencies, *project.development):
+        if name in names:
+            _visit(names[name], names, order, above | {project.directory})
+    order[project.directory] = None

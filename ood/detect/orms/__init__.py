@@ -1,0 +1,1 @@
+"""One provider for each ORM and migration tool."""

@@ -1,0 +1,1 @@
+"""Detects how an app behaves while it runs."""

@@ -1,0 +1,37 @@
+"""Finds the short names that ``tsconfig.json`` gives to a project's own files.
+
+TypeScript's compiler leaves them as they are, so Node takes them for packages.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Mapping
+
+from ood.detect.building.serving import DEVELOPMENT, STARTS
+from ood.detect.core.project import Project
+
+_RESOLVES = re.compile(r"\btsx\b|tsconfig-paths/register")
+
+
+def aliases(project: Project) -> tuple[str, ...]:
+    """Return the beginnings of such names."""
+    options = project.settings("tsconfig.json").get("compilerOptions")
+    if not isinstance(options, Mapping):
+        return ()
+    paths, base = options.get("paths"), options.get("baseUrl")
+    found = [pattern.partition("*")[0] for pattern in paths] if isinstance(paths, Mapping) else []
+    if isinstance(base, str):
+        directory = posixpath.normpath(f"/{base}").lstrip("/")
+        names = project.names(directory)
+        found += (
+            f"{name}/" for name in names if project.has_directory(posixpath.join(directory, name))
+        )
+    return tuple(filter(None, found))
+
+
+def resolving_script(scripts: Mapping[str, object]) -> str:
+    """Return a script that starts the sources with a program that knows them; may be empty."""
+    names = (*STARTS, *DEVELOPMENT)
+    return next((name for name in names if _RESOLVES.search(str(scripts.get(name, "")))), "")

@@ -1,0 +1,1 @@
+"""Detects how an app creates and changes its tables."""

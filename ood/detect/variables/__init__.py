@@ -1,0 +1,1 @@
+"""Detects the environment variables and secrets that an app needs."""
