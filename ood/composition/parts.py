@@ -15,6 +15,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThread
 
 from ood.actionlog import ActionLog
+from ood.analyzer.service import Analyzer
 from ood.api.site import Api
 from ood.audit.service import Audits
 from ood.backups.moves.service import Moves
@@ -65,8 +66,9 @@ from ood.data.contents.sitedata import SiteData
 from ood.data.databases import Databases
 from ood.data.secrets import SiteSecrets
 from ood.deploy.nodes.versions import NodeVersions
+from ood.deploy.releases.deploykeys import KEYS_DIRECTORY
 from ood.deploy.releases.files import ReleaseFiles
-from ood.deploy.releases.store import KEYS_DIRECTORY, ReleaseStore
+from ood.deploy.store import ReleaseStore
 from ood.edgesupervisor.apps import StaticApps
 from ood.edgesupervisor.counts import EdgeCounts
 from ood.edgesupervisor.edges import Edges
@@ -251,6 +253,7 @@ class Parts:
             lambda: self.store.document.apps,
         )
         self.confiner = Confiner(base.home.apps, home)
+        self.analyzer = Analyzer(Runner(self.reactor, self.clock), base.home.apps)
         self.releases = ReleaseStore(
             self.reactor,
             self.clock,
@@ -259,6 +262,7 @@ class Parts:
             runtime=self.runtime,
             nodes=self.nodes,
             confiner=self.confiner,
+            analyzer=self.analyzer,
             in_thread=deferToThread,
             run=str(base.home.run),
             databases=self.databases,
@@ -447,6 +451,7 @@ class Parts:
                 problems=self.problems.of_app,
                 building=self.intrusions.building,
                 interruptions=self.interruptions,
+                facts=self.analyzer.of,
             )
         )
         self.backups = Backups(

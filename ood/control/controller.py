@@ -29,9 +29,9 @@ from ood.common.background import InThread, deferred
 from ood.common.home import Home
 from ood.control.checks import check_has_workers, check_no_routes_to, check_scalable
 from ood.control.configuration import Configuration
+from ood.control.creation import Creation
 from ood.control.datacopies import DataCopies
 from ood.control.deployments import Deployments
-from ood.control.firstrelease import InitialDeployments
 from ood.control.freeing import Freeing
 from ood.control.machines import Machines, RemoteRequest, keeps_node
 from ood.control.nodejs_versions import NodejsVersions
@@ -52,6 +52,7 @@ from ood.model.death import DeathList
 from ood.model.document import App, Document
 from ood.model.nodeversions import NodeUpdate, NodeUse
 from ood.model.notify import TargetStatus
+from ood.model.plan import Plan
 from ood.model.pushes import PushHook
 from ood.model.release import OnStep, Order, Release
 from ood.model.remarks import NOT_READY
@@ -88,9 +89,7 @@ class Controller:
         self.verdicts = Verdicts(parts, self.machines)
         self._statuses = AppStatuses(parts, self.machines)
         self._configuration = Configuration(parts, self.machines, self._deployments)
-        self._initial = InitialDeployments(
-            parts, self.machines, self._deployments, self._configuration
-        )
+        self._initial = Creation(parts, self.machines, self._deployments, self._configuration)
 
     @property
     def is_deploying(self) -> bool:
@@ -308,6 +307,18 @@ class Controller:
             return await self.verdicts.after_replacement(self._status_after(name))
 
         return self._recorded(name, order, report, work)
+
+    def plan(self, name: str) -> Plan:
+        return self._parts.releases.plan(name, self._app(name))
+
+    @deferred
+    async def preview(
+        self, name: str, order: Order, values: Mapping[str, Any], report: OnStep
+    ) -> dict[str, Plan]:
+        planner = self._deployments if name in self._store.document.apps else self._initial
+        return await planner.preview(
+            name, order, values, DeploymentProgress(report, self._parts.clock)
+        )
 
     def _recorded(
         self,

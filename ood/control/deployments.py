@@ -1,69 +1,58 @@
-"""Deployments of new and earlier releases.
-
-The document is updated last, so nothing changes until the new workers respond. The app's data is
-first moved to its data directory, where both releases find it.
-"""
+"""Deployments and rollbacks of sites and their parts, one at a time for each app."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
 from functools import partial
 from shlex import join
+from typing import Any
 
 import msgspec
 from twisted.internet.task import deferLater
 
-from ood.common import userfiles
 from ood.common.background import to_the_end
 from ood.common.waiting import Waiters
-from ood.control.checks import check_files, check_has_files, check_index
+from ood.control.checks import check_has_files
 from ood.control.datacopies import DataCopies, UpdateCopy
 from ood.control.earlier import earlier_release, matching_release, release_hint
+from ood.control.existingapp import ExistingApp
 from ood.control.interruptions import Note
 from ood.control.machines import Machines
 from ood.control.origins import (
-    notes,
     on_release,
     remembered,
-    with_written,
     without_release,
 )
 from ood.control.parts import Parts, changed
+from ood.control.pipeline import Pipeline, dry_run
 from ood.control.progress import DeploymentProgress, of_part
 from ood.control.releaseguards import ReleaseGuards, of_same_source
 from ood.control.reshaping import Reshaping
+from ood.control.switching import Switching
 from ood.errors import (
     ConflictError,
-    InvalidError,
     NotFoundError,
     OodError,
     UnsafeError,
     WorkerError,
 )
-from ood.events import Event
 from ood.model.actions import DATA_REPLACED
-from ood.model.conflicts import check_change
 from ood.model.copies import Gap, Replaced
 from ood.model.document import App, Document
 from ood.model.openings import openings
+from ood.model.plan import Plan, completed
 from ood.model.release import (
-    KEEPING,
     OWN_DIRECTORY,
-    REMOVING,
-    REPLACING,
-    STARTING,
-    SWITCHING,
     FixOrder,
+    NothingNewError,
     OnStep,
     Order,
     PushOrder,
     Release,
-    WithData,
 )
-from ood.model.schema import changed_app
-from ood.model.written import Written
+from ood.model.schema import changed_app, check_settable
 
 
 class Deployments:
@@ -72,7 +61,7 @@ class Deployments:
     def __init__(self, parts: Parts, machines: Machines, copies: DataCopies) -> None:
         self._store, self._releases = parts.store, parts.releases
         self._data, self._commands = parts.data, parts.commands
-        self._building, self._interruptions = parts.building, parts.interruptions
+        self._parts, self._interruptions = parts, parts.interruptions
         self._clock, self._events = parts.clock, parts.events
         self._machines = machines
         self._copies = copies
@@ -81,9 +70,8 @@ class Deployments:
         self._busy: set[str] = set()
         self._tidying: set[str] = set()
         self._unlocked = Waiters()
-        # Apps that were stopped to leave their own directory, with their settings until then.
-        self._stopped: dict[str, App] = {}
         self.guards = ReleaseGuards(parts, machines, self.record)
+        self._switching = Switching(parts, machines, copies, self.guards)
 
     @property
     def busy(self) -> bool:
@@ -141,6 +129,29 @@ class Deployments:
             for text in self._opened(guarded, name, *parts):
                 note(text)
             await to_the_end(copy.succeeded(), final=True)
+
+    async def preview(
+        self, name: str, order: Order, values: Mapping[str, Any], progress: DeploymentProgress
+    ) -> dict[str, Plan]:
+        """Return the plans that :meth:`deploy` would follow with some changed settings, by app."""
+        check_settable(values)
+        plans = {name: await self._preview(name, order, values, progress)}
+        ref = order.ref if order.source or order.ref else self._app(name).ref
+        for part in of_same_source(self._store.document, name):
+            plans[part] = await self._preview(
+                part, Order(source=order.source, ref=ref), {}, progress.of_part(part)
+            )
+        return plans
+
+    async def _preview(
+        self, name: str, order: Order, values: Mapping[str, Any], progress: DeploymentProgress
+    ) -> Plan:
+        check_has_files(name, self._app(name))
+        async with self.tidying(name):
+            app = changed_app(name, without_release(self._app(name)), values)
+            order = msgspec.structs.replace(remembered(app, order), if_new=False)
+            plan = await self._releases.with_draft(name, app, order, progress.step, dry_run)
+        return completed(plan, self._releases.plan(name, app))
 
     @asynccontextmanager
     async def _recording(self, name: str, order: Order) -> AsyncIterator[Note]:
@@ -237,78 +248,30 @@ class Deployments:
         if order.script is not None:
             changed_app(name, app, {"script": order.script})  # it may not be allowed
 
-        async def before_migration() -> WithData | None:
-            progress.step("copying its data, which a migration may change")
-            await copy.before_migration()
-            if not app.is_program:
-                return None
-            self._machines.check_here(name)  # it may have been moved during the build
-            for gap in await self._machines.files_elsewhere(name):
-                progress.note(
-                    "warning: the release command runs only on this machine, and doesn't reach "
-                    f"{gap.text} ({gap.hint})"
-                )
-            return partial(self._with_data, name, progress.note)
-
         with self._publishing(name, "deploy", "deployment"):
             await self._copies.resumed(name)
             await self._ensure_user(name)
             await self._machines.apply_user(name)
-            app = without_release(self._app(name))
+            target = ExistingApp(
+                name=name,
+                app=without_release(self._app(name)),
+                order=order,
+                progress=progress,
+                copy=copy,
+                parts=self._parts,
+                machines=self._machines,
+                switching=self._switching,
+                reshaping=self._reshaping,
+                in_use=partial(self.in_use, name),
+            )
             try:
-                async with self._building(name, progress.note):
-                    release = await self._releases.build(
-                        name, app, order, progress.step, before_migration
-                    )
-                if release == (self._app(name).release or OWN_DIRECTORY):
-                    if not isinstance(order, PushOrder):  # that may have been held back
-                        progress.note(f"there is nothing new: {name} already runs this version")
-                else:
-                    work = self._activate_new(name, release, order, progress, copy)
-                    await to_the_end(work, final=True)
+                await Pipeline(self._releases, target, progress).run()
+            except NothingNewError:
+                if not isinstance(order, PushOrder):  # that may have been held back
+                    progress.note(f"there is nothing new: {name} already runs this version")
             except BaseException:
-                await to_the_end(self._resume(name))
+                await to_the_end(self._switching.resume(name))
                 raise
-
-    @asynccontextmanager
-    async def _with_data(
-        self,
-        name: str,
-        note: Callable[[str], None],
-        release: str,
-        directory: str,
-        shared: Sequence[str],
-    ) -> AsyncIterator[None]:
-        """Give the release command the app's files, so that it doesn't migrate an empty copy."""
-        async with self._handing_over(name, note):
-            before = self._app(name)
-            await self._add_shared(name, (await self._data.written(name, before)).shared, note)
-            await self._share_changing(name, release, note)
-            app = self._app(name)
-            if app.release is None:
-                app = changed_app(name, app, {"shared": [*dict.fromkeys((*app.shared, *shared))]})
-                await to_the_end(self._stop_writers(name, app.shared))
-            async with self._data.attached(name, app, before, release, directory):
-                yield
-
-    async def _stop_writers(self, name: str, shared: Sequence[str]) -> None:
-        """Stop an app until :meth:`_resume` if it writes to ``shared`` in its own directory.
-
-        A release gets a copy of those paths, and writes to two copies can't be merged.
-        """
-        app, copies = self._app(name), self._copies.copies
-        writes = app.release is None and app.is_program and app.running
-        if copies is None or not writes or not self._machines.runs_here(app):
-            return
-        if name not in self._stopped and any(
-            userfiles.exists(f"{app.cwd}/{path}") for path in shared
-        ):
-            await copies.pause(name)
-            self._stopped[name] = app
-
-    async def _resume(self, name: str) -> None:
-        if self._stopped.pop(name, None) is not None and self._copies.copies is not None:
-            await self._copies.copies.release(name, None)
 
     async def _ensure_user(self, name: str) -> None:
         """Create a user for a static site, so that root doesn't build its sources."""
@@ -329,7 +292,7 @@ class Deployments:
             record = None if wanted is None else self.record(name, wanted)
 
             async def activate() -> list[str]:
-                return await to_the_end(self._activate_earlier(name, record), final=True)
+                return await to_the_end(self._switching.activate_earlier(name, record), final=True)
 
             earlier, _ = on_release(name, self._app(name), record)
             ahead = await self._reshaping.kept_migrations(name, self._app(name), earlier)
@@ -338,22 +301,6 @@ class Deployments:
             ):
                 return await self._reshaping.roll_back(name, activate, overwrite=overwrite) + ahead
             return await activate() + ahead
-
-    async def _activate_earlier(self, name: str, record: Release | None) -> list[str]:
-        remarks: list[str] = []
-        async with self._handing_over(name, remarks.append):
-            if record is not None:
-                await self._share_data(name, record, None, remarks.append)
-                await self._switch_with_data(name, record, None)
-            else:
-                shared = ", ".join(self._app(name).shared)
-                await self._switch(name, None)
-                if shared:
-                    remarks.append(
-                        f"{name} now uses the files in its own directory; what releases wrote to "
-                        f"{shared} stays in its data directory"
-                    )
-        return remarks
 
     def listed(self, name: str) -> list[Release]:
         """Return an app's releases, newest first."""
@@ -421,184 +368,6 @@ class Deployments:
         text = "runs RELEASE" if app is not None and app.running else "is stopped, and has RELEASE"
         publish("succeeded", f"{name} {text} after a {noun}")
 
-    async def _activate_new(
-        self,
-        name: str,
-        release: str,
-        order: Order,
-        progress: DeploymentProgress,
-        copy: UpdateCopy,
-    ) -> None:
-        def warn(text: str) -> None:
-            progress.note(text)
-            progress.note(copy.way_back(name))
-
-        try:
-            progress.step(KEEPING)
-            await copy.keep()
-            copy.record(started=True)
-            record = self.record(name, release)
-            _, overruled = on_release(name, self._app(name), record, order)
-            for note in notes(name, record, overruled):
-                progress.note(note)
-            if record.tables is not None and record.tables.has_losses:
-                progress.note(copy.way_back(name))
-            async with self._handing_over(name, progress.note):
-                await self._share_changing(name, record.name, progress.note)
-                await self._share_data(name, record, order, progress.note)
-                app = self._app(name)
-                starting = STARTING if app.overlaps else REPLACING
-                step = starting if app.running and app.has_workers else SWITCHING
-                progress.step(step)
-                new, _ = on_release(name, app, record, order)
-                async with self._reshaping.updating(name, app, new, warn):
-                    with self._restart_progress(name, lambda doing: progress.step(step, doing)):
-                        await self._switch_with_data(name, record, order)
-        except BaseException:
-            with suppress(OodError):  # the rest is removed with the next deployment
-                await self._releases.remove(name, release)
-            raise
-        progress.step(REMOVING)
-        with suppress(OodError):
-            await self._releases.prune(name, release, self.in_use(name))
-        await self._gather(name, None, progress.note)  # tells what was saved from those releases
-
-    @asynccontextmanager
-    async def _handing_over(self, name: str, note: Callable[[str], None]) -> AsyncIterator[None]:
-        """Keep what workers write during a switch of releases, whether it succeeds or not."""
-        before = self._app(name)
-        await self._gather(name, None, note)  # an earlier switch may have been interrupted
-        try:
-            yield
-        finally:
-            await self._gather(name, before, note)
-
-    async def _gather(self, name: str, before: App | None, note: Callable[[str], None]) -> None:
-        for text in await self._data.gather(name, self._app(name), before):
-            note(text)
-
-    @contextmanager
-    def _restart_progress(self, name: str, report: Callable[[str], None]) -> Iterator[None]:
-        """Report the progress of the app's restart during a block."""
-
-        def on_event(event: Event) -> None:
-            if event.kind == "restart" and event.app == name and event.data["doing"]:
-                report(event.data["doing"])
-
-        unsubscribe = self._events.subscribe(on_event)
-        try:
-            yield
-        finally:
-            unsubscribe()
-
-    async def _share_data(
-        self, name: str, release: Release, order: Order | None, note: Callable[[str], None]
-    ) -> None:
-        """Prepare ``release`` on the app's machines, and share the data written so far with it."""
-        before = self._app(name)
-        here = self._machines.runs_here(before)
-        app = _switched(self._store.document, name, release, order)
-        elsewhere = await self._machines.prepare(name, app, note)
-        wrote = await self._data.written(name, before) if before.is_program and here else Written()
-        await self._add_shared(name, (*wrote.shared, *elsewhere), note)
-        app, _ = on_release(name, self._app(name), release, order)
-        if app.is_program and here:
-            await self._data.share(name, app, before, wrote.along)
-
-    async def _share_changing(self, name: str, release: str, note: Callable[[str], None]) -> None:
-        """Share what an app rewrites in its own directory, so that it stops for the last copy."""
-        app = self._app(name)
-        if app.release is None and app.cwd and app.is_program and self._machines.runs_here(app):
-            await self._add_shared(name, await self._data.changing(name, app, release), note)
-
-    async def _add_shared(
-        self, name: str, found: Sequence[str], note: Callable[[str], None]
-    ) -> None:
-        """Store written paths before they are moved, so that a failure can't lose them."""
-        new = tuple(path for path in dict.fromkeys(found) if path not in self._app(name).shared)
-        if new:
-            await self._store.update(
-                lambda document: document.with_app(name, with_written(document.app(name), new))
-            )
-            note(f"{name} has written {', '.join(new)}; now kept in its data directory")
-
-    async def _switch_with_data(self, name: str, release: Release, order: Order | None) -> None:
-        """Activate ``release``; end the old workers first if it gets a copy of their data."""
-        app, _ = on_release(name, self._app(name), release, order)
-        await self._stop_writers(name, app.shared)
-        before = self._stopped.get(name)
-        if before is None:
-            await self._switch(name, release, order)
-            return
-        paused = self._app(name)
-
-        def back(document: Document) -> Document:
-            """Undo the switch, but not the settings that a user has changed meanwhile."""
-            now = msgspec.structs.replace(document.app(name), running=False)
-            if now.release is not None:
-                script = paused.script if order and order.script is not None else now.script
-                now = msgspec.structs.replace(now, script=script, node_choice=paused.node_choice)
-            return document.with_app(name, on_release(name, now, None)[0])
-
-        try:
-            await self._data.share(name, app, before, ())
-            await self._switch(name, release, order)
-            if before.has_workers:
-                await self._store.update(lambda document: changed(document, name, running=True))
-                await self._machines.settled(name)
-                await self._machines.restart(name)  # only a restart watches its workers for a while
-        except BaseException:
-            await self._store.update(back)
-            await self._machines.settled(name)
-            raise
-        finally:
-            await self._resume(name)
-
-    async def _switch(self, name: str, release: Release | None, order: Order | None = None) -> None:
-        """Activate ``release``, and record it in the document on success."""
-        app, new = self._app(name), order is not None
-        order = order or self._order_made_by(name, app, release)
-
-        def change(document: Document) -> App:
-            return _switched(document, name, release, order)
-
-        candidate = change(self._store.document)
-        placed = self._releases.placed(name, candidate)
-        check_files(placed)
-        if new:
-            check_index(self._releases.placed(name, app), placed)
-        # It runs on the Node that it was built with, or a compatible one.
-        built = msgspec.structs.replace(candidate, node_choice=release.node if release else None)
-        node = await self._machines.provide_node(name, built)
-        app = self._app(name)  # it may have been started or changed meanwhile
-
-        def recorded(document: Document) -> Document:
-            switched = msgspec.structs.replace(change(document), node_choice=node)
-            return self.guards.with_switched(document, name, switched)
-
-        async with self.guards.ahead(name, release):
-            if app.running:
-                candidate = msgspec.structs.replace(change(self._store.document), node_choice=node)
-                await self._machines.restart(name, candidate)
-            try:
-                await self._store.update(recorded)
-            except OodError:
-                if app.running and name in self._store.document.apps:
-                    with suppress(OodError):  # the first error is the relevant one
-                        await self._machines.restart(name, app)
-                raise
-        await self._machines.agree(name)
-
-    def _order_made_by(self, name: str, app: App, release: Release | None) -> Order | None:
-        """Return the order of an earlier release, if it lacks settings that the app has now."""
-        if release is None or app.source is not None:
-            return None
-        try:
-            check_files(self._releases.placed(name, on_release(name, app, release)[0]))
-        except InvalidError:
-            return Order(script=release.script)
-        return None
-
     def record(self, name: str, release: str) -> Release:
         """Return the record of a release.
 
@@ -612,13 +381,3 @@ class Deployments:
 
     def _app(self, name: str) -> App:
         return self._store.document.app(name)
-
-
-def _switched(document: Document, name: str, release: Release | None, order: Order | None) -> App:
-    """Return an app with the settings of ``release``.
-
-    :raises InvalidError: they conflict with the administrator's, or with another app.
-    """
-    app, _ = on_release(name, document.app(name), release, order)
-    check_change(document, document.with_app(name, app), root=os.geteuid() == 0)
-    return app

@@ -9,7 +9,7 @@ from base64 import b64decode, b64encode
 
 from msgspec import structs
 
-from ood.deploy.releases.databases import GENERATED, SECRET_BYTES
+from ood.deploy.stages.variables import GENERATED, SECRET_BYTES
 from ood.model.builtin import ACTIONS_KEY
 from ood.model.document import FOUND, App
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import dataclass, field
 from typing import Any
@@ -15,6 +15,7 @@ from ood.common.background import InThread
 from ood.control.builds import Builds
 from ood.control.firststart import FirstStart
 from ood.control.interruptions import Interruptions
+from ood.detect.facts import Facts
 from ood.events import EventBus
 from ood.interfaces import (
     IAppData,
@@ -30,7 +31,7 @@ from ood.interfaces import (
 )
 from ood.interfaces.data import IDatabases, ISiteCopies
 from ood.model.confinement import ConfinementStatus
-from ood.model.document import Document
+from ood.model.document import App, Document
 from ood.model.findings import Finding
 from ood.model.problems import Problem
 from ood.model.pushes import PushSecret, derived_secret
@@ -58,6 +59,7 @@ class Parts:
     :ivar sites: copies sites' data.
     :ivar findings: each returns security findings about an app, from memory.
     :ivar problems: returns the problems that affect an app.
+    :ivar facts: returns the result of an app's source analysis.
     :ivar interruptions: records deployments while they run.
     :ivar building: surrounds an app's build, and notes the executables that stay among its data.
     """
@@ -90,6 +92,7 @@ class Parts:
     audits: IAudits | None = None
     findings: Sequence[Callable[[str], Iterable[Finding]]] = ()
     problems: Callable[[str], tuple[Problem, ...]] = lambda _: ()
+    facts: Callable[[str, App], Awaitable[Facts]] = lambda *_: succeed(Facts())
     interruptions: Interruptions | None = None
     building: Callable[[str, Callable[[str], None]], AbstractAsyncContextManager[None]] = (
         lambda *_: nullcontext()

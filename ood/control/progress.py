@@ -8,6 +8,7 @@ from twisted.internet.interfaces import IReactorTime
 from ood.errors import (
     without_logins,
 )
+from ood.model.plan import Plan, PlanChanges, changes, merged
 from ood.model.release import (
     OnStep,
     Step,
@@ -40,7 +41,7 @@ class DeploymentProgress:
     def continued(self, step: Step) -> None:
         """Report a step of an operation that is a part of this one."""
         self._step = step.step
-        self._send(line=step.line, note=step.note)
+        self._send(step.plan, line=step.line, note=step.note)
 
     def step(self, step: str, line: str = "") -> None:
         """Report the current step, or a line of a command's output."""
@@ -51,7 +52,32 @@ class DeploymentProgress:
         """Report something that was detected or done."""
         self._send(note=text)
 
-    def _send(self, **what: str) -> None:
+    def plan(self, new: PlanChanges) -> None:
+        if new != PlanChanges():
+            self._send(new)
+
+    def _send(self, plan: PlanChanges | msgspec.UnsetType = msgspec.UNSET, **what: str) -> None:
         elapsed_ms = round((self._clock.seconds() - self._began) * 1000)
         shown = {key: without_logins(text) for key, text in what.items()}
-        self._report(Step(step=without_logins(self._step), elapsed_ms=elapsed_ms, **shown))
+        self._report(
+            Step(step=without_logins(self._step), elapsed_ms=elapsed_ms, plan=plan, **shown)
+        )
+
+
+class PlanReport:
+    """Reports each change of an app's plan once.
+
+    :param known: the plan of its current release.
+    """
+
+    def __init__(self, progress: DeploymentProgress, known: Plan) -> None:
+        self._progress, self._known = progress, known
+
+    def intended(self, plan: Plan) -> None:
+        """Report new entries. The build may add others, so none counts as removed yet."""
+        new = PlanChanges(entries=changes(self._known, plan).entries)
+        self._known = merged(self._known, new)
+        self._progress.plan(new)
+
+    def carried_out(self, plan: Plan) -> None:
+        self._progress.plan(changes(self._known, plan))

@@ -5,21 +5,24 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import AbstractAsyncContextManager
 from signal import Signals
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from twisted.internet.defer import Deferred
-from zope.interface import Interface
+from zope.interface import Attribute, Interface
 
 from ood.interfaces.backends import BackendConnection
 from ood.model.death import DeathList
 from ood.model.nodeversions import NodeChoice
-from ood.model.release import BeforeMigration, Order, Release
+from ood.model.plan import Plan
+from ood.model.release import Order, Release
 from ood.model.status import AppStatus, History, LogLine
 from ood.model.traffic import SiteTraffic
 from ood.model.written import Written
 
 if TYPE_CHECKING:
     from ood.model.document import App, Document
+
+T = TypeVar("T")
 
 
 class IApp(Interface):
@@ -117,30 +120,63 @@ class ILogs(Interface):
         """Remove all lines of an app."""
 
 
+class IDraft(Interface):
+    """A release in the making. Its methods are called in this order."""
+
+    build_migrates = Attribute("Whether the build may change the app's data; set by ``provision``.")
+    migrates = Attribute("Whether ``migrate`` has anything to run; set by ``validate``.")
+
+    def fetch() -> Awaitable[None]:
+        """:raises NothingNewError: the app already has these sources."""
+
+    def plan() -> Awaitable[Plan]:
+        """Analyse the sources, and decide. This changes nothing, and runs none of their code."""
+
+    def provision() -> Awaitable[None]:
+        """Provide Node, databases and variables."""
+
+    def build() -> Awaitable[Release]:
+        """Install and build; return the release's record as far as it is known."""
+
+    def validate() -> Awaitable[None]:
+        """Compare the planned release command with the app's database."""
+
+    def migrate() -> Awaitable[None]:
+        """Run the release command."""
+
+    def finish() -> Awaitable[Release]:
+        """Remove build tools, and seal and record the release."""
+
+
 class IReleases(Interface):
     """The apps' releases on disk; the document says which one is active."""
 
     def placed(name: str, app: App) -> App:
         """Return ``app`` with its real working directory as ``cwd``."""
 
-    def build(
+    def with_draft(
         name: str,
         app: App,
         order: Order,
         report: Callable[[str, str], None],
-        before_migration: BeforeMigration | None = None,
-        *,
-        migrate: bool = True,
-    ) -> Deferred[str]:
-        """Create a release; fire with its name.
+        stages: Callable[[IDraft], Awaitable[T]],
+    ) -> Deferred[T]:
+        """Begin a release, and fire with the result of ``stages``.
 
-        A cancelled or failed build leaves no release, only files that the next build can reuse.
+        Unless they finish it, only files that the next build can reuse are left. If they fail with
+        reused files before a migration, they are repeated once without.
 
         :param report: called with each step and an empty line when it begins, then with each line
             of output.
-        :param before_migration: called before a command that may change the app's data.
-        :param migrate: whether to run that command at all.
         """
+
+    def build(
+        name: str, app: App, order: Order, report: Callable[[str, str], None]
+    ) -> Deferred[str]:
+        """Create a release for restored data, without its release command; fire with its name."""
+
+    def plan(name: str, app: App) -> Plan:
+        """Return the plan of an app's current release."""
 
     def listed(name: str, current: str | None) -> list[Release]:
         """Return the complete releases of an app, newest first."""

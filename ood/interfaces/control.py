@@ -15,6 +15,7 @@ from ood.model.copies import KeptCopy
 from ood.model.death import DeathList
 from ood.model.nodeversions import NodeUpdate, NodeUse
 from ood.model.notify import NotifyTarget, TargetStatus
+from ood.model.plan import Plan
 from ood.model.pushes import PushHook
 from ood.model.release import Build, OnStep, Order, Release
 from ood.model.rules import Maintenance
@@ -123,6 +124,19 @@ class IController(Interface):
         An identical app is left unchanged. If cancelled or failed, it leaves nothing behind.
 
         :param values: the user's configuration; the rest is detected.
+        """
+
+    def plan(name: str) -> Plan:
+        """Return the plan of the app's current release; it is empty without one."""
+
+    def preview(
+        name: str, order: Order, values: Mapping[str, Any], report: OnStep
+    ) -> Deferred[dict[str, Plan]]:
+        """Fire with the plans of the next deployment, for a site and each of its parts.
+
+        The app need not exist. This changes nothing, and runs none of the project's code.
+
+        :param values: settings to assume.
         """
 
     def delete(name: str, *, purge: bool = False) -> Deferred[None]:

@@ -13,6 +13,7 @@ from cronsim import CronSim, CronSimError
 
 from ood.model.globs import Globs
 from ood.model.placeholders import DATA
+from ood.model.plan import SKIPPABLE
 from ood.model.valuetypes import (
     BOOLEAN,
     STRING,
@@ -200,6 +201,11 @@ GRANTED_PATHS = list_of(
 VARIABLE_NAMES = list_of(
     checked_text(_ENV_NAME.fullmatch, "{} is not a valid variable name", "").parse,
     "names of variables",
+)
+_PLAN_ENTRY = re.compile(rf"(?:{'|'.join(SKIPPABLE)}):[\w-]+", re.ASCII)
+PLAN_ENTRIES = list_of(
+    checked_text(_PLAN_ENTRY.fullmatch, "{} is not an entry of a plan", "").parse,
+    f"KIND:NAME as in `ood plan`, of the kinds {', '.join(SKIPPABLE)}",
 )
 PACKAGE_NAME = re.compile(r"(?:@[a-z0-9][\w.-]*/)?[A-Za-z0-9][\w.-]*", re.ASCII)
 PACKAGE_NAMES = list_of(

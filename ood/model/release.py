@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -11,12 +10,16 @@ import msgspec
 from ood.model.audit import Fix
 from ood.model.nodeversions import NodeChoice
 from ood.model.placeholders import DATA, HOSTS, PORT, URL, fill
+from ood.model.plan import Plan, PlanChanges
 
 if TYPE_CHECKING:  # commands that only show releases start faster without the settings
     from ood.model.document import App
 
 OWN_DIRECTORY = "cwd"
 """Stands for the app's own directory where a release is expected; never a release's name."""
+
+FACTS = ".facts"
+"""Suffix of the file beside a release that has the result of its source analysis."""
 
 MIGRATING = "running the release command"
 KEEPING = "keeping a copy of its data"
@@ -35,6 +38,10 @@ CANCELLED = "cancelled"
 QUESTION = "question"
 BUILD_STATES = (RUNNING, SUCCEEDED, FAILED, CANCELLED, QUESTION)
 """``question``: it ended because the user has to choose something first."""
+
+
+class NothingNewError(Exception):
+    """The new release would be the same as the current one."""
 
 
 class Order(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -88,20 +95,15 @@ class Step(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar line: a line of a command's output, or what the step is waiting for; empty when a step
         begins.
     :ivar note: something that was detected or done, for the user; usually empty.
+    :ivar plan: what is new in the app's plan; usually absent.
     """
 
     step: str
     elapsed_ms: int
     line: str = ""
     note: str = ""
+    plan: PlanChanges | msgspec.UnsetType = msgspec.UNSET
 
-
-WithData = Callable[[str, str, Sequence[str]], AbstractAsyncContextManager[None]]
-"""``with_data(release, directory, shared)``: in its block, a release being built has the app's
-files. ``shared`` are the paths that the release itself declares.
-"""
-BeforeMigration = Callable[[], Awaitable[WithData | None]]
-"""Called before a command that may change the app's data."""
 
 OnStep = Callable[[Step], None]
 """Called with the progress of a long operation."""
@@ -157,6 +159,8 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar tables: absent in releases of older versions.
     :ivar missing_databases: engines that it was the first to need, and the app didn't have.
     :ivar unused_databases: engines of the app's databases that its sources don't lead to.
+    :ivar plan: what its deployment has done; empty in releases of older versions.
+    :ivar build_settings: identifies the administrator's settings for its plan; empty without any.
     """
 
     name: str
@@ -177,6 +181,8 @@ class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     tables: Tables | None = None
     missing_databases: tuple[str, ...] = ()
     unused_databases: tuple[str, ...] = ()
+    plan: Plan = Plan()
+    build_settings: str = ""
 
     def is_prepared_for(self, engine: str) -> bool:
         """Whether the app had this database when the release was built, and got its tables."""

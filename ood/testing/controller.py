@@ -24,6 +24,7 @@ from ood.model.document import App, Document, free_port
 from ood.model.names import unknown_app
 from ood.model.nodeversions import SYSTEM, NodeUpdate, NodeUse
 from ood.model.notify import TargetStatus, status_of
+from ood.model.plan import DECLARED, START, Entry, Plan
 from ood.model.pushes import PushHook
 from ood.model.release import OnStep, Order, Release, Step
 from ood.model.rules import Maintenance
@@ -101,6 +102,15 @@ class MemoryController:
             return {**self.configuration(name), "changed": True}
 
         return self._carry_out(work, "init", name)
+
+    def plan(self, name: str) -> Plan:
+        return _plan(self._app(name).start_command)
+
+    def preview(
+        self, name: str, order: Order, values: Mapping[str, Any], report: OnStep
+    ) -> Deferred[dict[str, Plan]]:
+        report(Step(step="planning", elapsed_ms=0))
+        return self._carry_out(lambda: {name: _plan(values.get("startCommand"))}, "preview", name)
 
     def init_from(
         self, name: str, order: Order, values: Mapping[str, Any], report: OnStep
@@ -395,3 +405,15 @@ class MemoryController:
             maintenance=app.maintenance is not None,
             workers=workers,
         )
+
+
+def _plan(start: str | None) -> Plan:
+    evidence = "your setting startCommand" if start else 'package.json, "start"'
+    entry = Entry(
+        kind=START,
+        value=start or "node server.js",
+        basis=DECLARED,
+        evidence=evidence,
+        setting="startCommand",
+    )
+    return Plan(entries=(entry,))

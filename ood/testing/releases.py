@@ -5,16 +5,25 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Collection
 from pathlib import Path
 from shutil import rmtree
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 from twisted.internet.defer import Deferred, fail, succeed
 from zope.interface import implementer
 
 from ood.errors import OodError
-from ood.interfaces import IReleases
+from ood.interfaces import IDraft, IReleases
 from ood.model.document import App
-from ood.model.release import BeforeMigration, Order, Release, placed, release_directory
+from ood.model.plan import Plan
+from ood.model.release import (
+    NothingNewError,
+    Order,
+    Release,
+    placed,
+    release_directory,
+)
+
+T = TypeVar("T")
 
 
 @implementer(IReleases)
@@ -44,13 +53,43 @@ class MemoryReleases:
         """Return ``app`` with its real working directory as ``cwd``."""
         return placed(self._apps, name, app)
 
+    def plan(self, name: str, app: App) -> Plan:
+        return Plan()
+
+    def with_draft(
+        self,
+        name: str,
+        app: App,
+        order: Order,
+        report: Callable[[str, str], None],
+        stages: Callable[[IDraft], Awaitable[T]],
+    ) -> Deferred[T]:
+        made: list[str] = []
+
+        async def build() -> Release:
+            release = await self.build(name, app, order, report)
+            if release == app.release:
+                raise NothingNewError
+            made.append(release)
+            return self._made[name][0]
+
+        async def work() -> T:
+            try:
+                return await stages(_MemoryDraft(build, migrates=self.migrates))
+            except BaseException:
+                for release in made:
+                    await self.remove(name, release)
+                raise
+
+        return Deferred.fromCoroutine(work())
+
     def build(
         self,
         name: str,
         app: App,
         order: Order,
         report: Callable[[str, str], None],
-        before_migration: BeforeMigration | None = None,
+        before_migration: Callable[[], Awaitable[object]] | None = None,
         *,
         migrate: bool = True,
     ) -> Deferred[str]:
@@ -116,6 +155,29 @@ class MemoryReleases:
         return succeed(None)
 
     abandon = purge
+
+
+@implementer(IDraft)
+class _MemoryDraft:
+    build_migrates = False
+
+    def __init__(self, build: Callable[[], Awaitable[Release]], *, migrates: bool) -> None:
+        self._build, self.migrates = build, migrates
+
+    async def fetch(self) -> None:
+        pass
+
+    provision = validate = migrate = fetch
+
+    async def plan(self) -> Plan:
+        return Plan()
+
+    async def build(self) -> Release:
+        self._release = await self._build()
+        return self._release
+
+    async def finish(self) -> Release:
+        return self._release
 
 
 async def _awaited(work: Awaitable[object]) -> None:

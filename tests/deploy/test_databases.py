@@ -11,7 +11,7 @@ from twisted.internet import reactor
 from ood.common.clock import MonotonicClock
 from ood.data.appdata.store import rescue
 from ood.data.clients import DatabaseError
-from ood.deploy.releases.store import ReleaseStore
+from ood.deploy.store import ReleaseStore
 from ood.errors import ReleaseError
 from ood.model.logins import Login
 from ood.model.release import Release

@@ -29,7 +29,7 @@ from zope.interface.verify import verifyObject
 from ood.common.clock import MonotonicClock
 from ood.data.appdata.store import rescue
 from ood.deploy.releases import steps, unfinished
-from ood.deploy.releases.store import ReleaseStore
+from ood.deploy.store import ReleaseStore
 from ood.errors import InvalidError, OodError, ReleaseError, UnavailableError
 from ood.interfaces import IReleases
 from ood.model.document import App, Settings
@@ -38,6 +38,7 @@ from ood.system.accounts import find
 from ood.system.command import ResolvedCommand
 from ood.system.runner import Runner
 from tests.procmon.support import alive, until
+from tests.support.pipeline import deployed
 from tests.support.registry import Registry
 
 OTHER_USER = "nobody"
@@ -88,8 +89,8 @@ class ReleasesCase(TestCase):
         self.write("site/package.json", json.dumps(plain))
 
     def build(self, **order: Any) -> Deferred[str]:
-        return self.releases.build(
-            "app", self.app, Order(**order), lambda *step: self.progress.append(step)
+        return deployed(
+            self.releases, "app", self.app, Order(**order), lambda *step: self.progress.append(step)
         )
 
     async def made(self, **order: Any) -> Path:
@@ -133,7 +134,7 @@ class MakingTests(ReleasesCase):
         """The Procfile's release command runs, except when a release is rebuilt for its data."""
         self.write("site/Procfile", "release: echo ran > ran")
         self.assertEqual(((await self.made()) / "ran").read_text(), "ran\n")
-        again = await self.releases.build("app", self.app, Order(), lambda *_: None, migrate=False)
+        again = await self.releases.build("app", self.app, Order(), lambda *_: None)
         self.assertFalse((self.apps / "app/releases" / again / "ran").exists())
 
     @run

@@ -11,7 +11,7 @@ from typing import Any
 from msgspec import structs
 
 from ood.deploy.core.reuse import inputs_of
-from ood.deploy.releases.store import ONCE_MORE
+from ood.deploy.store import ONCE_MORE
 from ood.errors import ReleaseError
 from tests.deploy.test_releases import ReleasesCase, run
 from tests.support.registry import Registry

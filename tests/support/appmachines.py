@@ -25,7 +25,7 @@ from ood.control.parts import Parts as ControlParts
 from ood.data.appdata.store import rescue
 from ood.data.databases import Databases
 from ood.deploy.releases.files import ReleaseFiles
-from ood.deploy.releases.store import ReleaseStore
+from ood.deploy.store import ReleaseStore
 from ood.errors import WorkerError
 from ood.events import EventBus
 from ood.interfaces import IApp

@@ -21,7 +21,7 @@ from ood.control.pushes import PushHooks
 from ood.data.databases import Databases
 from ood.data.secrets import SiteSecrets
 from ood.deploy.nodes.versions import NodeVersions
-from ood.deploy.releases.store import ReleaseStore
+from ood.deploy.store import ReleaseStore
 from ood.edgesupervisor.edges import Edges
 from ood.events import EventBus
 from ood.interfaces import IAppData, IHistory, IMembers, IShared, IStore

@@ -292,9 +292,7 @@ class Planner:
                 order = FixOrder(
                     source=str(sources), script=app.script, answers=app.answers, fixes=_fixes(saved)
                 )
-                release = await self.releases.build(
-                    name, app, order, lambda *_: None, migrate=False
-                )
+                release = await self.releases.build(name, app, order, lambda *_: None)
                 record = next(
                     new for new in self.releases.listed(name, None) if new.name == release
                 )

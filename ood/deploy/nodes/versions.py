@@ -284,22 +284,45 @@ class NodeVersions(TaskService):
             await _check_options(self._runner, runtime.node(), app)
         return choice
 
-    async def _choose(self, app: App, progress: Progress, *, installs: bool) -> NodeChoice | None:
+    async def expected(self, app: App) -> tuple[NodeChoice | None, bool]:
+        """Return the choice for a build, and whether it is installed; if not, it names a range."""
+        required, machine = await self._required(app, installs=True)
+        present = self._present_choice(app, required, machine)
+        if present is not None or required is None:
+            return present, True
+        return NodeChoice(version=required.text, because=required.because), False
+
+    async def _required(
+        self, app: App, *, installs: bool
+    ) -> tuple[RequiredVersion | None, Version | None]:
+        """Return what an app requires, and the machine's own version if the app can use it."""
         if app.node == SYSTEM:
-            return None
+            return None, None
         machine = await self._machine()
         required = required_by(app, machine, installs=installs)
         if machine is not None and (installs or app.interpreter == "npm") and not self._has_npm():
             why = "this machine has no npm"
             required = required or RequiredVersion(of_major(machine[0]), "npm", why, guessed=True)
             machine = None
+        return required, machine
+
+    def _present_choice(
+        self, app: App, required: RequiredVersion | None, machine: Version | None
+    ) -> NodeChoice | None:
         if required is None:
             kept = app.release is not None and app.node_version() in self.present()
             # A release runs on the Node that it was built with.
-            return app.node_choice if kept else None
+            return app.node_choice if kept and app.node != SYSTEM else None
         installed = self._installed_match(required.range, app, machine, newest=required.by_user)
         if installed is not None:
             return NodeChoice(version=installed, because=required.because)
+        return None
+
+    async def _choose(self, app: App, progress: Progress, *, installs: bool) -> NodeChoice | None:
+        required, machine = await self._required(app, installs=installs)
+        present = self._present_choice(app, required, machine)
+        if present is not None or required is None:
+            return present
         progress("looking up the available versions of Node")
         offer = await self._offer(machine)
         fetched = await self._fetch(required.range, offer, progress, newest=required.by_user)

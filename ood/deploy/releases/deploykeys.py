@@ -20,6 +20,8 @@ from ood.errors import ReleaseError, without_logins
 from ood.system.accounts import find
 from ood.system.usertree import Tree
 
+KEYS_DIRECTORY = "keys"
+"""Directory of the keys for private repositories, beside the apps."""
 KEY_SECONDS_MAX = 30.0
 """Timeout for creating a key."""
 OWN_KEYS = ("~/.ssh/id_ed25519", "~/.ssh/id_ecdsa", "~/.ssh/id_rsa")

@@ -3,6 +3,7 @@
 ==========================================  =============================================
 ``apps/APP/releases/NAME/``                 a release, of the app's user, or sealed
 ``apps/APP/releases/NAME.json``             written when it is complete: where it is from
+``apps/APP/releases/NAME.facts``            a cache of its source analysis
 ``apps/APP/releases/NAME.tar.gz``           in a cluster: what other machines get
 ==========================================  =============================================
 
@@ -24,7 +25,7 @@ from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.deploy.core.layout import PACKAGES_CACHE, layout_of, package_directories
 from ood.deploy.core.releases import newest_first
 from ood.errors import ConflictError, ReleaseError
-from ood.model.release import Release, data_directory, release_directory
+from ood.model.release import FACTS, Release, data_directory, release_directory
 from ood.model.written import PACKAGES
 from ood.system import sealing
 from ood.system.accounts import SystemUser, describe, find, obstacle
@@ -181,7 +182,12 @@ class ReleaseFiles:
         archive = self.archive(name, release)
         partial = archive.with_name(archive.name + PARTIAL)
         try:
-            for path in (self._record(name, release), archive, partial):
+            for path in (
+                self._record(name, release),
+                archive,
+                partial,
+                archive.with_name(release + FACTS),
+            ):
                 path.unlink(missing_ok=True)
         except OSError as error:
             reason = f"release {release} can't be removed: {error.strerror}"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import AbstractAsyncContextManager, nullcontext, suppress
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from platform import libc_ver
@@ -18,11 +18,10 @@ from ood.deploy.releases.managers import command_of, compile_with_python_3
 from ood.deploy.releases.mirrors import Mirrors
 from ood.deploy.releases.packages import KeptPackages
 from ood.deploy.releases.steps import Steps
-from ood.detect.building.managers import LIFECYCLE, LOCK_FILES, without_lock
+from ood.detect.building.managers import LOCK_FILES, without_lock
 from ood.detect.core.plan import Build, BuildPlan
 from ood.detect.core.project import Project
 from ood.detect.directory import Directory
-from ood.detect.schema.buildmigrations import may_migrate
 from ood.errors import ReleaseError
 from ood.system.command import OWN_PROGRAMS, NodeRuntime, runnable
 from ood.text.encoding import without_colours
@@ -117,7 +116,6 @@ class Installation:
 
     :param choose: returns the plan for the sources without an outdated lock file.
     :param builds: returns the build commands of a plan.
-    :param migrating: surrounds scripts that may change the site's data.
     :ivar files: the sources, without an outdated lock file.
     :ivar warnings: for the user.
     :ivar type_errors: the error of a build that may have succeeded despite type errors.
@@ -130,10 +128,7 @@ class Installation:
         files: Directory,
         choose: Callable[[Directory], BuildPlan],
         builds: Callable[[BuildPlan], Sequence[Build]],
-        *,
-        migrating: Callable[[Project, Sequence[str]], AbstractAsyncContextManager[None]],
     ) -> None:
-        self._migrating = migrating
         self._steps = steps
         self._runtime = runtime
         self.files = files
@@ -161,7 +156,7 @@ class Installation:
         if warning := await mirrors.bypass(manager):
             self._warn(warning)
         try:
-            async with self._guarded(plan.base, LIFECYCLE), mirrors.blamed():
+            async with mirrors.blamed():
                 await self._provide_packages(plan, command, step)
         except ReleaseError as error:
             if not is_outdated(error):
@@ -185,10 +180,6 @@ class Installation:
         if whole and prune and self._steps.reuse.has_tools(plan.base):
             self._prune_command = (*manager, *prune)
         return plan
-
-    def _guarded(self, directory: str, scripts: Sequence[str]) -> AbstractAsyncContextManager[None]:
-        project = Project(self.files, directory)
-        return self._migrating(project, scripts) if may_migrate(project, scripts) else nullcontext()
 
     async def _provide_packages(self, plan: BuildPlan, command: tuple[str, ...], step: str) -> None:
         """Reuse the packages of an earlier build, or install them and keep them for later ones."""
@@ -244,9 +235,7 @@ class Installation:
         if caches is not None and not reuse.fresh and await reuse.attempt(caches.lend):
             reuse.is_used = True
         for build in builds:
-            scripts = LIFECYCLE if build.arguments == ("install",) else build.arguments[-1:]
-            async with self._guarded(build.directory, scripts):
-                await self._build(build, plan, manager, env)
+            await self._build(build, plan, manager, env)
         if caches is not None:
             await reuse.attempt(caches.take_back)
 

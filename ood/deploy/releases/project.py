@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import shlex
 from collections.abc import Mapping, Sequence
-from contextlib import nullcontext
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -98,7 +97,6 @@ class ProjectBuild:
         commands: ReleaseCommands | None,
     ) -> None:
         self._commands = commands
-        self._shared: Sequence[str] = config.get("shared") or ()
         self._front = Detected()
         self._steps = steps
         self._runtime = runtime
@@ -111,10 +109,8 @@ class ProjectBuild:
         self._settled = _is_settled(app, order)
         self._answers = _answers(app, order)
         self._api = ApiAddress.read(self._answers[API]) if API in self._answers else None
-        guard = (lambda *_: nullcontext()) if commands is None else commands.in_build
-        self._installation = Installation(
-            steps, runtime, files, self._plan, self._builds, migrating=guard
-        )
+        self._installation = Installation(steps, runtime, files, self._plan, self._builds)
+        self._to_prune: BuildPlan | None = None
 
     async def make_ready(self) -> Detected:
         """Install and build the project; return the settings that serve it.
@@ -241,18 +237,9 @@ class ProjectBuild:
         options = [*found.settings.get("nodeArgs", ()), OLD_OPENSSL]
         return Detected({**found.settings, "nodeArgs": options}, found.notes)
 
-    async def _run_release_commands(self, plan: BuildPlan, found: Detected) -> None:
-        if self._commands is not None:
-            shared = (*self._shared, *found.settings.get("shared", ()))
-            env, detected = found.settings.get("env", {}), found.settings.get("interpreter", "node")
-            interpreter = self._app.interpreter if self._settled else detected
-            script = self._script if self._settled else found.settings.get("script")
-            start = Server(script or "", interpreter)
-            await self._commands.run(self._files, plan, shared, env, start)
-
-    async def _prune(self, plan: BuildPlan) -> None:
-        if self._commands is None or not self._commands.keeps_tools:
-            await self._installation.prune(plan)
+    async def prune(self) -> None:
+        if self._to_prune is not None:
+            await self._installation.prune(self._to_prune)
 
     async def _write_files(self, plan: BuildPlan) -> None:
         """Add or replace the files that installation and build need."""
@@ -276,9 +263,8 @@ class ProjectBuild:
             raise _nothing_to_build()
         if self._settled:
             await self._installation.link_manager(plan)
-            await self._run_release_commands(plan, Detected())
             if self._prunable_settled(plan):
-                await self._prune(plan)
+                self._to_prune = plan
             return Detected()
         result = self._migrating(self._result(plan))
         for copy in result.copies:
@@ -293,13 +279,12 @@ class ProjectBuild:
             # Before the release commands, for which uploads may be linked into that directory.
             self._front = await self._hand_to_server(self._front, plan, result.serving.script)
         await self._installation.link_manager(plan)
-        await self._run_release_commands(plan, found)
         if not isinstance(result.serving, Site):
             if pages := detection.pages_beside(self._files, result):
                 self._for_visitors = True
                 found = await self._with_pages(found, pages)
             if result.prune:
-                await self._prune(plan)
+                self._to_prune = plan
             return self._as_worker(found) if self._is_worker(result) else self._alone(found, result)
         if plan.manager is not None:
             await self._remove_sources(plan, result.serving)

@@ -5,10 +5,8 @@ from __future__ import annotations
 import os
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import (
-    AbstractAsyncContextManager,
     asynccontextmanager,
     contextmanager,
-    nullcontext,
     suppress,
 )
 from shlex import join, quote
@@ -110,8 +108,6 @@ class ReleaseCommands:
     async def in_build(self, project: Project, scripts: Sequence[str]) -> AsyncIterator[None]:
         """Copy the site's data before build or install scripts that may change it."""
         await self._tables.look()
-        if self._steps.before_migration is not None:
-            await self._steps.before_migration()
         async with self._tables.watched("a script of its build", with_types=False):
             yield
         sources = Sources(project)
@@ -324,9 +320,6 @@ class ReleaseCommands:
         """
         steps = self._steps
         target = steps.context.target
-        data: AbstractAsyncContextManager[None] = nullcontext()
-        if steps.before_migration is not None and (attached := await steps.before_migration()):
-            data = attached(os.path.basename(target), plan.directory, shared)
         steps.has_migrated = True
         places = dict.fromkeys((project.directory, plan.directory, plan.base))
         programs = (os.path.join(target, place, OWN_PROGRAMS) for place in places)
@@ -337,7 +330,7 @@ class ReleaseCommands:
         is_push = drizzle.pushes(project, commands.values())
         converts = is_push or project.uses("typeorm")
         try:
-            async with data, self._tables.watched("the release command", with_types=converts):
+            async with self._tables.watched("the release command", with_types=converts):
                 for title, command in commands.items():
                     check_rights()
                     steps.begin(f"{MIGRATING} ({title})")

@@ -25,7 +25,6 @@ from ood.deploy.core.reuse import is_refused_write
 from ood.deploy.releases.reuse import Reuse
 from ood.detect.directory import Directory
 from ood.errors import MissingProgramError, ReleaseError
-from ood.model.release import BeforeMigration
 from ood.system.accounts import SystemUser
 from ood.system.command import ResolvedCommand
 from ood.system.confinement import messages
@@ -97,7 +96,6 @@ class Steps:
     :ivar progress: called with the progress.
     :ivar runner: runs commands that aren't a step of their own.
     :ivar context: may be replaced between steps.
-    :ivar before_migration: None if there is no data yet.
     :ivar reuse: what is taken over from earlier builds.
     :ivar has_migrated: whether a command that may change the app's data has begun.
     """
@@ -108,9 +106,7 @@ class Steps:
         context: BuildContext,
         progress: Progress,
         reuse: Reuse,
-        before_migration: BeforeMigration | None = None,
     ) -> None:
-        self.before_migration = before_migration
         self.runner = runner
         self.context = context
         self.progress = progress

@@ -8,14 +8,17 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
+from hashlib import sha256
 from pathlib import Path
 from shlex import quote
 
+import msgspec
 from msgspec import structs
 
 from ood.common import userfiles
 from ood.deploy.core.pinning import LOCK_BYTES_MAX
 from ood.deploy.core.releases import ArchiveSource, GitSource, NpmSource, Source
+from ood.deploy.planning.situation import COMMANDS
 from ood.deploy.releases.build import source_of
 from ood.deploy.releases.files import ReleaseFiles
 from ood.deploy.releases.fixes import Fixed, Fixing
@@ -23,16 +26,20 @@ from ood.detect.databases.needs import SQL
 from ood.errors import InvalidError, OtherSourcesError, ReleaseError, without_logins
 from ood.model import semver
 from ood.model.builtin import built_in_digest
-from ood.model.document import App
-from ood.model.release import Commit, FixOrder, Order, PushOrder, Release
+from ood.model.document import App, to_plain
+from ood.model.plan import SKIP
+from ood.model.release import Commit, FixOrder, NothingNewError, Order, PushOrder, Release
 from ood.system.accounts import SystemUser
 from ood.system.command import package
 
 _WITH_REF = re.compile(r"(.+) [A-Za-z0-9][A-Za-z0-9._/@+-]*")
 
 
-class NothingNewError(Exception):
-    """The new release would be the same as the current one."""
+def build_settings(app: App) -> str:
+    """Return a digest of the administrator's settings for the plan; empty without any."""
+    own = to_plain(app)
+    values = [(key, own[key]) for key in (*COMMANDS, SKIP, "sourceAnalysis") if key in own]
+    return sha256(msgspec.json.encode(values)).hexdigest() if values else ""
 
 
 class Successor:
@@ -101,6 +108,7 @@ class Successor:
             return
         if self._repeated is None:
             is_same = (current.digest, current.built_in) == (digest, built_in_digest(self._app.env))
+            is_same = is_same and current.build_settings == build_settings(self._app)
             used = {*engines} & {*SQL} - {*current.unused_databases}
             is_prepared = all(map(current.is_prepared_for, used))
             if self.order.if_new and is_same and is_prepared and not self.order.fresh:

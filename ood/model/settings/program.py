@@ -739,3 +739,77 @@ class ProgramSettings(
             group=Group.PROGRAM,
         ),
     ] = ()
+    install_command: Annotated[
+        str | None,
+        Key(
+            valuetypes.TEXT,
+            "Shell command that installs the dependencies; none skips that step.",
+            default_doc="detected",
+            types=BUILT,
+            needs=Needs.BUILD,
+            in_project=True,
+            group=Group.PROGRAM,
+        ),
+    ] = None
+    build_command: Annotated[
+        str | None,
+        Key(
+            valuetypes.TEXT,
+            "Shell command that builds a release; none skips that step.",
+            default_doc="detected",
+            types=BUILT,
+            needs=Needs.BUILD,
+            in_project=True,
+            group=Group.PROGRAM,
+        ),
+    ] = None
+    release_command: Annotated[
+        str | None,
+        Key(
+            valuetypes.TEXT,
+            "Shell command that runs before each release goes live, after a snapshot, such as a"
+            " migration; none skips that step.",
+            default_doc="detected",
+            types=BUILT,
+            needs=Needs.BUILD,
+            in_project=True,
+            group=Group.PROGRAM,
+        ),
+    ] = None
+    start_command: Annotated[
+        str | None,
+        Key(
+            valuetypes.TEXT,
+            "Shell command that starts a release; with none, ood serves its files.",
+            default_doc="detected",
+            types=BUILT,
+            needs=Needs.BUILD,
+            in_project=True,
+            group=Group.PROGRAM,
+        ),
+    ] = None
+    source_analysis: Annotated[
+        bool | None,
+        Key(
+            valuetypes.BOOLEAN,
+            "Whether ood infers anything from source code and examples; if not, it follows only"
+            " settings and configuration files.",
+            default_doc="true",
+            types=BUILT,
+            needs=Needs.BUILD,
+            in_project=True,
+            group=Group.PROGRAM,
+        ),
+    ] = None
+    skip_detected: Annotated[
+        tuple[str, ...],
+        Key(
+            appvalues.PLAN_ENTRIES,
+            "Entries of the plan that ood leaves out, such as database:redis, secret:API_KEY or"
+            " edit:localhost.",
+            types=BUILT,
+            needs=Needs.BUILD,
+            in_project=True,
+            group=Group.PROGRAM,
+        ),
+    ] = ()

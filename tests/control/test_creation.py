@@ -6,7 +6,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
-from ood.control import firstrelease
+from ood.control import creation
 from ood.errors import (
     ConflictError,
     InvalidError,
@@ -34,7 +34,7 @@ class SourceCase(ControllerCase):
 
     def setUp(self) -> None:
         super().setUp()
-        self.patch(firstrelease.os, "geteuid", lambda: 0 if self.root else 1000)
+        self.patch(creation.os, "geteuid", lambda: 0 if self.root else 1000)
         self.releases.found = {"script": "server.js", "env": {"NODE_ENV": "production"}}
         self.notes: list[str] = []
 

@@ -1,0 +1,1 @@
+"""Analyses apps' sources outside the service, and stores the facts."""

@@ -1,0 +1,176 @@
+"""The target of a first deployment. It has no data, unless a deleted app has left some."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext, suppress
+from functools import partial
+
+import msgspec
+
+from ood.control.checks import (
+    check_files,
+    single_machine_reason,
+)
+from ood.control.configuration import Configuration
+from ood.control.machines import Machines
+from ood.control.origins import notes, on_release, with_written
+from ood.control.parts import Parts
+from ood.control.progress import DeploymentProgress
+from ood.data.core.copies import before_failures
+from ood.errors import (
+    OodError,
+)
+from ood.model.apptypes import STATIC
+from ood.model.copies import FAILED, UPDATE, Occasion, rollback_command
+from ood.model.document import App, Document
+from ood.model.release import Order, Release
+
+
+class NewApp:
+    """See :class:`~ood.control.pipeline.Target`.
+
+    :param free_port: whether ood chose the port, which another app may take during the build.
+    """
+
+    def __init__(
+        self,
+        parts: Parts,
+        machines: Machines,
+        configuration: Configuration,
+        progress: DeploymentProgress,
+        *,
+        name: str,
+        app: App,
+        order: Order,
+        free_port: bool,
+    ) -> None:
+        self.name, self.app, self.order = name, app, order
+        self._store, self._releases, self._data = parts.store, parts.releases, parts.data
+        self._databases, self._sites = parts.databases, parts.sites
+        self._machines, self._configuration = machines, configuration
+        self._progress, self._free_port = progress, free_port
+        self._moved: list[str] = []  # a deleted app's paths, shared for the release command
+        self._snapshot: Occasion | None = None
+
+    def building(self) -> AbstractAsyncContextManager[None]:
+        return nullcontext()
+
+    async def validate(self, release: Release) -> None:
+        final, _ = on_release(self.name, self.app, release, self.order)
+        check_files(self._releases.placed(self.name, final))
+        self._added(final, self._store.document)
+
+    async def snapshot(self, *, for_migration: bool) -> None:
+        name, sites = self.name, self._sites
+        if not for_migration or sites is None or self._snapshot is not None:
+            return
+        deleted = await self._inherited(name, self.app) or sites.former(name)
+        if deleted is None or not self._machines.has_files(name, deleted):
+            return
+        # Like an update, it counts as failed until it ends; a retry copies the damage.
+        self._snapshot = occasion = sites.occasion("the unfinished update", kind=FAILED)
+        await sites.keep(name, occasion, deleted)
+        copies = sites.copies(name)
+        own = next(copy for copy in copies if copy.name == occasion.name)
+        undo = rollback_command(name, before_failures(copies, own).name)
+        self._progress.note(f"to undo its release command once {name} exists again: {undo}")
+
+    @asynccontextmanager
+    async def data_attached(self, release: Release) -> AsyncIterator[None]:
+        name = self.name
+        former = await self._inherited(name, self.app)
+        if former is None:
+            yield
+            return
+        self._moved += (await self._data.written(name, former)).shared
+        new, _ = on_release(name, self.app, release, self.order)
+        async with self._data.attached(name, former, former, release.name, new.directory):
+            yield
+
+    @asynccontextmanager
+    async def cleaning_up(self, _: Release) -> AsyncIterator[None]:
+        yield
+        if self._snapshot is not None and self._sites is not None:
+            done = msgspec.structs.replace(self._snapshot, kind=UPDATE, reason="the update")
+            with suppress(OodError):  # it stays labelled as unfinished
+                await self._sites.conclude(self.name, done)
+
+    def verifying(self, _: Release) -> AbstractAsyncContextManager[None]:
+        return nullcontext()  # a new app is stopped, and its first start is watched
+
+    async def switch(self, release: Release) -> None:
+        """Add the app to the document."""
+        name, app, order, progress = self.name, self.app, self.order, self._progress
+        final, overruled = on_release(name, app, release, order)
+        for note in notes(name, release, overruled):
+            progress.note(note)
+        final = msgspec.structs.replace(final, node_choice=release.node)
+        placed = self._releases.placed(name, final)
+        has_database = self._databases is not None and self._databases.of(name)
+        why = "its database is here" if has_database else single_machine_reason(placed)
+        earlier = self._machines.of_deleted(name)
+        if earlier and not why:
+            why = f"the deleted {name} ran here"
+        pinned = self._machines.pinned(final) if why else final
+        if pinned != final:
+            hint = f"to run it on all: ood config -a {shlex.quote(name)} --unset machines"
+            progress.note(f"runs on this machine only: {why} ({hint})")
+            final = pinned
+        if left := [machine for machine in earlier if machine not in final.machines]:
+            progress.note(f"what the deleted {name} wrote on {', '.join(left)} stays there")
+        final = await self._with_data(name, final, progress, self._moved)
+        await self._store.update(partial(self._added, final))
+
+    def _added(self, app: App, document: Document) -> Document:
+        if self._free_port and app.port == self.app.port != 0:
+            app = msgspec.structs.replace(app, port=self._configuration.free_port(document))
+        return self._configuration.checked(document.with_app(self.name, app))
+
+    async def _inherited(self, name: str, app: App) -> App | None:
+        """Give the files of a deleted program to the user of ``app``; return its settings."""
+        former = self._former(name, app)
+        if former is None or not (former.is_program and app.is_program):
+            return None
+        await self._data.settle(name, app)
+        return msgspec.structs.replace(former, user=app.user, group=app.group)
+
+    async def _with_data(
+        self, name: str, app: App, progress: DeploymentProgress, moved: Sequence[str]
+    ) -> App:
+        """Link the app's data into its release, with all that a deleted app of its name wrote."""
+        former = await self._inherited(name, app)
+        if former is None:
+            await self._data.share(name, app, None, ())
+            return app
+        wrote = await self._data.written(name, former)
+        paths = dict.fromkeys((*former.shared, *moved, *wrote.shared))
+        if new := [path for path in paths if path not in app.shared]:
+            app = with_written(app, new)
+        await self._data.share(name, app, former, wrote.along)
+        if paths:
+            progress.note(f"has the data of the deleted {name}: {', '.join(paths)}")
+        for note in await self._data.gather(name, app, former):
+            progress.note(note)
+        return app
+
+    def _former(self, name: str, app: App) -> App | None:
+        """Return the settings of a deleted app whose release has the data for ``app``.
+
+        If the last app of that name had no release or was static, as a placeholder is, an earlier
+        one may have left some.
+        """
+        former = None if self._sites is None else self._sites.former(name)
+        is_program = former is not None and former.release is not None and former.is_program
+        if former is not None and is_program and self._machines.has_files(name, former):
+            return former
+        releases = self._releases.listed(name, None)
+        names = (release.name for release in releases if release.found.get("type") != STATIC)
+        shared = app.shared if former is None else former.shared
+        earlier = (
+            msgspec.structs.replace(app, release=release, shared=shared)
+            for release in names
+            if release != app.release
+        )
+        return next((one for one in earlier if self._machines.has_files(name, one)), None)

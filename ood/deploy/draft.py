@@ -1,0 +1,279 @@
+"""A release in the making; :mod:`ood.control.pipeline` takes it through its stages."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import (
+    Mapping,
+)
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from msgspec import structs
+from zope.interface import implementer
+
+from ood.common.background import completed
+from ood.common.clock import stamp, wall_time
+from ood.deploy.core import releases
+from ood.deploy.planning.situation import Situation
+from ood.deploy.releases.archive import digest_of
+from ood.deploy.releases.build import SourceFetch
+from ood.deploy.releases.deploykeys import KEYS_DIRECTORY
+from ood.deploy.releases.fixes import Fixing
+from ood.deploy.releases.npm import LOCK, is_open, lock, unpack_project
+from ood.deploy.releases.steps import Steps
+from ood.deploy.releases.successor import Successor, build_settings
+from ood.deploy.releases.tables import with_outcome
+from ood.deploy.releases.tools import Tools
+from ood.deploy.stages.build import Build, request_for
+from ood.deploy.stages.databases import Databases
+from ood.deploy.stages.migration import Migration
+from ood.deploy.stages.node import Node
+from ood.deploy.stages.variables import Variables
+from ood.detect.building.planning import STAYS
+from ood.detect.directory import Directory
+from ood.detect.facts import Facts
+from ood.detect.request import Start
+from ood.errors import ReleaseError, without_logins
+from ood.interfaces import IDraft
+from ood.model.apptypes import STATIC
+from ood.model.builtin import built_in_digest
+from ood.model.document import App, to_plain
+from ood.model.plan import Plan, Suggestion, merged
+from ood.model.release import (
+    HELD_BACK,
+    NothingNewError,
+    Order,
+    Release,
+)
+from ood.model.sitefile import OWN_FILE, SiteFile, read_site_file
+
+
+@implementer(IDraft)
+class Draft:
+    """:param situation: as far as it is known without the sources."""
+
+    def __init__(
+        self,
+        tools: Tools,
+        situation: Situation,
+        successor: Successor,
+        source: releases.Source,
+        steps: Steps,
+    ) -> None:
+        self._tools, self._situation, self._successor = tools, situation, successor
+        self._source, self._steps = source, steps
+        self._target = Path(steps.context.target)
+        keys = tools.files.apps.parent / KEYS_DIRECTORY
+        self._fetch = SourceFetch(steps, situation.app.directory, keys)
+        self._node = Node(tools, situation.app, steps)
+        self._added: set[str] = set()  # files that aren't the project's own
+        self.build_migrates = self.migrates = False
+
+    async def fetch(self) -> None:
+        situation, steps, successor = self._situation, self._steps, self._successor
+        name, app, databases = situation.name, situation.app, self._tools.databases
+        with steps.fetching():
+            await self._fetch.fetch(self._source)
+            self._commit = await self._fetch.commit()
+        if successor.undoes_rollback(self._commit, situation.records):
+            steps.begin(HELD_BACK)
+            raise NothingNewError
+        site = SiteFile()
+        if not await self._is_dependency():
+            site = _site_file(name, Directory(self._target, confined=True))
+        self._digest: str = await self._tools.in_thread(digest_of, self._target)
+        if databases is not None and successor.current is not None and app.running:
+            successor.current = await with_outcome(databases, name, successor.current)
+        engines = databases.engines(name) if databases and app.is_program else ()
+        successor.check_sources(self._source, self._digest, engines)
+        app, order = _with_site_file(app, _in_same_package(successor), site)
+        current = successor.current or next((one for one in situation.records if one.current), None)
+        self._situation = replace(
+            situation, app=app, order=order, site=site, current=current, engines=engines
+        )
+
+    async def _is_dependency(self) -> bool:
+        """Fetch a source from npm; return whether it is a program to install, not a project."""
+        if not isinstance(self._source, releases.NpmSource):
+            return False
+        runtime = await self._node.provision()
+        if await unpack_project(self._source, self._steps, runtime):
+            return False
+        await lock(self._steps, runtime)
+        self._added.add(LOCK)
+        return True
+
+    async def plan(self) -> Plan:
+        tools, steps = self._tools, self._steps
+        steps.begin("planning")
+        request = structs.replace(request_for(self._situation, steps), hidden=tuple(self._added))
+        facts = await tools.analyzer.analyse(request, steps.context.account)
+        situation = replace(self._situation, facts=facts, current_facts=await self._current_facts())
+        self._situation = situation
+        self._build = Build(tools, situation, steps)
+        self._variables = Variables(tools, situation, steps)
+        self._databases = Databases(tools, situation, steps)
+        self._migration = Migration(tools, situation, steps)
+        await self._node.decide(facts.build.directory)
+        await self._databases.decide()
+        await self._migration.decide(self._databases.provided)
+        return self._plan()
+
+    async def _current_facts(self) -> Facts | None:
+        name, app, current = self._situation.name, self._situation.app, self._situation.current
+        if current is None or not self._tools.files.directory(name, current.name).is_dir():
+            return None
+        settings = {**current.found, **current.config, **to_plain(app)}
+        keys = settings.keys() & {"script", "interpreter", "directory"}
+        running = structs.replace(app, **{key: settings[key] for key in keys})
+        return await self._tools.analyzer.of(name, running)
+
+    def _plan(self) -> Plan:
+        """Return the plan as far as it is known by now."""
+        parts = [
+            self._node.plan,
+            self._build.plan,
+            self._databases.plan,
+            self._migration.plan,
+            self._variables.plan,
+        ]
+        if failure := self._build.facts.failure:
+            text = f"ood follows only what the project declares, because {failure}."
+            parts.insert(0, Plan(suggestions=(Suggestion(text=text, warning=True),)))
+        return merged(*parts)
+
+    async def provision(self) -> None:
+        await self._build.edit()
+        await self._provision_packages()
+        await self._variables.provision()
+        await self._databases.provision()
+        await self._migration.provision(self._databases.provided, self._env())
+        self.build_migrates = self._migration.in_build
+
+    async def _provision_packages(self) -> None:
+        """Settle the versions of Node and the packages, with the app's security fixes."""
+        steps, app, place = self._steps, self._situation.app, self._situation.facts.build
+        steps.use_settings_in(place.base)
+        chooses = self._tools.nodes is not None and app.node is None
+        if (
+            chooses
+            and "installCommand" not in self._situation.commands
+            and is_open(self._target / place.base)
+        ):
+            self._added.add(os.path.join(place.base, LOCK))
+            with suppress(ReleaseError):  # installing reports the error
+                await lock(steps, await self._node.provision(place.directory), place.base)
+        self._runtime = await self._node.provision(place.directory)
+        if self._node.choice is not None:
+            steps.progress(f"using {self._node.choice}", "")
+        fixing = Fixing(
+            steps, self._runtime, place.base, self._tools.in_thread, own_lock=bool(self._added)
+        )
+        self._added.update((await self._successor.fix(fixing)).own_files)
+        steps.reuse.sources = f"{self._digest} {app.release}"
+
+    def _env(self) -> dict[str, str]:
+        return {**self._variables.env, **self._databases.provided.env}
+
+    async def build(self) -> Release:
+        async with self._migration.watching_build():
+            await self._build.run(self._runtime, self._added, self._migration)
+        return self._record()
+
+    async def validate(self) -> None:
+        await self._migration.validate(self._build.facts, self._build.found)
+        self.migrates = self._migration.is_due
+
+    async def migrate(self) -> None:
+        await self._migration.run()
+
+    async def finish(self) -> Release:
+        tools, steps, name = self._tools, self._steps, self._situation.name
+        if not self._migration.keeps_tools:
+            await self._build.prune()
+        await steps.reuse.conclude()
+        if steps.reuse.seals:
+            steps.begin("protecting its code")
+            static = self._build.found.get("type") == STATIC
+            seal = partial(tools.files.seal, static=static, packages=steps.reuse.package_trees)
+            await completed(tools.in_thread(seal, name, self._target.name, steps.context.account))
+        await self._fetch.settle()
+        record, facts = self._record(), self._build.facts
+        tools.analyzer.store(name, record.name, facts.serving.start or Start(), facts)
+        tools.files.write(name, record)
+        return record
+
+    def _record(self) -> Release:
+        app, site, provided = self._situation.app, self._situation.site, self._databases.provided
+        record = Release(
+            name=self._target.name,
+            time=stamp(wall_time()),
+            source=_shown(self._source),
+            script=self._situation.order.script or app.script,
+            found=_with_variables(self._build.found, self._env()),
+            config=site.config,
+            config_file=site.name,
+            notes=(
+                *self._build.notes,
+                *self._variables.notes,
+                *self._databases.notes,
+                *self._migration.notes,
+                *site.notes,
+            ),
+            digest=self._digest,
+            built_in=built_in_digest(app.env),
+            node=self._node.choice,
+            commit=self._commit,
+            tables=self._migration.record,
+            missing_databases=provided.missing,
+            unused_databases=provided.unused,
+            plan=self._plan(),
+            build_settings=build_settings(app),
+        )
+        return self._successor.recorded(record)
+
+
+def _with_variables(found: Mapping[str, Any], env: Mapping[str, str]) -> Mapping[str, Any]:
+    """Add variables to a release's settings, unless it is a static site."""
+    if not env or found.get("type") == STATIC:
+        return found
+    return {**found, "env": {**env, **found.get("env", {})}}
+
+
+def _site_file(name: str, files: Directory) -> SiteFile:
+    """Read the site's own file. It may hold guards, so an unreadable one doesn't count as none."""
+    if files.text(OWN_FILE) is None and OWN_FILE in files.names(""):
+        raise ReleaseError(
+            f"{OWN_FILE} is not a readable file of the project",
+            "if it is a symbolic link, replace it with the file itself",
+        )
+    return read_site_file(name, files.text)
+
+
+def _with_site_file(app: App, order: Order, site: SiteFile) -> tuple[App, Order]:
+    """Return app and order with the build settings of the site's own file."""
+    answers = {key: site.config[key] for key in ("directory", "script") if key in site.config}
+    if site.config.get("type") == STATIC:
+        app = structs.replace(app, type=STATIC)
+    return app, structs.replace(order, answers={**answers, **order.answers})
+
+
+def _in_same_package(successor: Successor) -> Order:
+    """Keep a site that is made from the top of its sources from turning into a server below."""
+    order, current = successor.order, successor.current
+    if current is None or current.found.get("directory"):
+        return order
+    return structs.replace(order, answers={**order.answers, STAYS: "yes"})
+
+
+def _shown(source: releases.Source) -> str:
+    if isinstance(source, releases.GitSource):
+        url = without_logins(source.url)
+        return f"{url} {source.ref}" if source.ref else url
+    if isinstance(source, releases.NpmSource):
+        return f"npm:{source.name}" + (f"@{source.version}" if source.version else "")
+    return without_logins(source.path)

@@ -1,0 +1,1 @@
+"""Decides what a deployment does, from facts and settings. Nothing here changes anything."""

@@ -1,0 +1,83 @@
+"""The input of all planning."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import Any, NamedTuple
+
+from ood.detect.core.project import texts
+from ood.detect.facts import Facts
+from ood.model.document import App, to_plain
+from ood.model.plan import SKIP
+from ood.model.release import Order, Release
+from ood.model.sitefile import SiteFile
+
+COMMANDS = ("installCommand", "buildCommand", "releaseCommand", "startCommand")
+
+
+class Declared(NamedTuple):
+    value: Any
+    evidence: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class Situation:
+    """An app, and the sources of its next release.
+
+    :ivar app: with only the administrator's settings.
+    :ivar site: the project's own settings.
+    :ivar current: the release that the app has so far.
+    :ivar current_facts: those of that release; None if its files aren't here.
+    :ivar records: all releases of this name, newest first; a deleted app may have left some.
+    :ivar engines: those of the databases that the app has so far.
+    """
+
+    name: str
+    app: App
+    order: Order
+    site: SiteFile = field(default_factory=SiteFile)
+    facts: Facts = field(default_factory=Facts)
+    current: Release | None = None
+    current_facts: Facts | None = None
+    records: Sequence[Release] = ()
+    engines: Sequence[str] = ()
+
+    @cached_property
+    def _own(self) -> Mapping[str, Any]:
+        return to_plain(self.app)
+
+    def declared(self, key: str) -> Declared | None:
+        """Return a setting of the administrator, or else of the project."""
+        if key in self._own:
+            return Declared(self._own[key], f"your setting {key}")
+        if key in self.site.config:
+            return Declared(self.site.config[key], f'{self.site.name}, "{key}"')
+        return None
+
+    @property
+    def commands(self) -> dict[str, str]:
+        return {key: found.value for key in COMMANDS if (found := self.declared(key))}
+
+    @property
+    def skipped(self) -> tuple[str, ...]:
+        """The keys of the entries that are turned off."""
+        return (*self.app.skip_detected, *self.site.config.get(SKIP, ()))
+
+    @property
+    def infers(self) -> bool:
+        """Whether the source code has been read, or is to be."""
+        wanted = self.declared("sourceAnalysis")
+        return (wanted is None or wanted.value) and not self.facts.failure
+
+    @property
+    def is_first(self) -> bool:
+        """Whether the app has never run, so that an inference may supply what it needs."""
+        return self.app.release is None and not self.app.cwd
+
+    @property
+    def configured(self) -> dict[str, str]:
+        """The variables that only the project's own settings have."""
+        env = texts(self.site.config.get("env"))
+        return {name: value for name, value in env.items() if name not in self.app.env}

@@ -1,0 +1,39 @@
+"""The parts of the service with which releases are made."""
+
+from __future__ import annotations
+
+from collections.abc import (
+    Mapping,
+)
+from dataclasses import dataclass
+
+from msgspec import structs
+
+from ood.analyzer.service import Analyzer
+from ood.common.background import InThread
+from ood.deploy.nodes.versions import NodeVersions
+from ood.deploy.releases.files import ReleaseFiles
+from ood.interfaces.data import IDatabases
+from ood.model.document import App
+from ood.model.placeholders import with_databases
+from ood.model.release import (
+    placed,
+)
+from ood.system.command import NodeRuntime
+
+
+@dataclass(frozen=True, kw_only=True)
+class Tools:
+    files: ReleaseFiles
+    analyzer: Analyzer
+    runtime: NodeRuntime
+    nodes: NodeVersions | None
+    databases: IDatabases | None
+    in_thread: InThread
+
+    def resolved(self, name: str, app: App, env: Mapping[str, str]) -> Mapping[str, str]:
+        """Replace the placeholders in ``env`` as for a worker, and leave removed variables out."""
+        filled = placed(str(self.files.apps), name, structs.replace(app, env=env)).env
+        own = {key: filled[key] for key in env if not app.is_removed(f"env.{key}")}
+        databases = self.databases
+        return own if databases is None else with_databases(own, databases.placeholders(name))

@@ -1,0 +1,1 @@
+"""Carries out the plan of a deployment, one subject a module."""

@@ -1,0 +1,47 @@
+"""Chooses the Node that installs, builds and runs a release."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from msgspec import structs
+
+from ood.common import userfiles
+from ood.deploy.planning.recorded import node_entry
+from ood.deploy.releases.steps import Steps
+from ood.deploy.releases.tools import Tools
+from ood.model.document import App
+from ood.model.nodeversions import NodeChoice
+from ood.model.plan import Plan
+from ood.system.command import NodeRuntime
+
+
+class Node:
+    """:ivar choice: None for the machine's own."""
+
+    def __init__(self, tools: Tools, app: App, steps: Steps) -> None:
+        self._tools, self._app, self._steps = tools, app, steps
+        self.choice: NodeChoice | None = None
+        self.plan = Plan()
+
+    def _in(self, directory: str) -> App | None:
+        """Return the app in a directory of the release, unless that has no package."""
+        path = Path(self._steps.context.target, directory)
+        has_package = userfiles.is_file(path / "package.json")
+        return structs.replace(self._app, cwd=str(path)) if has_package else None
+
+    async def decide(self, directory: str) -> None:
+        """Plan the version without downloading any."""
+        nodes, app = self._tools.nodes, self._in(directory)
+        if nodes is not None and app is not None:
+            choice, is_installed = await nodes.expected(app)
+            entry = structs.replace(node_entry(choice), pending=not is_installed)
+            self.plan = Plan(entries=(entry,))
+
+    async def provision(self, directory: str = "") -> NodeRuntime:
+        """Install the version that the sources require, as far as they show that yet."""
+        nodes, app, progress = self._tools.nodes, self._in(directory), self._steps.progress
+        if nodes is not None and app is not None:
+            self.choice = await nodes.choose(app, lambda step: progress(step, ""), installs=True)
+            self.plan = Plan(entries=(node_entry(self.choice),))
+        return self._tools.runtime.for_app(structs.replace(self._app, node_choice=self.choice))

@@ -1,0 +1,339 @@
+"""Creates, lists and removes the releases of every app.
+
+``apps/APP/cache-UID/`` beside them is the cache of npm and other tools.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import (
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Collection,
+    Iterable,
+    Mapping,
+)
+from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
+from pathlib import Path
+from typing import Protocol, TypeVar
+
+import msgspec
+from msgspec import structs
+from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.interfaces import IReactorProcess, IReactorTime
+from zope.interface import implementer
+
+from ood.analyzer.service import Analyzer
+from ood.common.background import InThread, TaskService, to_the_end
+from ood.common.clock import Periodic, wall_time
+from ood.deploy.core import releases
+from ood.deploy.draft import Draft
+from ood.deploy.nodes.versions import NodeVersions
+from ood.deploy.planning.recorded import recorded_plan
+from ood.deploy.planning.situation import Situation
+from ood.deploy.releases.files import ReleaseFiles, Rescue, make_owned_directory, remove_tree
+from ood.deploy.releases.reuse import Reuse
+from ood.deploy.releases.steps import BuildContext, Progress, Steps
+from ood.deploy.releases.successor import Successor
+from ood.deploy.releases.tables import MissingColumnsError
+from ood.deploy.releases.tools import Tools
+from ood.deploy.releases.unfinished import UnfinishedBuilds
+from ood.errors import OodError, ReleaseError
+from ood.interfaces import IDraft, IReleases
+from ood.interfaces.data import IDatabases
+from ood.model.document import App, Settings
+from ood.model.plan import Plan
+from ood.model.release import (
+    Order,
+    Release,
+    cache_directory,
+    placed,
+)
+from ood.model.valuetypes import DURATION_MS_MAX
+from ood.system import environment
+from ood.system.accounts import SystemUser, find
+from ood.system.command import NodeRuntime
+from ood.system.confinement.confiner import Confiner
+from ood.system.runner import Runner
+from ood.system.sealing import can_seal
+
+T = TypeVar("T")
+
+TIDY_SECONDS = 3600.0
+"""Interval between cleanups of the remains of failed builds."""
+RESUMED = "the installed packages are kept: the next attempt resumes from there"
+ONCE_MORE = "that failed with parts of an earlier build: trying again without them"
+
+
+class _ReuseFailedError(Exception):
+    """A build has failed with parts of an earlier one, and can be repeated."""
+
+
+class OtherCopies(Protocol):
+    """The releases on the other machines of a cluster."""
+
+    def listed(self, name: str) -> Iterable[Release]:
+        """Return the releases of an app that exist on any machine."""
+
+    async def publish(self, name: str, app: App, release: Release, progress: Progress) -> None:
+        """Copy a complete release to other machines."""
+
+    async def withdraw(self, name: str, release: str | None) -> None:
+        """Remove a release, or everything of an app, from the other machines."""
+
+
+@implementer(IReleases)
+class ReleaseStore(TaskService):
+    """Keeps every app's releases.
+
+    :param reactor: starts processes.
+    :param apps: the directory with all apps' files.
+    :param rescue: called before a release is removed.
+    :param runtime: finds Node.
+    :param nodes: installs the Node that a release requires.
+    :param inherited: the environment; commands inherit a part of it.
+    :param chance: for releases' names.
+    :param in_thread: runs functions that block on the disk.
+    :param run: ood's run directory, by which a later ood finds commands that still run.
+    :param databases: databases of all sites; None disables them.
+    :ivar others: releases on other machines; None without a cluster.
+    """
+
+    others: OtherCopies | None = None
+
+    def __init__(
+        self,
+        reactor: IReactorProcess,
+        clock: IReactorTime,
+        apps: Path,
+        rescue: Rescue,
+        *,
+        runtime: NodeRuntime | None = None,
+        nodes: NodeVersions | None = None,
+        confiner: Confiner | None = None,
+        analyzer: Analyzer | None = None,
+        inherited: Mapping[str, str] | None = None,
+        in_thread: InThread = maybeDeferred,
+        run: str = "",
+        databases: IDatabases | None = None,
+        settings: Callable[[], Settings] = Settings,
+    ) -> None:
+        super().__init__()
+        self._settings = settings
+        self._runner = Runner(reactor, clock)
+        self._apps = apps
+        self._rescue = rescue
+        self._files = ReleaseFiles(apps)
+        self._tools = Tools(
+            files=self._files,
+            analyzer=analyzer or Analyzer(self._runner, apps),
+            runtime=runtime or NodeRuntime(),
+            nodes=nodes,
+            databases=databases,
+            in_thread=in_thread,
+        )
+        self._inherited = os.environ if inherited is None else inherited
+        self._confiner = confiner or Confiner(apps, inherited=self._inherited)
+        self._in_thread = in_thread
+        self._run = run
+        self._unfinished = UnfinishedBuilds(apps, self._runner, in_thread)
+        self._timer = Periodic(clock, TIDY_SECONDS, self._tidy)
+
+    def startService(self) -> None:
+        super().startService()  # type: ignore[no-untyped-call]
+        self._timer.start()
+
+    def stopService(self) -> Deferred[None]:
+        self._timer.stop()
+        return super().stopService()
+
+    def _tidy(self) -> None:
+        _ = self.tracked(self._unfinished.tidy)
+
+    # -- IReleases
+
+    def placed(self, name: str, app: App) -> App:
+        """Return ``app`` with its real working directory as ``cwd``."""
+        return placed(str(self._apps), name, app)
+
+    def with_draft(
+        self,
+        name: str,
+        app: App,
+        order: Order,
+        progress: Progress,
+        stages: Callable[[IDraft], Awaitable[T]],
+    ) -> Deferred[T]:
+        async def work() -> T:
+            with suppress(_ReuseFailedError):
+                async with self._draft(name, app, order, progress) as draft:
+                    return await stages(draft)
+            progress(ONCE_MORE, "")
+            fresh = structs.replace(order, fresh=True)
+            async with self._draft(name, app, fresh, progress) as draft:
+                return await stages(draft)
+
+        return self.tracked(work)
+
+    def build(self, name: str, app: App, order: Order, progress: Progress) -> Deferred[str]:
+        async def stages(draft: IDraft) -> str:
+            await draft.fetch()
+            await draft.plan()
+            await draft.provision()
+            await draft.build()
+            return (await draft.finish()).name
+
+        return self.with_draft(name, app, order, progress, stages)
+
+    def plan(self, name: str, app: App) -> Plan:
+        current = (record for record in self.listed(name, app.release) if record.current)
+        return next(map(recorded_plan, current), Plan())
+
+    def listed(self, name: str, current: str | None) -> list[Release]:
+        """Return the complete releases of an app, newest first."""
+        found = (
+            {}
+            if self.others is None
+            else {record.name: record for record in self.others.listed(name)}
+        )
+        local = (self._files.read(name, release) for release in self._local(name))
+        found.update({record.name: record for record in local if record is not None})
+        return [
+            msgspec.structs.replace(found[release], current=release == current)
+            for release in releases.newest_first(found)
+        ]
+
+    def _local(self, name: str) -> list[str]:
+        """Return all releases with any file on this machine, newest first."""
+        return releases.newest_first(self._files.entries(name))
+
+    def remove(self, name: str, release: str) -> Deferred[None]:
+        """Remove a release; anything that can't be removed now is removed with the next one."""
+        return self.tracked(lambda: self._remove(name, release))
+
+    def prune(self, name: str, current: str | None, spared: Collection[str] = ()) -> Deferred[None]:
+        """Remove the oldest releases, and remains of incomplete ones."""
+        return self.tracked(lambda: self._prune(name, current, spared))
+
+    def purge(self, name: str) -> Deferred[None]:
+        return self.tracked(lambda: self._purge(name))
+
+    def abandon(self, name: str) -> Deferred[None]:
+        """Remove an app whose creation failed, keeping what the next attempt can reuse."""
+        return self.tracked(lambda: self._abandon(name))
+
+    # -- building a release
+
+    @asynccontextmanager
+    async def _draft(
+        self, name: str, app: App, order: Order, progress: Progress
+    ) -> AsyncIterator[Draft]:
+        account, records = find(app.user, app.group), self.listed(name, app.release)
+        successor = Successor(name, app, order, self._files)
+        source = successor.source(account)
+        names = {*self._local(name), *(record.name for record in records)}
+        release = releases.release_id(wall_time(), names)
+        context = await self._build_context(name, app, account, release)
+        seals = app.confine and can_seal(account)
+        reuse = Reuse(
+            Path(context.target), account, self._in_thread, seals=seals, fresh=order.fresh
+        )
+        steps = Steps(self._runner, context, progress, reuse)
+        situation = Situation(name=name, app=app, order=successor.order, records=records)
+        draft = Draft(self._tools, situation, successor, source, steps)
+        try:
+            with self._confiner.ports.occupied(self._confiner.occupant(name, app)):
+                yield draft
+            record = self._files.read(name, release)
+            if record is not None and self.others is not None:
+                await self.others.publish(name, app, record, progress)
+        except BaseException as error:
+            with suppress(OodError):  # the rest is incomplete, and removed with the next one
+                await to_the_end(self._remove(name, release))
+            if isinstance(error, ReleaseError):
+                await _after_failure(steps, error)
+            raise
+        if record is None:
+            await to_the_end(self._remove(name, release))
+        else:
+            _ = self.tracked(lambda: self._unfinished.discard(name))
+
+    async def _build_context(
+        self, name: str, app: App, account: SystemUser, release: str
+    ) -> BuildContext:
+        """Create the directory of a new release."""
+        target = self._files.make(name, release, account)
+        cache = Path(cache_directory(str(self._apps), name, account.uid))
+        await self._unfinished.give_back(name, cache, account)
+        try:
+            make_owned_directory(cache, 0o700, account)
+        except OSError as error:
+            reason = f"can't create {cache}: {error.strerror}"
+            raise ReleaseError(reason, "is the disk full or read-only?") from None
+        env = self._environment(name, app, account, cache)
+        timeout_ms = self._settings().build_timeout or DURATION_MS_MAX
+        context = BuildContext(
+            str(target),
+            account,
+            env,
+            str(cache),
+            timeout_ms / 1000,
+            env["HOME"],
+            is_first=app.release is None and not app.cwd,
+        )
+        if not app.confine:
+            return context
+        stages = self._confiner.for_build(name, app, account, target=str(target), cache=str(cache))
+        names = frozenset(app.install_env)
+        return replace(context.with_variables(stages.env), confinement=stages, install_names=names)
+
+    def _environment(self, name: str, app: App, account: SystemUser, cache: Path) -> dict[str, str]:
+        env = environment.defaults(
+            self._inherited, account.name, account.home, instance=0, port=app.port
+        )
+        env |= self._tools.resolved(name, app, app.env)
+        env.update(OOD_APP=name, OOD_RUN=self._run)
+        return releases.build_environment(env, str(cache))
+
+    # -- removing
+
+    async def _remove(self, name: str, release: str) -> None:
+        await self._in_thread(self._rescue, self._apps, name, release)
+        if self.others is not None:
+            await self.others.withdraw(name, release)
+        await self._files.remove(self._runner, name, release)
+
+    async def _abandon(self, name: str) -> None:
+        await self._unfinished.keep(name)
+        await self._remove_all(name)
+
+    async def _purge(self, name: str) -> None:
+        await self._unfinished.discard(name)
+        await self._remove_all(name)
+
+    async def _remove_all(self, name: str) -> None:
+        if self.others is not None:
+            await self.others.withdraw(name, None)
+        await remove_tree(self._runner, self._apps / name)
+
+    async def _prune(self, name: str, current: str | None, spared: Collection[str]) -> None:
+        complete = [record.name for record in self.listed(name, current)]
+        unfinished = {*self._local(name)} - {*complete, current}
+        oldest = (old for old in releases.superfluous(complete, current) if old not in spared)
+        for release in (*oldest, *sorted(unfinished)):
+            await self._remove(name, release)
+
+
+async def _after_failure(steps: Steps, error: ReleaseError) -> None:
+    """Have a build repeated if reused parts may be to blame; otherwise say what is kept.
+
+    :raises _ReuseFailedError: it is to be repeated. A migration never is.
+    """
+    reuse = steps.reuse
+    await reuse.forget_writes()
+    if reuse.is_used and not steps.has_migrated and not isinstance(error, MissingColumnsError):
+        raise _ReuseFailedError
+    if reuse.package_trees:
+        error.hint = "; ".join(filter(None, (RESUMED, error.hint)))

@@ -1,0 +1,36 @@
+"""Runs the detectors of each subject over one tree of files."""
+
+from __future__ import annotations
+
+from msgspec.structs import replace
+
+from ood.detect.building.analysis import analyse_build, analyse_serving
+from ood.detect.core.project import Files, Project
+from ood.detect.databases.analysis import analyse_databases
+from ood.detect.facts import Facts
+from ood.detect.request import BUILT, SOURCES, Request
+from ood.detect.runtime.analysis import analyse_runtime
+from ood.detect.schema.analysis import analyse_schema, analyse_startup
+from ood.detect.variables.analysis import analyse_variables
+
+
+def analyse(files: Files, request: Request) -> Facts:
+    """:raises BrokenPackageError: a package.json can't be read."""
+    facts = Facts()
+    if request.stage == SOURCES:
+        files, build = analyse_build(files, request)
+        request = replace(request, directory=build.directory, base=build.base)
+        facts = Facts(build=build)
+    project = Project(files, request.directory)
+    if request.stage == BUILT:
+        facts = Facts(serving=analyse_serving(project, request))
+        request = replace(request, start=facts.serving.start)
+    else:
+        databases = analyse_databases(project, request)
+        variables = analyse_variables(project, request, databases)
+        schema = analyse_schema(project, request, databases)
+        facts = replace(facts, databases=databases, variables=variables, schema=schema)
+    if request.stage == SOURCES:
+        return facts
+    startup, runtime = analyse_startup(project, request), analyse_runtime(project, request)
+    return replace(facts, startup=startup, runtime=runtime)

@@ -1,0 +1,37 @@
+"""The result of the analysis: all that the service knows of an app's source code.
+
+Facts say what was found, and where. :mod:`ood.deploy.planning` decides what follows from them.
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from ood.detect.building.facts import BuildFacts, ServingFacts
+from ood.detect.databases.facts import DatabaseFacts
+from ood.detect.runtime.facts import RuntimeFacts
+from ood.detect.schema.facts import SchemaFacts, StartupFacts
+from ood.detect.variables.facts import VariableFacts
+
+
+class Facts(msgspec.Struct, frozen=True, kw_only=True):
+    """:ivar failure: why the source code wasn't read, although it should have been."""
+
+    build: BuildFacts = BuildFacts()
+    databases: DatabaseFacts = DatabaseFacts()
+    variables: VariableFacts = VariableFacts()
+    schema: SchemaFacts = SchemaFacts()
+    serving: ServingFacts = ServingFacts()
+    startup: StartupFacts = StartupFacts()
+    runtime: RuntimeFacts = RuntimeFacts()
+    failure: str = ""
+
+    def with_built(self, built: Facts) -> Facts:
+        """Add the facts that depend on the build's output."""
+        return msgspec.structs.replace(
+            self,
+            serving=built.serving,
+            startup=built.startup,
+            runtime=built.runtime,
+            failure=self.failure or built.failure,
+        )

@@ -1,0 +1,51 @@
+"""What the service asks of the analysis."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+import msgspec
+
+SOURCES = "sources"
+"""Fetched sources, of which nothing has run."""
+BUILT = "built"
+"""The same after their build: only what depends on its output is analysed."""
+RUNNING = "running"
+"""An app without stored facts, whose settings say how it starts."""
+
+
+class Start(msgspec.Struct, frozen=True):
+    """An app's ``script`` and ``interpreter``."""
+
+    script: str = ""
+    interpreter: str = "node"
+
+
+class Request(msgspec.Struct, frozen=True, kw_only=True):
+    """It has no secrets.
+
+    :ivar root: the path of the sources.
+    :ivar app: the app's name, for advice.
+    :ivar directory: the app's own below ``root``; unknown at the stage ``sources``.
+    :ivar base: likewise, that of its workspace.
+    :ivar hidden: files that ood has added.
+    :ivar reads_code: whether anything may be inferred from source code and examples.
+    :ivar answers: the user's, by the option of a question.
+    :ivar programs: the installed package managers.
+    :ivar commands: those that settings declare, by key.
+    :ivar skipped: the keys of the plan's entries that are turned off.
+    :ivar start: None if it is to be detected.
+    """
+
+    stage: str
+    root: str
+    app: str
+    directory: str = ""
+    base: str = ""
+    hidden: tuple[str, ...] = ()
+    reads_code: bool = True
+    answers: Mapping[str, str] = {}
+    programs: tuple[str, ...] = ()
+    commands: Mapping[str, str] = {}
+    skipped: tuple[str, ...] = ()
+    start: Start | None = None

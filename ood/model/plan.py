@@ -1,0 +1,138 @@
+"""The plan of a deployment: everything that ood does to an app, with the evidence for it."""
+
+from __future__ import annotations
+
+import msgspec
+
+DECLARED = "declared"
+"""Stated by a setting, or by a file that exists to configure the project."""
+OBSERVED = "observed"
+"""Seen to happen, such as a failed build or a missing table."""
+INFERRED = "inferred"
+"""Concluded from source code or examples. It may be wrong."""
+
+NODE = "node"
+DIRECTORY = "directory"
+INSTALL = "install"
+BUILD = "build"
+RELEASE = "release"
+START = "start"
+DATABASE = "database"
+VARIABLE = "variable"
+SECRET = "secret"  # noqa: S105 - a kind of entry
+EDIT = "edit"
+SETTING = "setting"
+KINDS = (NODE, DIRECTORY, INSTALL, BUILD, RELEASE, START, DATABASE, VARIABLE, SECRET, EDIT, SETTING)
+"""The kinds of entries, in the order in which they are shown."""
+
+NONE = "none"
+"""The value of a command's setting that skips its step."""
+SKIP = "skipDetected"
+"""The setting that turns entries off by their :attr:`Entry.key`."""
+SKIPPABLE = (DATABASE, VARIABLE, SECRET, EDIT)
+
+SUGGESTIONS_PRINTED = 3
+"""Suggestions that a deployment prints; nobody reads more, and ``ood plan`` has them all."""
+
+
+class Entry(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """One thing that ood does to an app.
+
+    :ivar kind: node, directory, install, build, release, start, database, variable, secret, edit
+        or setting.
+    :ivar name: tells entries of one kind apart: an engine, variable, edit or setting.
+    :ivar value: the command or value, with placeholders such as ``{postgres.url}``; never a secret.
+    :ivar basis: declared, observed or inferred.
+    :ivar evidence: the setting or file that it comes from, such as ``src/app.ts:31``.
+    :ivar setting: the app's setting that overrides it or turns it off.
+    :ivar pending: whether its value is only known after the build.
+    """
+
+    kind: str
+    name: str = ""
+    value: str = ""
+    basis: str
+    evidence: str
+    setting: str
+    pending: bool = False
+
+    @property
+    def key(self) -> str:
+        return f"{self.kind}:{self.name}" if self.name else self.kind
+
+
+class Suggestion(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """Something that ood has noticed, and leaves to the administrator.
+
+    :ivar text: one sentence, which stays the same while its cause does.
+    :ivar command: applies it; may be empty.
+    :ivar evidence: the file that it comes from; may be empty.
+    :ivar warning: whether ignoring it may cost data or security.
+    """
+
+    text: str
+    command: str = ""
+    evidence: str = ""
+    warning: bool = False
+
+
+class Plan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """:ivar entries: what ood does.
+    :ivar suggestions: what it doesn't apply, warnings first.
+    """
+
+    entries: tuple[Entry, ...] = ()
+    suggestions: tuple[Suggestion, ...] = ()
+
+    def entry(self, key: str) -> Entry | None:
+        return next((entry for entry in self.entries if entry.key == key), None)
+
+
+class PlanChanges(Plan, frozen=True, kw_only=True):
+    """The part of a plan that the administrator hasn't seen yet.
+
+    :ivar removed: entries that no longer apply.
+    :ivar omitted: the number of further suggestions.
+    """
+
+    removed: tuple[Entry, ...] = ()
+    omitted: int = 0
+
+
+def merged(*parts: Plan) -> Plan:
+    """Join the plans for several subjects; of entries with the same key, the last one counts."""
+    entries = {entry.key: entry for part in parts for entry in part.entries}
+    suggestions = dict.fromkeys(one for part in parts for one in part.suggestions)
+    return Plan(
+        entries=tuple(sorted(entries.values(), key=lambda entry: KINDS.index(entry.kind))),
+        suggestions=tuple(sorted(suggestions, key=lambda one: not one.warning)),
+    )
+
+
+def completed(plan: Plan, earlier: Plan) -> Plan:
+    """Give pending entries without a value the one that an earlier build has found."""
+    known = {entry.key: entry.value for entry in earlier.entries}
+    entries = (
+        msgspec.structs.replace(entry, value=known.get(entry.key, ""))
+        if entry.pending and not entry.value
+        else entry
+        for entry in plan.entries
+    )
+    return msgspec.structs.replace(plan, entries=tuple(entries))
+
+
+def changes(before: Plan, after: Plan) -> PlanChanges:
+    """Compare two plans. Evidence that has moved is no change, nor is a value that is pending."""
+    old, new = ({entry.key: entry for entry in plan.entries} for plan in (before, after))
+    known = {one.text for one in before.suggestions}
+    suggestions = tuple(one for one in after.suggestions if one.text not in known)
+    return PlanChanges(
+        entries=tuple(
+            entry
+            for key, entry in new.items()
+            if key not in old or (old[key].value != entry.value and not entry.pending)
+        ),
+        removed=tuple(entry for key, entry in old.items() if key not in new),
+        suggestions=suggestions[:SUGGESTIONS_PRINTED],
+        omitted=len(suggestions[SUGGESTIONS_PRINTED:]),
+    )

@@ -1,0 +1,39 @@
+"""The real pipeline for an app that has neither workers nor snapshots."""
+
+from contextlib import nullcontext
+
+from twisted.internet.defer import Deferred
+from twisted.internet.task import Clock
+
+from ood.control.pipeline import Pipeline
+from ood.control.progress import DeploymentProgress
+from ood.model.release import NothingNewError
+
+
+class Target:
+    def __init__(self, name, app, order):
+        self.name, self.app, self.order = name, app, order
+        self.release = app.release
+
+    def building(self, *_):
+        return nullcontext()
+
+    data_attached = cleaning_up = verifying = building
+
+    async def validate(self, release):
+        pass
+
+    async def snapshot(self, *, for_migration):
+        pass
+
+    async def switch(self, release):
+        self.release = release.name
+
+
+def deployed(releases, name, app, order, report=lambda step, line: None):
+    """Fire with the name of the release that the app has after a deployment."""
+    target = Target(name, app, order)
+    progress = DeploymentProgress(lambda step: step.plan or report(step.step, step.line), Clock())
+    done = Deferred.fromCoroutine(Pipeline(releases, target, progress).run())
+    done.addErrback(lambda failure: failure.trap(NothingNewError))
+    return done.addCallback(lambda _: target.release)
