@@ -1,0 +1,79 @@
+"""An ORM or migration tool, as one package has set it up."""
+
+from __future__ import annotations
+
+import msgspec
+
+from ood.model.plan import INFERRED
+
+
+class Found(msgspec.Struct, frozen=True):
+    """:ivar evidence: ``file:line``, relative to the root of the sources."""
+
+    value: str
+    evidence: str
+    basis: str = INFERRED
+
+
+class Command(msgspec.Struct, frozen=True):
+    """A shell command for the ORM's directory, with ``node_modules/.bin`` in ``PATH``.
+
+    :ivar evidence: relative to the root of the sources.
+    :ivar basis: declared if the tool's own configuration is all that it needs.
+    :ivar title: stands for a script of ood's, which needs ``OOD_DATABASE_URL``.
+    :ivar pending: whether it loads a compiled file, whose path is only certain after the build.
+    """
+
+    line: str
+    evidence: str
+    basis: str = INFERRED
+    title: str = ""
+    pending: bool = False
+
+
+class Orm(msgspec.Struct, frozen=True, kw_only=True):
+    """Paths are relative to ``directory``, except in evidence.
+
+    :ivar directory: that of its package, relative to the root of the sources.
+    :ivar unknown_version: such as ``prisma 9``, if ood doesn't know that major version. There are
+        no commands then.
+    :ivar engine: postgres, mariadb, mongodb, sqlite, or the tool's name for another one.
+    :ivar url_variables: those from which the tool's configuration takes the database's URL.
+    :ivar required_variables: all without which that configuration doesn't load.
+    :ivar postgres_variables: values that the tool needs in PostgreSQL without a superuser.
+    :ivar configuration: the files that its commands load without naming them.
+    :ivar is_for_development: whether those only work with ``NODE_ENV=development``.
+    :ivar schema_digest: changes with the files that ``push`` applies; may be empty.
+    :ivar migrations: their files.
+    :ivar has_migrations: also true if they are configured, but their files aren't known.
+    :ivar migrate: applies the migrations that the tool's journal doesn't list yet.
+    :ivar prefers_migrate: whether scripts named "migrate" are usually meant for development.
+    :ivar refuses_newer_journal: whether ``migrate`` fails once a later release has migrated.
+    :ivar push: makes the tables match the schema, without a journal.
+    :ivar push_keeps_data: whether ``push`` refuses to drop data, so that updates can repeat it.
+    :ivar converts_columns: whether its migrations may empty a column to change its type.
+    :ivar generate: writes the client that the code imports, so it precedes the build.
+    :ivar syncs_at: where the server creates or migrates its tables by itself, also in production.
+    """
+
+    name: str
+    directory: str = ""
+    unknown_version: str = ""
+    engine: Found | None = None
+    url_variables: tuple[Found, ...] = ()
+    required_variables: tuple[Found, ...] = ()
+    postgres_variables: tuple[tuple[str, str], ...] = ()
+    configuration: tuple[str, ...] = ()
+    is_for_development: bool = False
+    schema_digest: str = ""
+    migrations: tuple[str, ...] = ()
+    has_migrations: bool = False
+    migrate: Command | None = None
+    prefers_migrate: bool = False
+    refuses_newer_journal: bool = False
+    push: Command | None = None
+    push_keeps_data: bool = True
+    converts_columns: bool = False
+    generate: Command | None = None
+    seed: Command | None = None
+    syncs_at: str = ""
