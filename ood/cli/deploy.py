@@ -7,6 +7,7 @@ from shlex import quote
 from typing import Any
 
 import click
+import msgspec
 from twisted.internet.defer import CancelledError
 
 from ood.api.types import app_path
@@ -15,31 +16,44 @@ from ood.cli.config import note_readiness, show_problems
 from ood.cli.input import absolute
 from ood.cli.names import APP
 from ood.cli.packages import install_missing
+from ood.cli.plantext import show_changes
 from ood.cli.progress import Steps
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation, LocalOnlyError
 from ood.cli.status.describe import one_line_status
 from ood.errors import UnavailableError
+from ood.model.plan import PlanChanges
 from ood.model.release import MIGRATING, UNCANCELLABLE_STEPS
 
 
 class DeployProgress(Steps):
     """Shows the steps of a deployment, whose result is the app's state.
 
+    :param is_new: whether the app doesn't exist yet.
     :ivar changed: whether anything has changed.
     :ivar notes: what was detected and done.
     :ivar migrated: whether a release command has begun.
     """
 
-    def __init__(self, session: CommandContext) -> None:
+    def __init__(self, session: CommandContext, app: str, *, is_new: bool = False) -> None:
         super().__init__(session.output, session.client.clock, "deploying")
         self.changed, self.migrated = True, False
         self.notes: list[str] = []
+        self._app, self._is_new = app, is_new
+        self._plans: list[PlanChanges] = []
+
+    def outcome(self) -> dict[str, Any]:
+        """Return the app's state, with what the deployment has reported."""
+        assert self.result is not None, "it succeeded"
+        plans = {"planChanges": msgspec.to_builtins(self._plans)} if self._plans else {}
+        return {**self.result, "changed": self.changed, "notes": self.notes, **plans}
 
     def take(self, event: dict[str, Any]) -> None:
         if "app" in event:
             self.result = event["app"]
             self.changed = event.get("changed", True)
+        elif "plan" in event:
+            self._take_plan(msgspec.convert(event["plan"], PlanChanges))
         elif event.get("note"):
             self.notes.append(event["note"])
             if not self._output.json:
@@ -50,12 +64,19 @@ class DeployProgress(Steps):
             super().take(event)
             self.migrated |= self.step.startswith(MIGRATING)
 
+    def _take_plan(self, changes: PlanChanges) -> None:
+        is_first = self._is_new and all(plan.part != changes.part for plan in self._plans)
+        self._plans.append(changes)
+        if not self._output.json:
+            self.progress.clear()
+            show_changes(self._output, self._app, changes, is_first=is_first)
+            self._output.flush()
+
 
 async def deploy(session: CommandContext, app: str, order: Mapping[str, Any]) -> None:
     """:param order: parameters for the API, with the source as it was typed."""
     steps = await run_deployment(session, app_path(app, "deploy"), with_source(session, order))
-    assert steps.result is not None, "it succeeded"
-    show_release(session, {**steps.result, "changed": steps.changed, "notes": steps.notes})
+    show_release(session, steps.outcome())
 
 
 def with_source(session: CommandContext, order: Mapping[str, Any]) -> dict[str, Any]:
@@ -89,12 +110,12 @@ async def run_deployment(
 
 
 async def _attempt(session: CommandContext, path: str, body: dict[str, Any]) -> DeployProgress:
-    steps = DeployProgress(session)
+    app = path.split("/")[2]
+    steps = DeployProgress(session, app, is_new=path.endswith("/init"))
     try:
         with steps.progress:
             await session.client.stream("POST", path, body, steps.take)
     except CancelledError:
-        app = path.split("/")[2]
         if steps.step in UNCANCELLABLE_STEPS:
             session.output.remark(f"It will be completed anyway; see: ood releases {quote(app)}")
         elif path.endswith("/deploy"):

@@ -60,7 +60,7 @@ async def _init(session: CommandContext, app: str, order: Mapping[str, Any]) -> 
     steps = await run_deployment(session, app_path(app, "init"), body)
     assert steps.result is not None, "it succeeded"
     if output.json:
-        output.value({**steps.result, "changed": steps.changed, "notes": steps.notes})
+        output.value(steps.outcome())
         if not steps.result["running"] and steps.result["job"] is None:
             await show_readiness(session, steps.result)
     elif steps.result["job"] is not None:

@@ -20,7 +20,10 @@ def of_part(name: str, report: OnStep) -> OnStep:
 
     def prefixed(step: Step) -> None:
         note = f"{name}: {step.note}" if step.note else ""
-        report(msgspec.structs.replace(step, step=f"{name}: {step.step}", note=note))
+        plan = step.plan
+        if isinstance(plan, PlanChanges):
+            plan = msgspec.structs.replace(plan, part=name)
+        report(msgspec.structs.replace(step, step=f"{name}: {step.step}", note=note, plan=plan))
 
     return prefixed
 

@@ -93,10 +93,12 @@ class PlanChanges(Plan, frozen=True, kw_only=True):
 
     :ivar removed: entries that no longer apply.
     :ivar omitted: the number of further suggestions.
+    :ivar part: the linked app whose plan it is; empty for the app that is being deployed.
     """
 
     removed: tuple[Entry, ...] = ()
     omitted: int = 0
+    part: str = ""
 
 
 def merged(*parts: Plan) -> Plan:
