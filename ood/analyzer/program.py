@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import resource
 import sys
+from contextlib import suppress
 from pathlib import Path
 
 import msgspec
 
+from ood.analyzer.answer import FACTS_BYTES_MAX, MEMORY_BYTES_MAX, SECONDS_MAX
+from ood.common import landlock
 from ood.common.bootstrap import become
 from ood.detect.analysis import analyse
 from ood.detect.core.project import BrokenPackageError
@@ -15,16 +18,12 @@ from ood.detect.detection import detectors
 from ood.detect.directory import Directory
 from ood.detect.request import RUNNING, Request
 
-MEMORY_BYTES_MAX = 1 << 30
-
 
 def main(user: str) -> int:
     """Write the facts, or a string that says which package.json is broken."""
     request = msgspec.json.decode(sys.stdin.buffer.read(), type=Request)  # noqa: TID251 - ours
     detectors()  # the app's user may be unable to import plugins
-    if user:
-        become(user)
-    resource.setrlimit(resource.RLIMIT_AS, (MEMORY_BYTES_MAX, MEMORY_BYTES_MAX))
+    restrict(user)
     files = Directory(Path(request.root), confined=request.stage != RUNNING, hidden=request.hidden)
     try:
         answer = msgspec.json.encode(analyse(files, request))
@@ -32,3 +31,21 @@ def main(user: str) -> int:
         answer = msgspec.json.encode(str(error))
     sys.stdout.buffer.write(answer)
     return 0
+
+
+def restrict(user: str) -> None:
+    """Become the app's user, and give up the right to change or run any file."""
+    if user:
+        become(user)
+    limits = {
+        resource.RLIMIT_AS: MEMORY_BYTES_MAX,
+        resource.RLIMIT_CPU: SECONDS_MAX,
+        resource.RLIMIT_FSIZE: FACTS_BYTES_MAX,
+        resource.RLIMIT_CORE: 0,
+    }
+    for kind, limit in limits.items():
+        with suppress(ValueError):  # it is lower already
+            resource.setrlimit(kind, (limit, limit))
+    landlock.forbid_new_privileges()
+    if abi := landlock.version():
+        landlock.Ruleset(abi, ~landlock.READ, scoped=True).enforce()

@@ -5,31 +5,36 @@ from __future__ import annotations
 import os
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
 
 import msgspec
 from msgspec.structs import replace
+from twisted.internet.defer import DeferredLock
 
-from ood import __version__
+import ood
+from ood.analyzer.answer import FACTS_BYTES_MAX, PROGRAM, SECONDS_MAX, AnalysisError, facts_in
+from ood.common import userfiles
 from ood.common.atomic import replace_file
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.detect.facts import Facts
 from ood.detect.request import RUNNING, Request, Start
-from ood.errors import OodError, ReleaseError
+from ood.errors import OodError
 from ood.model.document import App
 from ood.model.release import FACTS, release_directory
 from ood.system.accounts import SystemUser, find
 from ood.system.runner import Runner
 from ood.system.subprograms import separate
 
-PROGRAM = "ood.analyzer.program"
-SECONDS_MAX = 60.0
-"""Timeout of one analysis: twenty times that of a large project, for a busy machine."""
-FACTS_BYTES_MAX = 4 << 20
-"""Size of the facts, which the service decodes; a large project has a hundredth of that."""
+OWN_DIRECTORY_SECONDS = 5.0
+"""Lifetime of the facts of an app without a release, whose files may change at any time."""
+OFTEN_EDITED = ("", "package.json", ".env")
+"""A change of these, or of the script, ends it at once."""
 
 
-class AnalysisError(ReleaseError):
-    """The program has crashed, or exceeded a limit."""
+class _Remembered(NamedTuple):
+    version: object
+    expires: float
+    facts: Facts
 
 
 class _Stored(msgspec.Struct, frozen=True):
@@ -43,6 +48,8 @@ class Analyzer:
 
     def __init__(self, runner: Runner, apps: Path) -> None:
         self._runner, self._apps = runner, str(apps)
+        self._remembered: dict[str, _Remembered] = {}
+        self._turn = DeferredLock()  # after an upgrade of ood, every app needs new facts
 
     async def analyse(self, request: Request, account: SystemUser) -> Facts:
         """Return the facts; if that fails, only those that the project declares.
@@ -68,26 +75,33 @@ class Analyzer:
             )
             data = os.pread(output.fileno(), FACTS_BYTES_MAX, 0)
         if done.fault:
-            reason = ": ".join((f"the source analysis {done.fault}", *done.lines[-1:]))
-            raise AnalysisError(reason, "", done.lines)
-        try:
-            answer: Facts | str = msgspec.json.decode(data, type=Facts | str)  # noqa: TID251 - bounded
-        except msgspec.DecodeError as error:
-            raise AnalysisError(f"the source analysis has an unusable result: {error}") from None
-        if isinstance(answer, str):
-            raise ReleaseError(answer, "correct it, or use another version: --ref TAG")
-        return answer
+            raise AnalysisError(done.fault, done.lines)
+        return facts_in(data)
 
     async def of(self, name: str, app: App) -> Facts:
         """Return the facts of an app as it runs; they are empty if its files can't be read."""
-        start = Start(app.script or "", app.interpreter)
-        root = release_directory(self._apps, name, app.release) if app.release else app.cwd
+        if facts := self._known(name, app):
+            return facts
+        async with self._turn:
+            return self._known(name, app) or await self._find(name, app)
+
+    def _known(self, name: str, app: App) -> Facts | None:
+        last = self._remembered.get(name)
+        if last and last.version == _version(app) and self._runner.clock.seconds() < last.expires:
+            return last.facts
         if app.release is not None:
             with suppress(OSError, msgspec.DecodeError):
-                stored = msgspec.json.decode(Path(root + FACTS).read_bytes(), type=_Stored)  # noqa: TID251 - ours
-                if (stored.version, stored.start) == (__version__, start):
+                text = Path(release_directory(self._apps, name, app.release) + FACTS).read_bytes()
+                stored = msgspec.json.decode(text, type=_Stored)  # noqa: TID251 - ood's own record
+                if (stored.version, stored.start) == (ood.__version__, _start(app)):
                     return stored.facts
-        directory = app.directory if app.release else ""
+        return None
+
+    async def _find(self, name: str, app: App) -> Facts:
+        root = release_directory(self._apps, name, app.release) if app.release else app.cwd
+        if not userfiles.is_directory(root):
+            return Facts(failure="its files aren't on this machine")
+        directory, version = app.directory if app.release else "", _version(app)
         request = Request(
             stage=RUNNING,
             root=root,
@@ -95,17 +109,33 @@ class Analyzer:
             directory=directory,
             base=directory,
             reads_code=app.source_analysis is not False,
-            start=start,
+            start=_start(app),
         )
         try:
             facts = await self.analyse(request, find(app.user, app.group))
         except OodError as error:
-            return Facts(failure=error.message)
-        if app.release is not None and os.path.isdir(root):
-            self.store(name, app.release, start, facts)
+            facts = Facts(failure=error.message)
+        else:
+            if app.release is not None and os.path.isdir(root):
+                self.store(name, app.release, _start(app), facts)
+        now = self._runner.clock.seconds()
+        self._remembered = {key: one for key, one in self._remembered.items() if now < one.expires}
+        self._remembered[name] = _Remembered(version, now + OWN_DIRECTORY_SECONDS, facts)
         return facts
 
     def store(self, name: str, release: str, start: Start, facts: Facts) -> None:
         path = Path(release_directory(self._apps, name, release) + FACTS)
         with suppress(OSError):  # they can be found again
-            replace_file(path, msgspec.json.encode(_Stored(__version__, start, facts)))
+            replace_file(path, msgspec.json.encode(_Stored(ood.__version__, start, facts)))
+
+
+def _start(app: App) -> Start:
+    return Start(app.script or "", app.interpreter)
+
+
+def _version(app: App) -> object:
+    times = []
+    for name in (*OFTEN_EDITED, app.script or "") if app.release is None else ():
+        with suppress(OSError):
+            times.append(userfiles.status(os.path.join(app.cwd, name)).st_mtime_ns)
+    return app.release or app.cwd, _start(app), app.source_analysis, times

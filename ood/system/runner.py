@@ -91,7 +91,7 @@ class Runner:
 
     def __init__(self, reactor: IReactorProcess, clock: IReactorTime) -> None:
         self._reactor = reactor
-        self._clock = clock
+        self.clock = clock
 
     async def run(
         self,
@@ -115,7 +115,7 @@ class Runner:
         :raises WorkerError: it can't be started.
         :raises RightLostError: it was ended, because the caller has lost a right.
         """
-        changes, written = Condition(self._clock), _LineSplitter(on_line)
+        changes, written = Condition(self.clock), _LineSplitter(on_line)
         process = RootProcess()
         process.output, process.changed = written.take, changes.notify
         with ExitStack() as stack:
@@ -124,7 +124,7 @@ class Runner:
                 stack.callback(os.close, stdin)
             pid = spawn(self._reactor, process, command, env, None, stdin=stdin, stdout=stdout)
         _stand_back(pid)
-        family = ProcessTree(self._clock, pid)
+        family = ProcessTree(self.clock, pid)
         greedy = False
 
         def over() -> bool:
@@ -136,7 +136,7 @@ class Runner:
         with guarded(pid, changes.notify) as rights:
             try:
                 on_start(pid)
-                deadline = self._clock.seconds() + seconds
+                deadline = self.clock.seconds() + seconds
                 pause = None if memory_bytes is None else MEMORY_LOOK_SECONDS
                 in_time = await changes.until(over, deadline, pause)
             finally:
@@ -166,9 +166,9 @@ class Runner:
 
     async def _end(self, family: ProcessTree, process: RootProcess, changes: Condition) -> None:
         """End remaining processes, including detached children."""
-        deadline = self._clock.seconds() + STOP_SECONDS
+        deadline = self.clock.seconds() + STOP_SECONDS
         await family.end(signal.SIGTERM, deadline, lambda: process.exited)
-        deadline = self._clock.seconds() + LAST_WORDS_SECONDS
+        deadline = self.clock.seconds() + LAST_WORDS_SECONDS
         await changes.until(lambda: process.ended, deadline)
 
 
