@@ -23,12 +23,12 @@ from ood.common.background import InThread, to_the_end
 from ood.common.paths import default_backup_location
 from ood.common.recordfile import RecordFile
 from ood.common.userfiles import remove_tree
-from ood.detect.databases.needs import TITLES
 from ood.interfaces import IStore
 from ood.interfaces.data import ISiteData
 from ood.model.backups import RestoreOrder
 from ood.model.copies import Gap
 from ood.model.document import App
+from ood.model.engines import TITLES
 from ood.model.release import OnStep, Step
 from ood.procmon.jobs.timetable import find_zone
 

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 from urllib.parse import unquote
 
-from ood.detect.databases.addresses import PORTS
+from ood.model.engines import PORTS
 from ood.model.logins import Login
 
 SCHEMES: Mapping[str, str] = {

@@ -22,11 +22,11 @@ from ood.deploy.planning.situation import COMMANDS
 from ood.deploy.releases.build import source_of
 from ood.deploy.releases.files import ReleaseFiles
 from ood.deploy.releases.fixes import Fixed, Fixing
-from ood.detect.databases.needs import SQL
 from ood.errors import InvalidError, OtherSourcesError, ReleaseError, without_logins
 from ood.model import semver
 from ood.model.builtin import built_in_digest
 from ood.model.document import App, to_plain
+from ood.model.engines import SQL
 from ood.model.plan import SKIP
 from ood.model.release import Commit, FixOrder, NothingNewError, Order, PushOrder, Release
 from ood.system.accounts import SystemUser

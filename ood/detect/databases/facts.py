@@ -1,9 +1,113 @@
-"""Facts about an app's databases."""
+"""The databases that an app uses, and how it gets their logins."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 import msgspec
+
+from ood.model.databaseurls import LOCATING
+from ood.model.engines import SQL, usual_variable
+from ood.model.plan import INFERRED
+
+
+class Need(msgspec.Struct, frozen=True):
+    """A database server that an app uses.
+
+    :ivar is_optional: whether the app only connects if a variable is set.
+    """
+
+    engine: str
+    evidence: str
+    basis: str = INFERRED
+    is_optional: bool = False
+
+
+class LoginVariable(msgspec.Struct, frozen=True):
+    """:ivar part: url, server, host, port, database, user or password; empty for an option.
+    :ivar value: leads to ood's database, with placeholders.
+    :ivar evidence: empty if the name is only a convention.
+    :ivar remote_host: the other machine that its default in the code names.
+    """
+
+    name: str
+    part: str
+    value: str
+    evidence: str = ""
+    basis: str = INFERRED
+    remote_host: str = ""
+
+
+class Literal(msgspec.Struct, frozen=True):
+    """A part of a login that no variable can change.
+
+    :ivar text: empty for a password or a URL.
+    """
+
+    part: str
+    text: str
+    evidence: str
+
+
+class Access(msgspec.Struct, frozen=True, kw_only=True):
+    """How an app would reach a database of one engine.
+
+    :ivar variables: those that it needs for that.
+    :ivar alternatives: another form of the same login, or that of an optional second database.
+    :ivar literals: what all of its server's connections hard-code.
+    :ivar users: the users that any connection hard-codes, also a tool's.
+    :ivar portless: the place of a login that can't take a port.
+    :ivar passwordless: likewise, a password.
+    :ivar tls: the place that demands a trusted certificate.
+    :ivar remedy: the change to its code that replaces the literals.
+    :ivar at_default_address: whether it expects a server on localhost, without a password.
+    """
+
+    variables: tuple[LoginVariable, ...] = ()
+    alternatives: tuple[LoginVariable, ...] = ()
+    literals: tuple[Literal, ...] = ()
+    users: tuple[Literal, ...] = ()
+    portless: str = ""
+    passwordless: str = ""
+    tls: str = ""
+    remedy: str = ""
+    at_default_address: bool = False
+
+    @property
+    def env(self) -> dict[str, str]:
+        return {variable.name: variable.value for variable in self.variables}
+
+    @property
+    def locating(self) -> set[str]:
+        """The variables of which any says where the server is."""
+        every = (*self.variables, *self.alternatives)
+        return {variable.name for variable in every if variable.part in LOCATING}
 
 
 class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
-    pass
+    """:ivar needs: its main database, if that has a server, and Redis.
+    :ivar uses_sqlite: whether it has a driver for SQLite, and no other main database.
+    :ivar file: the variables without a default that choose its SQLite file, the URL first.
+    :ivar env_file_wins: whether its ``.env`` replaces the variables that it is started with.
+    """
+
+    needs: tuple[Need, ...] = ()
+    accesses: Mapping[str, Access] = {}
+    uses_sqlite: bool = False
+    file: tuple[LoginVariable, ...] = ()
+    env_file_wins: bool = False
+
+    def access(self, engine: str) -> Access:
+        usual = LoginVariable(usual_variable(engine), "url", f"{{{engine}.url}}")
+        return self.accesses.get(engine) or Access(variables=(usual,))
+
+    @property
+    def sql_engine(self) -> str:
+        """The SQL server that it uses; empty if there is none."""
+        return next((need.engine for need in self.needs if need.engine in SQL), "")
+
+    @property
+    def names(self) -> frozenset[str]:
+        """All variables that belong to a database, whether or not ood sets them."""
+        groups = (each.variables + each.alternatives for each in self.accesses.values())
+        return frozenset(variable.name for group in (self.file, *groups) for variable in group)

@@ -19,9 +19,9 @@ from ood.common.background import InThread
 from ood.data.core.gaps import LOCAL_HOSTS
 from ood.data.databases import Databases
 from ood.data.serverprocess import DATA, LOG
-from ood.detect.databases.addresses import PORTS
 from ood.errors import NotFoundError, OodError
 from ood.interfaces import IStore
+from ood.model.engines import PORTS
 from ood.model.logins import Login
 from ood.model.problems import Relation, Trouble
 from ood.problems.probe import Probe

@@ -12,8 +12,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import PurePath
 
-from ood.detect.databases.needs import TITLES
 from ood.model.appvalues import PACKAGE_NAME
+from ood.model.engines import TITLES
 
 
 @dataclass(frozen=True)

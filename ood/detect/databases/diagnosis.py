@@ -1,0 +1,119 @@
+"""Explains from an app's facts why it doesn't reach a database. It reads no code."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Sequence
+from shlex import quote
+from typing import NamedTuple
+
+from ood.detect.databases.facts import Access, DatabaseFacts, Literal
+from ood.model.databaseurls import LOCAL
+from ood.model.engines import MONGODB, PORTS, TITLES
+from ood.model.logins import Login
+from ood.text.phrases import NO_DATABASE_TLS, SELF_SIGNED
+
+_NOUNS = {"database": "name", "url": "URL"}
+_REFUSED_USER = re.compile(r"""(?:(?:denied|failed) for user|\brole) ["']([^"'\n]{1,80})["']""")
+
+
+class Diagnosis(NamedTuple):
+    cause: str
+    remedy: str
+
+
+def add_command(app: str, engine: str) -> str:
+    return f"ood database add {quote(app)} {quote(engine)}"
+
+
+def advice(app: str, engine: str) -> str:
+    return (
+        f"it needs {TITLES.get(engine, engine)}; to create a database: {add_command(app, engine)}"
+    )
+
+
+def obstacles(access: Access, engine: str, port: str) -> list[Literal]:
+    """Return the literals that don't suit a database of ood's, including an implied port.
+
+    :param port: that of the database; empty for the default one.
+    """
+    default = str(PORTS.get(engine))
+    implied = [Literal("port", default, access.portless)] if access.portless else []
+    suitable = {"port": {port or default}, "host": LOCAL}
+    literals = (*access.literals, *implied)
+    if engine == MONGODB:  # the app has a server of its own, on which any name works
+        return [literal for literal in literals if literal.part == "url"]
+    return [one for one in literals if one.text not in suitable.get(one.part, ())]
+
+
+def fixed_login(facts: DatabaseFacts, engine: str, port: str = "") -> Diagnosis | None:
+    """Name the parts of a login that no variable can change."""
+    access = facts.access(engine)
+    literals = obstacles(access, engine, port)
+    if not literals:
+        return None
+    cause = f"{_fixes(literals)}, so it doesn't use the database that ood has for it"
+    return Diagnosis(cause, access.remedy or _options(access, literals))
+
+
+def _fixes(literals: Iterable[Literal]) -> str:
+    named = (
+        f"{_NOUNS.get(one.part, one.part)}{one.text and f' {one.text!r}'} ({one.evidence})"
+        for one in literals
+    )
+    return f"its code fixes the database's {' and '.join(named)}"
+
+
+def _options(access: Access, literals: Sequence[Literal]) -> str:
+    parts = [literal.part for literal in literals]
+    parts += ["password"] if access.passwordless and "user" in parts else []
+    reads = {part: f"process.env.DB_{_NOUNS.get(part, part).upper()}" for part in parts}
+    changes = (
+        f"{f'Number({read})' if part == 'port' else read} as {part}" for part, read in reads.items()
+    )
+    return f"in its sources, pass {' and '.join(changes)} there, without quotes"
+
+
+def refused_login(facts: DatabaseFacts, engine: str, output: str) -> Diagnosis | None:
+    """Find the code behind a login or a TLS handshake that ``output`` shows to have failed."""
+    access, refused = facts.access(engine), _REFUSED_USER.findall(output)
+    if re.search(NO_DATABASE_TLS, output) or (access.tls and re.search(SELF_SIGNED, output)):
+        place = access.tls and f" ({access.tls})"
+        return Diagnosis(
+            f"it demands encryption that its database doesn't offer{place}",
+            "one on this machine needs none: remove the option ssl or sslmode in its sources",
+        )
+    if users := [user for user in access.users if user.text in refused][:1]:
+        remedy = "in its sources, read the login there from variables such as process.env.DB_USER"
+        return Diagnosis(_fixes(users), access.remedy or remedy)
+    if access.passwordless and "using password: NO" in output:
+        return Diagnosis(
+            f"its settings take no password for the database ({access.passwordless})",
+            "in its sources, give them the option password: process.env.DB_PASSWORD",
+        )
+    return None
+
+
+def bypasses(facts: DatabaseFacts, login: Login) -> bool:
+    """Whether an app's code leads to another database than one that was given by its URL."""
+    suitable = {
+        "host": LOCAL if login.host in LOCAL else {login.host},
+        "database": {login.database},
+        **({"port": {str(login.port)}} if login.port else {}),
+    }
+    literals = facts.access(login.engine).literals
+    return any(one.text not in suitable[one.part] for one in literals if one.part in suitable)
+
+
+def other_mongodb(facts: DatabaseFacts, login: Login) -> Diagnosis | None:
+    """Say if an app's code selects another database than the one in the URL that ood has."""
+    literals = facts.access(MONGODB).literals if login.engine == MONGODB and login.external else ()
+    names = [one for one in literals if one.part == "database" and one.text != login.database]
+    if not names or any(one.part == "url" for one in literals):
+        return None
+    return Diagnosis(
+        f"its code uses the database {names[0].text!r} ({names[0].evidence}), but ood saves only "
+        f"{login.database!r}",
+        f"have ood forget that one, and add its URL again with /{names[0].text} as the path; see: "
+        "ood help mongodb",
+    )
