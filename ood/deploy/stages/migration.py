@@ -52,6 +52,15 @@ class Migration:
     def plan(self) -> Plan:
         return Plan()
 
+    @property
+    def needs_tools(self) -> bool:
+        """Whether development dependencies must be installed."""
+        return self.commands.need_tools(self._files, self._build)
+
+    def before_start(self, facts: Facts) -> str:
+        """Return shell code that migrates the app's SQLite file, for ``CODE && exec SERVER``."""
+        return ""
+
     async def decide(self, provided: Provided) -> None:
         """Complete the plan for the databases that the app will have."""
 

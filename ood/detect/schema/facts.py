@@ -1,13 +1,123 @@
-"""Facts about an app's tables."""
+"""Facts about an app's tables. Paths are relative to the root of the sources."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 import msgspec
+
+from ood.model.plan import DECLARED, INFERRED
+
+MIGRATES = "migrates"
+"""The kind of a step that is meant to apply only new migrations."""
+ADAPTS = "adapts"
+"""That of one that makes the tables match a schema, and refuses to drop data."""
+SETS_UP = "unknown"
+"""That of one that is only safe on an empty database. Releases store these three values."""
+
+SQLITE = "sqlite"
+
+
+class Step(msgspec.Struct, frozen=True, kw_only=True):
+    """A way to create or change tables.
+
+    :ivar command: for a shell in ``directory``; empty if the step is ``sql``.
+    :ivar engine: the one that ``sql`` is written for.
+    :ivar title: stands for SQL, or for a script of ood's that needs ``OOD_DATABASE_URL``.
+    :ivar orm: the one whose migrations or schema it applies.
+    :ivar unseeded: the command without the seeds that it calls; empty if it calls none.
+    :ivar inputs: checksums of the scripts and files that say what it does, by name.
+    :ivar pending: whether its command is only certain after the build.
+    :ivar needs_tools: whether it needs development dependencies.
+    :ivar erases: whether it seems to drop or empty tables each time.
+    :ivar seeds: whether it seems to add rows each time, even as ``unseeded``.
+    :ivar has_own_login: whether it may connect to another database than the app's.
+    :ivar client_user: the user that it names for a database client.
+    :ivar adds_accounts: whether ``sql`` has rows for a table with passwords.
+    :ivar expanded: the command with package scripts in place of their calls.
+    """
+
+    command: str = ""
+    directory: str = ""
+    sql: str = ""
+    engine: str = ""
+    title: str = ""
+    kind: str = SETS_UP
+    basis: str = INFERRED
+    evidence: str = ""
+    orm: str = ""
+    unseeded: str = ""
+    inputs: Mapping[str, str] = {}
+    pending: bool = False
+    needs_tools: bool = False
+    erases: bool = False
+    seeds: bool = False
+    has_own_login: bool = False
+    client_user: str = ""
+    adds_accounts: bool = False
+    expanded: str = ""
+
+    @property
+    def name(self) -> str:
+        return self.title or self.command
+
+    @property
+    def is_declared(self) -> bool:
+        return self.basis == DECLARED
 
 
 class SchemaFacts(msgspec.Struct, frozen=True, kw_only=True):
-    pass
+    """:ivar release: the setting ``releaseCommand``, or else the commands of app.json and Procfile.
+    :ivar steps: the other ways to set up tables, the best first.
+    :ivar namespaces: creates the schemas in PostgreSQL that an ORM expects.
+    :ivar sessions: creates the table of connect-pg-simple.
+    :ivar seed: adds example or initial data.
+    :ivar migrations: their files.
+    :ivar numbered_migrations: the least number of rows that those add to a journal.
+    :ivar needs_tables: whether the code uses tables that the server doesn't seem to create.
+    :ivar server_creates: where the server may create or migrate tables by itself.
+    :ivar server_syncs: where its ORM is told to.
+    :ivar auth_tables: where Better Auth is set up to use tables that no ORM has.
+    :ivar converts_columns: whether its ORM may empty a column to change its type.
+    :ivar unknown_version: an ORM whose commands ood doesn't know, such as ``prisma 9``.
+    :ivar build_migrates: whether an install or build script may change the app's data.
+    :ivar build_erases: the name of such a script that seems to drop or empty tables.
+    """
+
+    release: tuple[Step, ...] = ()
+    steps: tuple[Step, ...] = ()
+    namespaces: Step | None = None
+    sessions: Step | None = None
+    seed: Step | None = None
+    migrations: tuple[str, ...] = ()
+    numbered_migrations: int = 0
+    needs_tables: bool = False
+    server_creates: str = ""
+    server_syncs: str = ""
+    auth_tables: str = ""
+    converts_columns: bool = False
+    unknown_version: str = ""
+    build_migrates: bool = True
+    build_erases: str = ""
+
+    def step_for(self, engine: str) -> Step | None:
+        return next((step for step in self.steps if step.engine in {"", engine}), None)
 
 
 class StartupFacts(msgspec.Struct, frozen=True, kw_only=True):
-    pass
+    """What an app's start does to its data. The defaults are for code that wasn't read.
+
+    :ivar migrates: whether its start command applies its migrations.
+    :ivar built_command: that of a pending step, now that the build's output is known.
+    :ivar may_erase: whether it has the means to empty a table.
+    :ivar may_reshape: whether it has the means to drop a column.
+    :ivar erases: where it seems to drop or empty tables at each start.
+    :ivar refuses_newer_journal: whether it fails once a later release has migrated.
+    """
+
+    migrates: bool = False
+    built_command: str = ""
+    may_erase: bool = True
+    may_reshape: bool = True
+    erases: str = ""
+    refuses_newer_journal: bool = False

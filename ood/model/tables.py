@@ -1,0 +1,36 @@
+"""Tells an app's own tables from those of its tools, and compares their sizes."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+
+NAMES_SHOWN = 8
+"""Tables, columns or files that fit into a message."""
+
+_JOURNAL = re.compile(r"migrat|SequelizeMeta|typeorm_metadata|schema_?version", re.IGNORECASE)
+_SESSIONS = re.compile(r"[sS]essions?")
+"""The usual names in express-mysql-session, connect-session-knex and the like."""
+
+
+def is_journal(table: str) -> bool:
+    """Whether a table is one in which a tool records the migrations that it has applied."""
+    return _JOURNAL.search(table) is not None
+
+
+def has_own_tables(tables: Iterable[str]) -> bool:
+    """Whether a database has more than a tool's journal and the table of a session store."""
+    return any(not (is_journal(table) or _SESSIONS.fullmatch(table)) for table in tables)
+
+
+def fallen_rows(before: Mapping[str, int], after: Mapping[str, int]) -> list[str]:
+    """Describe the tables that have lost rows."""
+    return [
+        f"{name} (from {rows} to {after.get(name, 0)})"
+        for name, rows in before.items()
+        if after.get(name, 0) < rows and not is_journal(name)
+    ]
+
+
+def listed(names: Sequence[str]) -> str:
+    return ", ".join(names[:NAMES_SHOWN]) + " and others" * (len(names) > NAMES_SHOWN)
