@@ -12,7 +12,9 @@ from ood.cli.config import set_config
 from ood.cli.names import APP
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
+from ood.cli.text import visible
 from ood.errors import NotFoundError
+from ood.text.dotenv import format_dotenv
 
 
 @command(
@@ -58,13 +60,12 @@ async def _variables(session: CommandContext, app: str, *needed: str) -> Mapping
 
 async def _show(session: CommandContext, app: str, *names: str) -> None:
     env = await _variables(session, app, *names)
-    if names:
-        session.output.result(env[names[0]], env[names[0]])
-    elif session.output.json:
-        session.output.value(env)
-    else:
-        for name, value in sorted(env.items()):
-            session.output.say(f"{name}={quote(value)}")
+    output = session.output
+    if output.json:
+        output.value(env[names[0]] if names else env)
+        return
+    text = f"{env[names[0]]}\n" if names else format_dotenv(dict(sorted(env.items())))
+    output.out.write("\n".join(map(visible, text.split("\n"))) if output.out.isatty() else text)
 
 
 async def _change(

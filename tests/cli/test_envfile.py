@@ -11,7 +11,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.api.adminpage import FILES
 from ood.cli.envfile import variables_in
 from ood.errors import InvalidError
+from ood.text.dotenv import format_dotenv
 from tests.support.apps import every_node
+from tests.text.test_dotenv import AS_DOTENV_DOES, AWKWARD
 
 AS_NODE_DOES = r"""# the shop's
 A=1
@@ -74,7 +76,7 @@ class EnvFileTests(SynchronousTestCase):
 
     def test_syntax_error_has_the_right_line_number(self) -> None:
         """A syntax error has the right line number, even after a multi-line value."""
-        for text, line in (("A='1\n2'\nfoo bar\n", 3), ('A="1\n', 1), ("A= 'b'c\n", 1)):
+        for text, line in (("A='1\n2'\nfoo bar\n", 3), ('A="1\n', 1)):
             with self.assertRaisesRegex(InvalidError, f"line {line}: is not understood"):
                 self.read(text)
         with self.assertRaisesRegex(InvalidError, "sets nothing"):
@@ -88,6 +90,9 @@ class EnvFileTests(SynchronousTestCase):
             'a.b-c=1\r\nB: #\rC: 3\nD=#fff\nE="say \\"x\\""\nC=twice',
             "A='1\n2'\nfoo bar\n",
             "A= 'b'c\n",
+            'A="1\n',
+            AS_DOTENV_DOES,
+            format_dotenv(AWKWARD),
         ]
 
         def read(text: str) -> object:

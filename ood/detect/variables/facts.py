@@ -2,8 +2,70 @@
 
 from __future__ import annotations
 
+from collections.abc import Container, Mapping
+
 import msgspec
+
+ENV_FILES = (".env", ".env.production", ".env.local", ".env.production.local")
+"""Files from which apps read variables; later ones take precedence."""
+
+
+class Variable(msgspec.Struct, frozen=True, kw_only=True):
+    """A variable that the app reads, and that has no value in its env files.
+
+    :ivar evidence: the file and line that read or declare it.
+    :ivar declared: by a manifest, or by the documentation of a library that the app depends on.
+    :ivar required: whether the app has no fallback for it, and doesn't treat it as optional.
+    :ivar alternatives: variables that the app accepts in its place.
+    :ivar value: one that suits it, with placeholders; empty if only the administrator knows one.
+    :ivar secret: whether any random value suits it.
+    :ivar description: the developer's.
+    """
+
+    name: str
+    evidence: str
+    declared: bool = False
+    required: bool = True
+    alternatives: tuple[str, ...] = ()
+    value: str = ""
+    secret: bool = False
+    description: str = ""
+
+    def is_set(self, known: Container[str]) -> bool:
+        return any(name in known for name in (self.name, *self.alternatives))
+
+
+class ExposedSecret(msgspec.Struct, frozen=True, kw_only=True):
+    """A secret or password of the app itself that is written in its sources.
+
+    :ivar variables: those that replace it; none if the sources have to be changed.
+    :ivar guessable: whether it can be found without reading the sources.
+    :ivar in_seed: whether only a seed has it.
+    """
+
+    evidence: str
+    variables: tuple[str, ...] = ()
+    guessable: bool = False
+    in_seed: bool = False
 
 
 class VariableFacts(msgspec.Struct, frozen=True, kw_only=True):
-    pass
+    """:ivar variables: without those of databases.
+    :ivar files: the values in the app's own env files. They may be secrets.
+    :ivar files_override: whether the code lets these replace the variables that it is started with.
+    :ivar switches: names and values in its examples that are switches or command lines.
+    :ivar secure_cookie: the file and line that restrict a cookie to HTTPS.
+    :ivar actions_key: the key for Server Actions that Next.js has put into a build.
+    """
+
+    variables: tuple[Variable, ...] = ()
+    exposed: tuple[ExposedSecret, ...] = ()
+    files: Mapping[str, str] = {}
+    files_override: bool = False
+    switches: tuple[tuple[str, str], ...] = ()
+    secure_cookie: str = ""
+    actions_key: str = ""
+
+    def missing(self, known: Container[str]) -> tuple[Variable, ...]:
+        """Return the required variables that neither ``known`` nor an env file has."""
+        return tuple(each for each in self.variables if each.required and not each.is_set(known))

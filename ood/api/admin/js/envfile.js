@@ -1,21 +1,22 @@
-// Reads a pasted .env file exactly as `ood config --env-file` does (ood/cli/envfile.py). No DOM, no requests.
+// Reads a pasted .env file exactly as `ood config --env-file` does (ood/text/dotenv.py). No DOM, no requests.
 
-const IGNORED = /[^\S\n]*(?:#[^\n]*)?(?:\n|$)/y;
-const VARIABLE = new RegExp([
-  /[^\S\n]*(?:export[^\S\n]+)?([\w.-]+)[^\S\n]*(?:=|:(?=[^\S\n]))(?:[^\S\n]+(?![\s#]))?/,
-  /(?:('(?:\\'|[^'])*'|"(?:\\"|[^"])*"|`(?:\\`|[^`])*`)|(?![^\S\n]*["'`])([^\n]*?))/,
-  /(?:[^\S\n]+#[^\n]*|[^\S\n]*)(?:\n|$)/,
-].map((part) => part.source).join(""), "y");
+const END = /(?=[^\S\n]*(?:#|\n|$))/.source;
+const NAME = /(?:export[^\S\n]+)?([\w.-]+)[^\S\n]*(?:=|:(?=[^\S\n]))/.source;
+const QUOTED = /[^\S\n]*('(?:\\'|[^'])*'|"(?:\\"|[^"])*"|`(?:\\`|[^`])*`)/.source;
+const ESCAPED = /\$'((?:[^'\\\n]|\\u[0-9a-f]{4})*)'/.source;
+const LINE = new RegExp(`[^\\S\\n]*(?:${NAME}(?:${QUOTED}${END}|${ESCAPED}${END})?)?([^\\n]*)\\n?`, "g");
 const REFERENCE = /\\\$|\$\{([A-Za-z_]\w*)(?::?-([^}]*))?\}|\$([A-Za-z_]\w*)/g;
 
 /** Replace references to variables of the same file; a `$` may also be part of a password. */
 const expanded = (value, known) => value.replace(REFERENCE,
   (whole, braced, fallback, bare) => (whole === "\\$" ? "$" : known.get(braced ?? bare) ?? fallback ?? whole));
 
-function valueOf(quoted, plain, known) {
-  if (!quoted) return expanded(plain, known);
-  const inner = quoted.slice(1, -1);
-  return quoted[0] === '"' ? expanded(inner.replaceAll("\\n", "\n").replaceAll("\\r", "\r"), known) : inner;
+const unescaped = (text) => text.replace(/\\u([0-9a-f]{4})/g, (_, code) => String.fromCharCode(parseInt(code, 16)));
+
+function valueOf(written, known) {
+  const text = written[0] === '"' ? written.replaceAll("\\n", "\n").replaceAll("\\r", "\r") : written;
+  if (!/^(["'`]).*\1$/s.test(text)) return expanded(text, known);
+  return text[0] === '"' ? expanded(text.slice(1, -1), known) : text.slice(1, -1);
 }
 
 /** Return the `[name, value]` pairs; none for a mere name. Throws if a line is invalid. */
@@ -23,13 +24,13 @@ export function readEnv(content) {
   if (/^\s*[\w.-]*\s*$/.test(content)) return [];
   const text = content.replace(/\r\n?/g, "\n");
   const found = new Map();
-  for (let at = 0; at < text.length;) {
-    IGNORED.lastIndex = VARIABLE.lastIndex = at;
-    const match = IGNORED.exec(text) ?? VARIABLE.exec(text);
-    if (!match) throw new Error(`line ${text.slice(0, at).split("\n").length} is not of the form NAME=VALUE`);
-    const [whole, name, quoted, plain] = match;
-    if (name) found.set(name, valueOf(quoted, plain, found));
-    at += whole.length;
+  for (const match of text.matchAll(LINE)) {
+    const [, name, quoted, escaped, rest] = match;
+    const written = quoted ?? rest.replace(/\s#.*/, "").trim();
+    if ((name ? /^(["'`])(?!.*\1)/s : /^[^#]/).test(written)) {
+      throw new Error(`line ${text.slice(0, match.index).split("\n").length} is not of the form NAME=VALUE`);
+    }
+    if (name) found.set(name, escaped === undefined ? valueOf(written, found) : unescaped(escaped));
   }
   return [...found];
 }
