@@ -48,6 +48,7 @@ class Handover(msgspec.Struct):
     :ivar aside: files that were set aside.
     :ivar linked: links into the data directory, with the version of a target that is a file.
     :ivar directory: the app's directory for which they were made; None if that isn't known.
+    :ivar committed: digests of shipped files that the app might rewrite, by key.
     """
 
     carried: dict[str, Version] = {}
@@ -55,6 +56,7 @@ class Handover(msgspec.Struct):
     aside: dict[str, Version] = {}
     linked: dict[str, Version | None] = {}
     directory: str | None = None
+    committed: dict[str, str] = {}
 
 
 class Migration(msgspec.Struct):

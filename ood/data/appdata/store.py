@@ -27,6 +27,7 @@ from zope.interface import implementer
 from ood.common.background import InThread, Pending, completed, deferred
 from ood.common.userfiles import is_sealed
 from ood.data.appdata import carrying, migrating, owndirectory, records
+from ood.data.appdata.committed import CommittedFiles
 from ood.data.appdata.gathering import Gatherer
 from ood.data.appdata.release import BESIDE, ReleaseTree, SiteFiles, below, prepare
 from ood.data.appdata.sharing import Sharing, set_aside_abandoned
@@ -266,7 +267,11 @@ class AppData(Service):
                 site.pending.releases[new.name] = new.directory
                 site.save()
             carried = (posixpath.join(old.directory, path) for path in along) if old else ()
+            committed = CommittedFiles(new)
+            if not new.has_handover:
+                committed.compare(old)
             Sharing(old, new, app.shared, () if before is None else before.shared).run(carried)
+            committed.report()
 
 
 def _predecessor(site: SiteFiles, before: App, new: ReleaseTree) -> ReleaseTree | None:

@@ -1,0 +1,89 @@
+"""Reports committed changes to files of which the app has written its own version.
+
+The app's version stays in use, since it may be data. The committed one waits in the data directory
+until the administrator moves it into place or deletes it.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from shlex import join
+
+from ood.data.appdata.records import is_installed
+from ood.data.appdata.release import NAMED_MAX, ReleaseTree, named
+from ood.data.core.written import belongs_to_release
+from ood.model.written import DATABASES
+
+COMMITTED = ".committed"
+"""Directory in the data directory for the versions that wait."""
+FILE_BYTES_MAX = 2 << 20
+"""Size of a file to compare: more than translations and settings have."""
+DIGESTS_MAX = 2_000
+"""Files to remember for each release, the smallest first; any other counts as changed."""
+
+
+class CommittedFiles:
+    """The files that a new release ships, before the app's own take their place."""
+
+    def __init__(self, new: ReleaseTree) -> None:
+        self._new, self._data = new, new.site.data
+        self._waiting: list[str] = []
+
+    def compare(self, old: ReleaseTree | None) -> None:
+        """Remember their digests, and keep those that have changed and are about to be hidden."""
+        new = self._new
+        sizes = {
+            path: version[1]
+            for path, version in new.shipped.items()
+            if 0 < version[1] <= FILE_BYTES_MAX
+            if not (is_installed(path) or path.endswith(("/", *DATABASES)))
+        }
+        hidden = {path for path in sizes if old is not None and self._is_written(path, old)}
+        others = (path for path in sizes if not belongs_to_release(path, new.shipped[path]))
+        for path in {*hidden, *sorted(others, key=sizes.__getitem__)[:DIGESTS_MAX]}:
+            key, content = new.key(path), new.tree.head(path, FILE_BYTES_MAX)
+            if path != next((place for place in new.places(key) if place in sizes), path):
+                continue  # a copy that the server doesn't use
+            digest = new.handover.committed[key] = hashlib.sha256(content).hexdigest()
+            kept = f"{COMMITTED}/{key}"
+            if old is None or path not in hidden:
+                continue
+            if old.handover.committed.get(key) != digest or self._data.is_real(kept):
+                self._keep(path, kept, content)
+
+    def _keep(self, path: str, kept: str, content: bytes) -> None:
+        try:
+            self._data.remove(kept)
+            self._data.write(kept, content)
+        except OSError:
+            self._new.site.tell("committed, but hidden by the app's own version", path)
+        else:
+            self._waiting.append(path)
+
+    def _is_written(self, path: str, old: ReleaseTree) -> bool:
+        place = old.counterpart(path, self._new)
+        tree, inner = old.resolve(place)
+        return place in old.changes.data or (tree is self._data and tree.version(inner) is not None)
+
+    def report(self) -> None:
+        """Name each one that differs from the version in use, with a command for either side."""
+        site, notes = self._new.site, dict[str, str]()
+        run = ("ood", "run", site.home.name, "--")
+        for path in sorted(self._waiting):
+            key, (tree, inner) = self._new.key(path), self._new.resolve(path)
+            kept = f"{COMMITTED}/{key}"
+            if tree.has_same(inner, self._data, kept):
+                self._data.remove(kept)
+                continue
+            committed, own = str(self._data.path / kept), str(tree.path / inner)
+            notes[key] = (
+                f"warning: the committed {named([key])} isn't in use, because the app has its own "
+                f"version. To replace the app's: {join((*run, 'mv', committed, own))} && "
+                f"{join(('ood', 'restart', site.home.name))}. "
+                f"To keep it: {join((*run, 'rm', committed))}"
+            )
+        site.pending.notes += [*notes.values()][:NAMED_MAX]
+        for key in [*notes][NAMED_MAX:]:
+            site.tell(f"further committed files wait in {self._data.path / COMMITTED}", key)
+        if notes:
+            site.save()
