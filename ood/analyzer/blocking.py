@@ -30,7 +30,7 @@ def analyse(request: Request) -> Facts:
 
 def _run(request: Request) -> Facts:
     try:
-        done = subprocess.run(
+        done = subprocess.run(  # noqa: S603 - ood's own program
             separate(PROGRAM, _reader(Path(request.root))).argv,
             input=msgspec.json.encode(request),
             env=SYSTEM_ENVIRONMENT,

@@ -42,6 +42,7 @@ from ood.control.pushes import push_hook
 from ood.control.securityupdates import SecurityUpdates
 from ood.control.statuses import AppStatuses
 from ood.control.verdicts import Verdicts
+from ood.deploy.planning.recorded import recorded_plan
 from ood.errors import ConflictError, OodError, WorkerError
 from ood.interfaces import IController, ILogs, Notified
 from ood.model.apptypes import NODE, PROXY
@@ -309,7 +310,7 @@ class Controller:
         return self._recorded(name, order, report, work)
 
     def plan(self, name: str) -> Plan:
-        return self._parts.releases.plan(name, self._app(name))
+        return next((recorded_plan(one) for one in self.releases(name) if one.current), Plan())
 
     @deferred
     async def preview(

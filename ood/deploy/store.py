@@ -31,7 +31,6 @@ from ood.common.clock import Periodic, wall_time
 from ood.deploy.core import releases
 from ood.deploy.draft import Draft
 from ood.deploy.nodes.versions import NodeVersions
-from ood.deploy.planning.recorded import recorded_plan
 from ood.deploy.planning.situation import Situation
 from ood.deploy.releases.files import ReleaseFiles, Rescue, make_owned_directory, remove_tree
 from ood.deploy.releases.reuse import Reuse
@@ -188,8 +187,7 @@ class ReleaseStore(TaskService):
         return self.with_draft(name, app, order, progress, stages)
 
     def plan(self, name: str, app: App) -> Plan:
-        current = (record for record in self.listed(name, app.release) if record.current)
-        return next(map(recorded_plan, current), Plan())
+        return next((one.plan for one in self.listed(name, app.release) if one.current), Plan())
 
     def listed(self, name: str, current: str | None) -> list[Release]:
         """Return the complete releases of an app, newest first."""

@@ -176,7 +176,7 @@ class IReleases(Interface):
         """Create a release for restored data, without its release command; fire with its name."""
 
     def plan(name: str, app: App) -> Plan:
-        """Return the plan of an app's current release."""
+        """Return the plan that is stored with an app's current release, if any."""
 
     def listed(name: str, current: str | None) -> list[Release]:
         """Return the complete releases of an app, newest first."""

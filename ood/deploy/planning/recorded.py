@@ -2,12 +2,23 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Iterator
+
+from ood.detect.core.plan import Server, Site
+from ood.detect.core.project import texts
+from ood.model.apptypes import STATIC
 from ood.model.nodeversions import SYSTEM, NodeChoice
 from ood.model.plan import (
     DECLARED,
     NODE,
+    OBSERVED,
+    RELEASE,
+    START,
+    VARIABLE,
     Entry,
     Plan,
+    merged,
 )
 from ood.model.release import Release
 
@@ -21,4 +32,25 @@ def node_entry(choice: NodeChoice | None) -> Entry:
 
 
 def recorded_plan(release: Release) -> Plan:
-    return release.plan
+    if release.plan.entries:
+        return release.plan
+    entries = (
+        Entry(kind=kind, name=name, value=value, basis=OBSERVED, evidence=EARLIER, setting=setting)
+        for kind, name, value, setting in _decisions(release)
+    )
+    return merged(Plan(entries=(node_entry(release.node), *entries)))
+
+
+def _decisions(release: Release) -> Iterator[tuple[str, str, str, str]]:
+    """Yield kind, name, value and setting. Such a record doesn't say which values are secret."""
+    found = release.found
+    if found.get("type") == STATIC:
+        yield START, "", Site(found.get("root", "")).command(), "startCommand"
+    elif script := found.get("script", release.script):
+        server = Server(script, found.get("interpreter", "node"), tuple(found.get("args", ())))
+        yield START, "", server.command(), "startCommand"
+    if release.tables is not None and release.tables.step in {"migrates", "adapts"}:
+        yield RELEASE, "", "its migrations", "releaseCommand"
+    for name, value in texts(found.get("env")).items():
+        is_placeholder = re.fullmatch(r"\{[a-z.]+\}", value)
+        yield VARIABLE, name, value if is_placeholder else "***", f"env.{name}"

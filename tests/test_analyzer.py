@@ -1,0 +1,85 @@
+"""The source analysis runs once, outside the service, and may fail."""
+
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from unittest import skipUnless
+
+from msgspec.structs import replace
+from twisted.internet import reactor
+from twisted.trial.unittest import TestCase
+
+from ood.analyzer.service import Analyzer
+from ood.common import landlock
+from ood.common.clock import MonotonicClock
+from ood.detect.request import SOURCES, Request
+from ood.errors import ReleaseError
+from ood.model.document import App
+from ood.system.accounts import find
+from ood.system.runner import Runner
+from tests.deploy.test_releases import run
+
+RELEASE = "20260102-030405-0000"
+
+
+class CountingRunner(Runner):
+    """Kills the first ``victims`` of its processes."""
+
+    started = victims = 0
+
+    async def run(self, *arguments, **options):
+        def on_start(pid):
+            self.started += 1
+            if self.started <= self.victims:
+                os.kill(pid, 9)
+
+        return await super().run(*arguments, on_start=on_start, **options)
+
+
+class AnalyzerTests(TestCase):
+    def setUp(self):
+        self.apps = Path(tempfile.mkdtemp(prefix="ood-"))
+        self.addCleanup(shutil.rmtree, self.apps)
+        self.root = self.apps / "shop/releases" / RELEASE
+        (self.root / "web").mkdir(parents=True)
+        (self.root / "web/package.json").write_text('{"scripts": {"start": "node a.js"}}')
+        (self.root / "web/a.js").write_text("require('http').createServer().listen(3000)")
+        self.runner = CountingRunner(reactor, MonotonicClock(reactor))
+        self.analyzer = Analyzer(self.runner, self.apps)
+
+    def analyse(self):
+        request = Request(stage=SOURCES, root=str(self.root), app="shop")
+        return self.analyzer.analyse(request, find(None, None))
+
+    @run
+    async def test_crash_leaves_what_is_declared(self):
+        self.runner.victims = 1
+        facts = await self.analyse()
+        self.assertEqual(facts.build.directory, "web")
+        self.assertIn("killed by SIGKILL", facts.failure)
+
+    @run
+    async def test_broken_manifest_is_named(self):
+        (self.root / "package.json").write_text("{")
+        with self.assertRaisesRegex(ReleaseError, r"^package\.json is not valid JSON"):
+            await self.analyse()
+
+    @run
+    async def test_facts_of_a_release_outlive_the_service_but_not_its_script(self):
+        app = App(release=RELEASE, directory="web", script="a.js")
+        facts = await self.analyzer.of("shop", app)
+        self.assertEqual(await Analyzer(self.runner, self.apps).of("shop", app), facts)
+        self.assertEqual((facts.failure, self.runner.started), ("", 1))
+        await self.analyzer.of("shop", replace(app, script="b.js"))
+        self.assertEqual(self.runner.started, 2)
+
+    @skipUnless(landlock.version(), "the kernel has no Landlock")
+    def test_program_cannot_change_the_files_of_its_own_user(self):
+        code = "from ood.analyzer.program import restrict; restrict(''); open('web/a.js', 'w')"
+        done = subprocess.run(
+            (sys.executable, "-c", code), cwd=self.root, capture_output=True, check=False
+        )
+        self.assertIn(b"PermissionError", done.stderr)
