@@ -11,11 +11,17 @@ from ood.detect.facts import Facts
 from ood.detect.request import BUILT, SOURCES, Request
 from ood.detect.runtime.analysis import analyse_runtime
 from ood.detect.schema.analysis import analyse_schema, analyse_startup
+from ood.detect.source.index import reading
 from ood.detect.variables.analysis import analyse_variables
 
 
 def analyse(files: Files, request: Request) -> Facts:
     """:raises BrokenPackageError: a package.json can't be read."""
+    with reading(code=request.reads_code):
+        return _analyse(files, request)
+
+
+def _analyse(files: Files, request: Request) -> Facts:
     facts = Facts()
     if request.stage == SOURCES:
         files, build = analyse_build(files, request)

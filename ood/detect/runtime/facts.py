@@ -1,4 +1,4 @@
-"""Facts about a running app."""
+"""Facts about a running app. All of them are inferred."""
 
 from __future__ import annotations
 
@@ -6,4 +6,21 @@ import msgspec
 
 
 class RuntimeFacts(msgspec.Struct, frozen=True, kw_only=True):
-    pass
+    """Evidence is ``file:line`` or a package in package.json, and empty if nothing was found.
+
+    :ivar worker: evidence that the app works in the background and opens no port.
+    :ivar saves_state: evidence that it loads data at its start and saves all of it from memory.
+    :ivar saved_files: the files that it writes as it exits, relative to its directory.
+    :ivar packages: those that its start file loads, directly or through its other files.
+    :ivar aliases: the prefixes of the import aliases in tsconfig.json.
+    :ivar alias_script: a script of package.json that starts it with a resolver for them.
+    :ivar nextjs: the major version of Next.js if it uses the built-in cache; otherwise 0.
+    """
+
+    worker: str = ""
+    saves_state: str = ""
+    saved_files: tuple[str, ...] = ()
+    packages: tuple[str, ...] = ()
+    aliases: tuple[str, ...] = ()
+    alias_script: str = ""
+    nextjs: int = 0
