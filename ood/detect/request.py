@@ -35,6 +35,10 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     :ivar commands: those that settings declare, by key.
     :ivar skipped: the keys of the plan's entries that are turned off.
     :ivar start: None if it is to be detected.
+    :ivar current_directory: the app's own so far; None without a release.
+    :ivar extra_packages: the setting of that name.
+    :ivar only_files: whether the app must be a static site.
+    :ivar frontend: the directory of a front end that has been built apart.
     """
 
     stage: str
@@ -49,3 +53,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     commands: Mapping[str, str] = {}
     skipped: tuple[str, ...] = ()
     start: Start | None = None
+    current_directory: str | None = None
+    extra_packages: tuple[str, ...] = ()
+    only_files: bool = False
+    frontend: str | None = None

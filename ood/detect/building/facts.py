@@ -1,16 +1,177 @@
-"""Facts about a project's build and start."""
+"""Facts about a project's build and start. Paths are relative to the root of its sources."""
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 import msgspec
 
+from ood.detect.core.plan import Build, Copy, PackageManager, Question, Server, Site
 from ood.detect.request import Start
+from ood.model.plan import DECLARED
+
+DIRECTORY = "directory"
+"""The answer that selects the app among several packages."""
+SCRIPT = "script"
+"""The answer that selects the start script."""
+STAYS = "stays"
+"""ood's own answer for an app that has been made from the root of its sources."""
+CONVENTIONS = "conventions"
+"""ood's own answer for an app from a version in which conventions beat the project's commands."""
+API = "api"
+"""ood's own answer for a front end whose API is another app: an ``ApiAddress``."""
+API_PREFIX = "/api"
+"""The usual prefix of an API's paths."""
+
+INSTALL_COMMAND, BUILD_COMMAND, START_COMMAND = "installCommand", "buildCommand", "startCommand"
+COMMAND_FILE = "ood-start.sh"
+"""The file for a start command that needs a shell."""
 
 
-class BuildFacts(msgspec.Struct, frozen=True, kw_only=True):
+class Edit(msgspec.Struct, frozen=True, kw_only=True):
+    """A change to the sources, before anything is installed.
+
+    :ivar summary: says what changes, before the names of the files.
+    :ivar files: their new content.
+    """
+
+    name: str
+    summary: str
+    files: Mapping[str, str]
+    evidence: str
+    basis: str = DECLARED
+
+
+class Recipe(msgspec.Struct, frozen=True, kw_only=True):
+    """How one package is installed and built; see :class:`~ood.detect.core.plan.BuildPlan`.
+
+    :ivar members: the packages of its workspace.
+    :ivar fallback: the recipe by another lock file, in case this one's is outdated.
+    """
+
     directory: str = ""
     base: str = ""
+    members: tuple[str, ...] = ()
+    manager: PackageManager | None = None
+    whole: bool = False
+    builds: tuple[Build, ...] = ()
+    env: Mapping[str, str] = {}
+    fallback: Recipe | None = None
+
+
+class LocalCall(msgspec.Struct, frozen=True, kw_only=True):
+    """A port on localhost that code for the browser names.
+
+    :ivar is_own: whether that is the app's server, on its developer's machine.
+    """
+
+    port: int
+    file: str
+    is_own: bool
+
+
+class Frontend(msgspec.Struct, frozen=True, kw_only=True):
+    """Pages that are built apart from their server.
+
+    :ivar variables: those for the API's address, with their values for developers.
+    :ivar strips_prefix: whether its development proxy removes ``/api``, unknown to the server.
+    """
+
+    recipe: Recipe
+    variables: Mapping[str, str] = {}
+    strips_prefix: bool = False
+
+
+class ApiUse(msgspec.Struct, frozen=True, kw_only=True):
+    """How a server-rendered front end calls its API, which is another app.
+
+    :ivar variables: as in :class:`Frontend`.
+    :ivar nuxt_variables: the same for Nuxt's public runtime configuration; None without Nuxt.
+    :ivar paths: the API's paths outside of ``/api``.
+    :ivar pages: those of them that are pages, too.
+    """
+
+    variables: Mapping[str, str] = {}
+    nuxt_variables: Mapping[str, str] | None = None
+    paths: tuple[str, ...] = ()
+    pages: tuple[str, ...] = ()
+
+
+class Process(msgspec.Struct, frozen=True, kw_only=True):
+    """A declared program that would be an app of its own.
+
+    :ivar script: the file or script that its command runs, if that is known.
+    :ivar schedule: empty unless it is a job.
+    """
+
+    name: str
+    command: str
+    evidence: str
+    script: str = ""
+    schedule: str = ""
+
+
+class ExampleFile(msgspec.Struct, frozen=True, kw_only=True):
+    """The example of a missing configuration file; both are relative to the app's directory."""
+
+    example: str
+    path: str
+    is_required: bool
 
 
 class ServingFacts(msgspec.Struct, frozen=True, kw_only=True):
+    """It has a ``server``, a ``site``, a ``question``, or none of them.
+
+    :ivar copies: relative to the app's directory.
+    :ivar prune: whether it runs without development dependencies.
+    :ivar pages: the directory of built pages that the server doesn't send.
+    :ivar handed_pages: built pages that belong in a directory which the server publishes.
+    :ivar needs_md4: whether a package uses a hash that OpenSSL 3 has disabled.
+    """
+
     start: Start | None = None
+    title: str = ""
+    evidence: str = ""
+    basis: str = DECLARED
+    server: Server | None = None
+    site: Site | None = None
+    question: Question | None = None
+    copies: tuple[Copy, ...] = ()
+    prune: bool = False
+    pages: str = ""
+    handed_pages: Copy | None = None
+    examples: tuple[ExampleFile, ...] = ()
+    needs_md4: bool = False
+
+
+class BuildFacts(msgspec.Struct, frozen=True, kw_only=True):
+    """:ivar directory: the app's own.
+    :ivar base: that of its workspace.
+    :ivar command_directory: where ``buildCommand`` runs.
+    :ivar lacking: a runtime that isn't installed, such as Bun.
+    :ivar is_built: whether the program that settings name needs no build.
+    :ivar expected: the start, as far as the sources tell.
+    :ivar unshown_frontend: the directory of pages that an app without a home page may lack.
+    :ivar plugin_directories: those into which the app installs programs.
+    :ivar generated: source files that the app writes at its start, with the evidence.
+    :ivar unused_commands: declared commands that ood doesn't run, by their file.
+    """
+
+    directory: str = ""
+    base: str = ""
+    command_directory: str = ""
+    question: Question | None = None
+    lacking: str = ""
+    recipe: Recipe = Recipe()
+    is_built: bool = False
+    edits: tuple[Edit, ...] = ()
+    frontend: Frontend | None = None
+    local_calls: tuple[LocalCall, ...] = ()
+    api: ApiUse | None = None
+    expected: ServingFacts = ServingFacts()
+    unshown_frontend: str = ""
+    health_path: str = ""
+    plugin_directories: tuple[str, ...] = ()
+    generated: Mapping[str, str] = {}
+    processes: tuple[Process, ...] = ()
+    unused_commands: Mapping[str, str] = {}
