@@ -157,9 +157,8 @@ class SourceFile:
                 is_type = any(child.type == "type" for child in statement.raw.children)
                 if not is_type and (specifier := specifier_of(statement)):
                     found.append(Import(specifier, statement))
-        for call in self.calls("require", "import"):
-            if call.receiver is None and (argument := call.argument(0)):
-                found.append(Import(argument.string or "", call))
+        calls = (call for call in self.calls("require", "import") if call.receiver is None)
+        found += (Import(name.string or "", call) for call in calls for name in call.arguments[:1])
         return tuple(found)
 
 

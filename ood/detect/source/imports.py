@@ -8,6 +8,8 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from ood.detect.core.project import BrokenPackageError, Project
+from ood.detect.source.file import package_of
+from ood.detect.source.index import index_of
 
 TYPESCRIPT = (".ts", ".mts", "/index.ts")
 """Suffixes that a TypeScript import omits, or replaces with a JavaScript extension."""
@@ -36,9 +38,15 @@ def needs_development(project: Project, starts: Iterable[str]) -> bool:
     if not only:
         return _lacks_yaml(project)
     own = [file for one in starts for file in _own_files(one)]
-    imported = {name for one in loaded_files(project, own) for name in one.packages}
+    imported = imported_packages(project, *own)
     unlisted = imported - project.dependencies.keys()
     return _lacks_yaml(project) or bool(unlisted & only) or _are_transitive_only(project, unlisted)
+
+
+def imported_packages(project: Project, *starts: str) -> set[str]:
+    """Return the packages and built-in modules that the files import, directly or not."""
+    files = index_of(project).loaded(*starts)
+    return {found.package for file in files for found in file.imports} - {""}
 
 
 def _own_files(start: str) -> Iterator[str]:
@@ -47,7 +55,7 @@ def _own_files(start: str) -> Iterator[str]:
     if not installed:
         yield start
     else:
-        name = _package(path).rpartition("/")[2]
+        name = package_of(path).rpartition("/")[2]
         yield from (f"{name}.config", f"{name}file")
 
 

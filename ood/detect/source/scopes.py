@@ -61,6 +61,28 @@ def uses_of(name: Node) -> list[Node]:
     return [use for use in uses if binding is None or use != binding.name]
 
 
+def assigned(target: Node) -> Node | None:
+    """Return the value that is assigned to an expression; None if it isn't the target of one."""
+    parent = target.parent
+    if parent is None or parent.field("left") != target:
+        return None
+    is_set = parent.type == "assignment_expression" or parent.operator in {"||=", "??="}
+    return parent.field("right") if is_set else None
+
+
+def assignments(owner: Node, key: str) -> Iterator[Node]:
+    """Yield the values that a file assigns to ``owner.key``."""
+    for other, value in _assignments(file_of(owner), key):
+        if other.text == owner.text and binding_of(other) == binding_of(owner):
+            yield value
+
+
+@lru_cache(SCOPES_MAX)
+def _assignments(file: SourceFile, key: str) -> list[tuple[Node, Node]]:
+    pairs = ((member.receiver, assigned(member)) for member in file.references(key))
+    return [(owner, value) for owner, value in pairs if owner and value]
+
+
 def file_of(node: Node) -> SourceFile:
     assert isinstance(node.file, SourceFile), "nothing else makes nodes"
     return node.file
