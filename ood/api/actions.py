@@ -37,6 +37,8 @@ NO_ACTIONS = frozenset(
         "find_backups",
         "hash_password",
         "make_login_code",
+        "plan_deployment",
+        "plan_new_app",
         "plan_restore",
         "remove_upload",
     }

@@ -6,7 +6,6 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from typing import Any, Generic, TypeVar
 
-import msgspec
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IPushProducer
 from zope.interface import implementer
@@ -213,7 +212,11 @@ class ProgressStream(Generic[T]):
         self.follower.send(step)
 
     def _missed(self, count: int) -> Step:
-        return msgspec.structs.replace(self._step, line=f"... {count} more lines ...")
+        return Step(
+            step=self._step.step,
+            elapsed_ms=self._step.elapsed_ms,
+            line=f"... {count} more lines ...",
+        )
 
     def _begin(self) -> None:
         if not self._begun:

@@ -32,6 +32,7 @@ from ood.api.operations.cluster import AddressHandlers, ClusterAccess, ClusterHa
 from ood.api.operations.databases import DatabaseHandlers
 from ood.api.operations.monitoring import MonitoringHandlers, SearchLog
 from ood.api.operations.page import PageHandlers
+from ood.api.operations.plans import PlanHandlers
 from ood.api.operations.problems import ProblemHandlers
 from ood.api.operations.releases import BuildHandlers, ReleaseHandlers
 from ood.api.operations.service import ServiceHandlers
@@ -149,6 +150,7 @@ class Api:
             problem_handlers,
             AppHandlers(controller),
             ReleaseHandlers(controller),
+            PlanHandlers(controller),
             build_handlers,
             ServiceHandlers(controller, openapi_document),
             PageHandlers(sessions, users, self._uploads),

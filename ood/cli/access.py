@@ -36,13 +36,15 @@ class ApiError(OodError):
     """An error returned by the API.
 
     :ivar log: an app's last log lines, if the API sent any.
+    :ivar step: the step of a long operation that has failed.
     """
 
-    def __init__(self, error: Mapping[str, Any]) -> None:
+    def __init__(self, error: Mapping[str, Any], step: str = "") -> None:
         super().__init__(str(error.get("message", "")), str(error.get("hint", "")))
         self.code = str(error.get("code", "failed"))
         self.log = tuple(str(line) for line in error.get("log", ()))
         self.error = error
+        self.step = step
 
 
 class NoAccessError(OodError):

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import os
+import select
 import signal
 import sys
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any
 
 import click
@@ -30,6 +32,34 @@ class UnconfirmedError(OodError):
 def is_interactive(output: Output) -> bool:
     """Whether the user can be prompted."""
     return output.terminal and is_terminal(output.err) and not output.json and sys.stdin.isatty()
+
+
+def is_attended() -> bool:
+    """Whether an optional question would neither stop a background job nor eat a pasted command."""
+    with suppress(OSError):  # it isn't the controlling terminal
+        if os.tcgetpgrp(sys.stdin.fileno()) != os.getpgrp():
+            return False
+    return not _has_input(0)
+
+
+def _has_input(seconds: float) -> bool:
+    return bool(select.select([sys.stdin], [], [], seconds)[0])
+
+
+def ask_line(prompt: str, seconds: float | None = None) -> str:
+    """Read a line from the terminal; empty if ``seconds`` pass without one.
+
+    :raises click.Abort: the input has ended.
+    """
+    with interruptible_prompt():
+        click.echo(f"{visible(prompt)}: ", err=True, nl=False)
+        if seconds is not None and not _has_input(seconds):
+            click.echo(err=True)
+            return ""
+        line: str = sys.stdin.readline()
+    if not line:
+        raise click.Abort
+    return line.strip()
 
 
 @contextmanager

@@ -27,6 +27,7 @@ SECTIONS: Mapping[str, Mapping[str, tuple[str, str]]] = {
         "import": ("pm2.command", "Import apps from PM2"),
     },
     "Releases": {
+        "plan": ("plan", "Show what a deployment will do"),
         "deploy": ("deploy", "Deploy a new release"),
         "update": ("deploy", "Deploy the latest version of an app's source"),
         "rollback": ("rollback", "Return to an earlier release"),

@@ -27,6 +27,7 @@ from ood.common.userfiles import as_user_of
 from ood.errors import NotFoundError, StoreError, UnavailableError
 from ood.model.apptypes import STATIC
 from ood.model.builtin import is_built_in
+from ood.model.plan import PLAN_SETTINGS
 from ood.model.remarks import MISSED, NOT_READY
 from ood.model.units import missing_unit_warning, with_unit
 
@@ -273,7 +274,7 @@ async def set_config(
             show_problems(session, status)
         if "cache" in changes:
             _show_new_advice(session.output, before, status)
-        if rebuild := _rebuild_line(app, values, changes):
+        if rebuild := _redeploy_line(app, values, changes) or _rebuild_line(app, values, changes):
             session.output.remark(rebuild)
         elif status["pendingRestart"] and not before["pendingRestart"]:
             session.output.remark(restart_line(app))  # else it may be due to another change
@@ -287,6 +288,16 @@ def show_warnings(output: Output, result: Mapping[str, Any]) -> None:
     """Print what a change has opened, or fails to guard."""
     for warning in result.get("warnings", ()):
         output.remark(warning)
+
+
+def _redeploy_line(app: str, values: Mapping[str, Any], changes: Collection[str]) -> str:
+    """Return the advice to deploy, if ``changes`` has settings of the plan."""
+    keys = [key for key in changes if key in PLAN_SETTINGS]
+    if not keys or not values["changed"]:
+        return ""
+    takes = "takes" if len(keys) == 1 else "take"
+    verb = "update" if values["source"] else "deploy"
+    return f"{', '.join(keys)} {takes} effect with the next deployment: ood {verb} {quote(app)}"
 
 
 def _rebuild_line(app: str, values: Mapping[str, Any], changes: Collection[str]) -> str:

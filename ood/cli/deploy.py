@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from shlex import quote
 from typing import Any
 
@@ -22,24 +22,30 @@ from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation, LocalOnlyError
 from ood.cli.status.describe import one_line_status
 from ood.errors import UnavailableError
-from ood.model.plan import PlanChanges
+from ood.model.plan import Entry, PlanChanges
 from ood.model.release import MIGRATING, UNCANCELLABLE_STEPS
 
 
 class DeployProgress(Steps):
     """Shows the steps of a deployment, whose result is the app's state.
 
-    :param is_new: whether the app doesn't exist yet.
+    :param path: that of the request.
+    :param seen: entries of the plan that aren't printed again.
+    :ivar order: the request's body.
     :ivar changed: whether anything has changed.
     :ivar notes: what was detected and done.
     :ivar migrated: whether a release command has begun.
     """
 
-    def __init__(self, session: CommandContext, app: str, *, is_new: bool = False) -> None:
+    def __init__(
+        self, session: CommandContext, path: str, order: dict[str, Any], seen: Sequence[Entry]
+    ) -> None:
         super().__init__(session.output, session.client.clock, "deploying")
+        self.app, self.order = path.split("/")[2], order
         self.changed, self.migrated = True, False
         self.notes: list[str] = []
-        self._app, self._is_new = app, is_new
+        self._is_new = path.endswith("/init") and not seen
+        self._seen = seen
         self._plans: list[PlanChanges] = []
 
     def outcome(self) -> dict[str, Any]:
@@ -69,7 +75,9 @@ class DeployProgress(Steps):
         self._plans.append(changes)
         if not self._output.json:
             self.progress.clear()
-            show_changes(self._output, self._app, changes, is_first=is_first)
+            entries = tuple(entry for entry in changes.entries if entry not in self._seen)
+            unseen = msgspec.structs.replace(changes, entries=entries)
+            show_changes(self._output, self.app, unseen, is_first=is_first)
             self._output.flush()
 
 
@@ -89,19 +97,26 @@ def with_source(session: CommandContext, order: Mapping[str, Any]) -> dict[str, 
 
 
 async def run_deployment(
-    session: CommandContext, path: str, body: dict[str, Any]
+    session: CommandContext,
+    path: str,
+    body: dict[str, Any],
+    *,
+    seen: Sequence[Entry] = (),
+    installs: bool = True,
 ) -> DeployProgress:
-    """Create a release, prompting for answers and installing missing packages as needed.
+    """Create a release or plan one, prompting for answers as needed.
 
+    :param installs: whether to install missing system packages.
     :raises OodError: the deployment failed, or the user can't be prompted.
     """
     installed: list[list[str]] = []
     while True:
-        steps = await _attempt(session, path, body)
+        steps = DeployProgress(session, path, body, seen)
+        await _attempt(session, path, steps)
         if steps.error is None:
             return steps
         packages = steps.error.error.get("packages")
-        if packages and packages not in installed:
+        if installs and packages and packages not in installed:
             installed.append(packages)
             await install_missing(session.invocation, steps.error)
         else:
@@ -109,12 +124,11 @@ async def run_deployment(
             body = {**body, "answers": answers}
 
 
-async def _attempt(session: CommandContext, path: str, body: dict[str, Any]) -> DeployProgress:
-    app = path.split("/")[2]
-    steps = DeployProgress(session, app, is_new=path.endswith("/init"))
+async def _attempt(session: CommandContext, path: str, steps: DeployProgress) -> None:
+    app = steps.app
     try:
         with steps.progress:
-            await session.client.stream("POST", path, body, steps.take)
+            await session.client.stream("POST", path, steps.order, steps.take)
     except CancelledError:
         if steps.step in UNCANCELLABLE_STEPS:
             session.output.remark(f"It will be completed anyway; see: ood releases {quote(app)}")
@@ -130,7 +144,6 @@ async def _attempt(session: CommandContext, path: str, body: dict[str, Any]) -> 
         raise UnavailableError(
             "ood exited before the deployment was complete", "to check: ood status"
         )
-    return steps
 
 
 def _remote_source(source: str | None) -> str | None:
@@ -222,7 +235,7 @@ async def deploy_on_push(session: CommandContext, app: str) -> None:
 @click.option("--security", is_flag=True, help="Keep the sources, and close holes in packages.")
 @click.option("--fresh", is_flag=True, help="Install and build anew, even if nothing has changed.")
 async def update_command(session: CommandContext, app: str, **options: bool) -> None:
-    """Deploy the latest version of the app's source, if it or a built-in variable has changed."""
+    """Deploy the latest version of the app's source, if it or a build setting has changed."""
     chosen = {option: True for option, is_given in options.items() if is_given}
     await deploy(session, app, chosen or {"ifNew": True})
 

@@ -22,6 +22,7 @@ SHORT_HELP_CHARACTERS = 100
 
 
 PAGES: Mapping[str, str] = {
+    "plan": "plans",
     "backup": "backups",
     "copies": "data",
     "cert": "https",

@@ -13,11 +13,11 @@ import click
 from ood.api.types import app_path
 from ood.cli.asking import ROOT, choose_user, confirm_root, is_interactive
 from ood.cli.config import show_unverified
-from ood.cli.envfile import variables_in
 from ood.cli.names import NEW_APP
 from ood.cli.output import Output
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
+from ood.cli.sourceoptions import given_variables, source_options
 from ood.detect.core.plan import Server
 from ood.detect.directory import Directory
 from ood.detect.inplace import Found, detect, is_worker, saving
@@ -67,18 +67,15 @@ DECIDING_SETTINGS = ("script", "cwd", *SOURCE_OPTIONS)
 )
 @click.argument("app", type=NEW_APP)
 @click.argument("source", required=False)
-@click.option("--ref", metavar="R", help="Branch, tag or commit of a git repository.")
-@click.option("--directory", metavar="DIR", help="The app's directory in a SOURCE with several.")
+@source_options
 @click.option("--static", metavar="DIR", help="Serve the files of a directory.")
 @click.option(
     "--cwd",
     metavar="DIR",
     help="Run it in this directory, without copying it (default: the current one).",
 )
-@click.option("--script", metavar="FILE", help="File to run (default: detected).")
 @click.option("--args", metavar="ARGS", help="Arguments, split as in a shell.")
 @click.option("--interpreter", metavar="X", help="node, npm, none, or another program.")
-@click.option("--node", metavar="V", help="Version of Node.js (default: as its files say).")
 @click.option("--instances", metavar="N|max", help="Number of workers.")
 @click.option("--worker", is_flag=True, help="A program without a port: a queue worker, a bot.")
 @click.option("--schedule", metavar="CRON", help="A job that runs at these times.")
@@ -89,27 +86,9 @@ DECIDING_SETTINGS = ("script", "cwd", *SOURCE_OPTIONS)
 @click.option(
     "--user", metavar="U", help="User to run it as (default for root and a SOURCE: a new one)."
 )
-@click.option("--env", "env", metavar="K=V", multiple=True, help="An environment variable.")
-@click.option("--env-file", metavar="FILE", help="A file of NAME=VALUE lines; - is stdin.")
-@click.option(
-    "--database",
-    metavar="ENGINE",
-    multiple=True,
-    callback=lambda _context, _option, engines: ",".join(engines) or None,
-    help="Create a database: postgres, mariadb, mongodb, redis, several with commas; or none.",
-)
 @click.option("--port", metavar="N", help="Its own port on 127.0.0.1.")
 @click.option("--default", "default", is_flag=True, help="Receive requests for unknown hosts.")
-@click.option(
-    "-s",
-    "--set",
-    "settings",
-    metavar="KEY VALUE",
-    nargs=2,
-    multiple=True,
-    help="Another setting, such as one that its first build needs.",
-)
-@click.option("--yes", is_flag=True, help="Confirm that it should run as root.")
+@click.option("--yes", is_flag=True, help="Accept the plan, and confirm that it may run as root.")
 @click.option(
     "--upstream",
     "upstreams",
@@ -295,20 +274,11 @@ def _given(options: Mapping[str, Any]) -> dict[str, Any]:
         values["upstreams"] = list(options["upstreams"])
     if options["domains"]:
         values["domains"] = list(options["domains"])
-    env = {} if options["env_file"] is None else variables_in(options["env_file"])
-    env |= dict(_variable(text) for text in options["env"])
-    if env:
+    if env := given_variables(options):
         values["env"] = env
     if options["default"]:
         values["default"] = True
     return {**dict(options["settings"]), **values}
-
-
-def _variable(text: str) -> tuple[str, str]:
-    name, equals, value = text.partition("=")
-    if not name or not equals:
-        raise click.UsageError(f"--env {text}: write it as NAME=VALUE")
-    return name, value
 
 
 def _find(directory: Path, values: Mapping[str, Any]) -> Found | None:

@@ -11,6 +11,7 @@ import click
 from ood.api.types import app_path
 from ood.cli.asking import ROOT, confirm_root, is_interactive
 from ood.cli.deploy import run_deployment, with_source
+from ood.cli.planreview import Reviewed, review
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.status.describe import job_sentence
 from ood.detect.databases.needs import SQL, TITLES
@@ -40,7 +41,9 @@ def init_from_source(
     }
 
     async def work(session: CommandContext) -> None:
-        await _init(session, app, order)
+        await _init(
+            session, app, order, reviews=is_interactive(session.output) and not options["yes"]
+        )
 
     invocation.run(work)
 
@@ -54,10 +57,13 @@ async def offer_sleep(session: CommandContext, app: str, status: Mapping[str, An
             await offer(session, app, advice)
 
 
-async def _init(session: CommandContext, app: str, order: Mapping[str, Any]) -> None:
+async def _init(
+    session: CommandContext, app: str, order: Mapping[str, Any], *, reviews: bool
+) -> None:
     output = session.output
     body = with_source(session, order)
-    steps = await run_deployment(session, app_path(app, "init"), body)
+    body, seen = await review(session, app, body) if reviews else Reviewed(body)
+    steps = await run_deployment(session, app_path(app, "init"), body, seen=seen)
     assert steps.result is not None, "it succeeded"
     if output.json:
         output.value(steps.outcome())

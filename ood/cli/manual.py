@@ -34,6 +34,7 @@ TOPICS = (
     "moving",
     "notifications",
     "page",
+    "plans",
     "projects",
     "trouble",
     "remote",
@@ -45,7 +46,13 @@ TOPICS = (
     "upstreams",
 )
 """Topics for administrators; developer pages can be shown too."""
-FILES = {"clusters": "cluster", "deploying": "releases", "page": "web-page", "trouble": "problems"}
+FILES = {
+    "clusters": "cluster",
+    "deploying": "releases",
+    "page": "web-page",
+    "plans": "plan",
+    "trouble": "problems",
+}
 """File names for topics that were renamed to avoid clashing with a command."""
 SUFFIX = ".md"
 INSTALLED = "share/doc/ood"

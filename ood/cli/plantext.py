@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from shlex import quote
+from typing import Any
+
+import msgspec
 
 from ood.cli.output import Output
 from ood.cli.text import visible
-from ood.model.plan import DATABASE, KINDS, SETTING, VARIABLE, Entry, PlanChanges, Suggestion
+from ood.model.plan import DATABASE, KINDS, SETTING, VARIABLE, Entry, Plan, PlanChanges, Suggestion
 
 CELL_WIDTH_MAX = 44
 """Characters beyond which a cell shifts only its own line, so that the others fit a terminal."""
@@ -16,6 +19,12 @@ INDENT = "  "
 
 _KIND_WIDTH = max(map(len, KINDS))
 _SEPARATORS = {DATABASE: " -> ", VARIABLE: "=", SETTING: " "}
+
+
+def plans_in(result: Mapping[str, Any] | None) -> dict[str, Plan]:
+    """Return the plans in the result of a dry run, by app."""
+    assert result is not None, "it succeeded"
+    return msgspec.convert(result["plans"], dict[str, Plan])
 
 
 def summary(entry: Entry) -> str:

@@ -113,7 +113,7 @@ class Steps:
 
     def take(self, event: dict[str, Any]) -> None:
         if "error" in event:
-            self.error = ApiError(event["error"])
+            self.error = ApiError(event["error"], self.step)
         elif "result" in event:
             self.result = event["result"]
         else:

@@ -7,6 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import timedelta
 from pathlib import Path
 from shlex import quote
+from typing import Protocol
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
@@ -52,8 +53,24 @@ NOT_RENDERED = (
     "sources, give AngularNodeAppEngine the option trustProxyHeaders: true"
 )
 
-AskPage = Callable[[IApp, str, str], Awaitable[Page]]
-"""``ask(app, host, path)``."""
+
+class AskPage(Protocol):
+    def __call__(
+        self, app: IApp, host: str, path: str, /, *, secure: bool = False
+    ) -> Awaitable[Page]: ...
+
+
+def _redirect_loop(name: str) -> str:
+    return (
+        "its home page redirects to itself, even over HTTPS, so browsers can't open it. Tell the "
+        "app that a proxy does its HTTPS: turn off its own redirect, or have it trust "
+        f"X-Forwarded-Proto. Then: ood restart {quote(name)}"
+    )
+
+
+def _has_health_check(app: App) -> bool:
+    """Whether another page than the home page says if the app is available."""
+    return app.health_path not in {None, "/"}
 
 
 def _missing_frontend(name: str, placed: App) -> list[str]:
@@ -118,9 +135,7 @@ class FirstStart:
         timer = self._clock.callLater(wait_seconds(seconds), completed, "time")
         unsubscribe = self._events.subscribe(on_event)
         pages = [Page(0)]
-        page = Deferred.fromCoroutine(self._home_page(placed.main_host(name), app)).addCallback(
-            pages.append
-        )
+        page = Deferred.fromCoroutine(self._home_page(name, app, placed)).addCallback(pages.append)
         _ = page.addCallback(lambda _: completed("page"))
         try:
             survived = await decided
@@ -132,7 +147,8 @@ class FirstStart:
         if not survived:
             self._raise_death(name, app)
         self._note_status(name, pages[-1].status)
-        if pages[-1].status >= SERVER_ERROR:
+        is_intended = pages[-1].status == UNAVAILABLE and _has_health_check(placed)
+        if pages[-1].status >= SERVER_ERROR and not is_intended:
             await self._raise_page(name, placed, pages[-1].status)
         return pages[-1]
 
@@ -142,9 +158,14 @@ class FirstStart:
         found = [NOT_RENDERED] if any(map(DISTRUSTS.search, log)) else []
         if placed.proxied_because():  # rules may serve the page and its scripts
             return found
+        host = placed.main_host(name)
+        if page.loops and (await self._ask_page(app, host, "/", secure=True)).loops:
+            return [*found, _redirect_loop(name)]
+        if page.status == UNAVAILABLE:
+            found.append("its health check passes, but its home page is unavailable (503)")
         if page.status == NOT_FOUND:
             found += _missing_frontend(name, placed)
-        return found + await self._missing_files(placed.main_host(name), app, page)
+        return found + await self._missing_files(host, app, page)
 
     async def workers_log(self, name: str, app: IApp, since: str = "") -> list[str]:
         """Return what an app has written since a time, or since its youngest worker started."""
@@ -177,11 +198,12 @@ class FirstStart:
             "ood help projects"
         ]
 
-    async def _home_page(self, host: str, app: IApp) -> Page:
+    async def _home_page(self, name: str, app: IApp, placed: App) -> Page:
         began, settling = self._clock.seconds(), wait_seconds(SETTLING_SECONDS)
         while True:
-            page = await self._ask_page(app, host, "/")
-            patience = READY_SECONDS_MAX if page.status == UNAVAILABLE else settling
+            page = await self._ask_page(app, placed.main_host(name), "/")
+            is_starting = page.status == UNAVAILABLE and not _has_health_check(placed)
+            patience = READY_SECONDS_MAX if is_starting else settling
             if page.status < SERVER_ERROR or self._clock.seconds() >= began + patience:
                 return page
             await deferLater(self._clock, wait_seconds(RETRY_SECONDS))
@@ -200,4 +222,9 @@ class FirstStart:
         hint, cause = f"see its log: ood log {quote(name)}", self.logged_cause(name, placed, log)
         if cause is not None:
             message, hint = f"{message}, because {cause.text}", cause.advice
+        elif status == UNAVAILABLE:
+            hint += (
+                "; if the 503 is intended, name a page that works: "
+                f"ood config -a {quote(name)} -s healthPath /PATH"
+            )
         raise WorkerError(message, hint, log[-LINES_SHOWN:])

@@ -37,11 +37,14 @@ class Page(NamedTuple):
     """:ivar status: 0 without a response.
     :ivar html: the beginning of a successful response, if it is HTML.
     :ivar location: the path on the same site to which it redirects.
+    :ivar loops: whether it redirects to its own HTTPS address, and sets no cookie that could
+        change the next response.
     """
 
     status: int
     html: str = ""
     location: str = ""
+    loops: bool = False
 
     def files(self, path: str = "/") -> list[str]:
         """Return the first scripts and style sheets that the page at a path loads from its site."""
@@ -54,10 +57,26 @@ class Page(NamedTuple):
         return found
 
 
+def _leads_back(head: bytes, host: str, path: str) -> bool:
+    origin = rf"https://{re.escape(host)}(?::443)?"
+    itself = rf"\nlocation:[ \t]*(?:{origin})?{re.escape(path)}\r"
+    fields = head.decode("latin-1").lower()
+    return "\nset-cookie:" not in fields and re.search(itself, fields, re.IGNORECASE) is not None
+
+
 async def ask_page(
-    reactor: IReactorFDSet, clock: IReactorTime, app: IApp, host: str, path: str
+    reactor: IReactorFDSet,
+    clock: IReactorTime,
+    app: IApp,
+    host: str,
+    path: str,
+    *,
+    secure: bool = False,
 ) -> Page:
-    """Request ``path`` from one of an app's workers."""
+    """Request ``path`` from one of an app's workers.
+
+    :param secure: whether to send it as the proxy would for a visitor who uses HTTPS.
+    """
     upstream = app.connect()
     if upstream is None or upstream.handshake is not None:
         return Page(0)
@@ -72,14 +91,17 @@ async def ask_page(
         is_html = status == 200 and _HTML.search(head) is not None
         moved = _LOCATION.search(head + ended) if status in REDIRECTS else None
         page = Page(
-            status, body.decode("latin-1") if is_html else "", moved[1].decode() if moved else ""
+            status,
+            body.decode("latin-1") if is_html else "",
+            moved[1].decode() if moved else "",
+            status in REDIRECTS and _leads_back(head + ended, host, path),
         )
         wants_more = (
             b"</html>" not in body if is_html else status in {200, *REDIRECTS} and not ended
         )
         return None if wants_more and len(data) < PAGE_BYTES_MAX else page
 
-    request = health_request(path, host, piped=upstream.pipe)
+    request = health_request(path, host, piped=upstream.pipe, secure=secure)
     question = Probe(reactor, upstream.sock, request, read, connecting=not upstream.pipe)
     try:
         return await question.answer.addTimeout(PAGE_SECONDS_MAX, clock)

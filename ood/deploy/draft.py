@@ -45,6 +45,7 @@ from ood.model.document import App, to_plain
 from ood.model.plan import Plan, Suggestion, merged
 from ood.model.release import (
     HELD_BACK,
+    PLANNING,
     NothingNewError,
     Order,
     Release,
@@ -109,7 +110,7 @@ class Draft:
 
     async def plan(self) -> Plan:
         tools, steps = self._tools, self._steps
-        steps.begin("planning")
+        steps.begin(PLANNING)
         request = structs.replace(request_for(self._situation, steps), hidden=tuple(self._added))
         facts = await tools.analyzer.analyse(request, steps.context.account)
         situation = replace(self._situation, facts=facts, current_facts=await self._current_facts())

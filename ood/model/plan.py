@@ -30,6 +30,9 @@ NONE = "none"
 SKIP = "skipDetected"
 """The setting that turns entries off by their :attr:`Entry.key`."""
 SKIPPABLE = (DATABASE, VARIABLE, SECRET, EDIT)
+COMMANDS = ("installCommand", "buildCommand", "releaseCommand", "startCommand")
+PLAN_SETTINGS = (*COMMANDS, SKIP, "sourceAnalysis")
+"""After a change of one of these, ``ood update`` deploys even the same sources."""
 
 SUGGESTIONS_PRINTED = 3
 """Suggestions that a deployment prints; nobody reads more, and ``ood plan`` has them all."""

@@ -21,6 +21,7 @@ OWN_DIRECTORY = "cwd"
 FACTS = ".facts"
 """Suffix of the file beside a release that has the result of its source analysis."""
 
+PLANNING = "planning"
 MIGRATING = "running the release command"
 KEEPING = "keeping a copy of its data"
 STARTING = "starting it beside the old one"

@@ -24,7 +24,11 @@ _APPS = {
     "last list to the changed fields. A change of uptimeMs alone isn't reported.",
     "additionalProperties": {"type": "object"},
 }
-
+_PLANS = {
+    "type": "object",
+    "description": "By name: those of the app, and of the linked apps that are deployed with it.",
+    "additionalProperties": reference("Plan"),
+}
 
 LISTS = {
     "TargetList": ("targets", "TargetStatus"),
@@ -66,6 +70,7 @@ def answers() -> Schema:
             "the state of the backups, the restored sites, or an error",
             result=_any_of("BackupStatus", "Restored"),
         ),
+        "PlanEvent": _steps("the plans or an error", result=object_of({"plans": _PLANS})),
         "MoveEvent": _steps("the result or an error", result=reference("MoveState")),
         "BuildEvent": _any_of("Step", "Build"),
         "ChangedStatus": {"allOf": [reference("AppStatus"), object_of({"changed": CHANGED})]},

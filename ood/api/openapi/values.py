@@ -113,6 +113,7 @@ def values() -> Schema:
     return {
         **found,
         "Order": order,
+        "PlanOrder": {**order, "properties": {**order["properties"], "config": config}},
         "FirstOrder": {**order, "properties": first, "required": ["source"]},
     }
 

@@ -10,6 +10,7 @@ from ood.api.operations.cluster import AddressHandlers, ClusterHandlers
 from ood.api.operations.databases import DatabaseHandlers
 from ood.api.operations.monitoring import MonitoringHandlers
 from ood.api.operations.page import PageHandlers
+from ood.api.operations.plans import PlanHandlers
 from ood.api.operations.problems import ProblemHandlers
 from ood.api.operations.releases import BuildHandlers, ReleaseHandlers
 from ood.api.operations.service import ServiceHandlers
@@ -20,6 +21,7 @@ GROUPS = (
     AppHandlers,
     ReleaseHandlers,
     BuildHandlers,
+    PlanHandlers,
     ServiceHandlers,
     PageHandlers,
     CertificateHandlers,

@@ -19,7 +19,9 @@ from ood.api.requests import FLAG, WRONG, Body, Parameter, json_body, read_query
 from ood.api.snapshot import Plain
 from ood.errors import Fault, InvalidError, OodError, UnavailableError, without_logins
 from ood.interfaces import IBuilds, IController
+from ood.model.plan import Plan
 from ood.model.release import OnStep, Order, Step
+from ood.model.schema.changes import with_entries_nested
 from ood.model.status import AppStatus
 
 FOLLOWERS_MAX = 64
@@ -105,6 +107,22 @@ def _order(body: Mapping[str, Any]) -> Order:
     return msgspec.convert({key: one for key, one in values.items() if one is not None}, Order)
 
 
+def parse_order_with_config(body: Mapping[str, Any]) -> tuple[Order, Mapping[str, Any]]:
+    order = _order({key: value for key, value in body.items() if key != "config"})
+    config = body.get("config", {})
+    if not isinstance(config, dict):
+        raise InvalidError([Fault("config", "is not an object", "an object of an app's keys")])
+    return order, config
+
+
+def parse_first_order(body: Mapping[str, Any]) -> tuple[Order, Mapping[str, Any]]:
+    """Return the order and the settings of a new app."""
+    order, config = parse_order_with_config(body)
+    if order.security:
+        raise InvalidError([Fault("security", "needs an existing app", "false")])
+    return order, with_entries_nested(config)
+
+
 class ReleaseHandlers(AppCommands):
     @operation("GET /apps/{app}/push-hook", "PushHook", errors=(409,), place=Place.ANY)
     async def get_push_hook(self, _request: WebRequest, app: str) -> object:
@@ -118,7 +136,10 @@ class ReleaseHandlers(AppCommands):
         """An app's releases, newest first."""
         releases = self._controller.releases(app)
         if requester(request).read_only:  # a configuration may contain passwords
-            releases = [msgspec.structs.replace(one, found={}, config={}) for one in releases]
+            releases = [
+                msgspec.structs.replace(one, found={}, config={}, plan=Plan(), build_settings="")
+                for one in releases
+            ]
         return {"releases": _without_tokens(releases)}
 
     @operation(
@@ -137,12 +158,8 @@ class ReleaseHandlers(AppCommands):
         left unchanged. With start, the last object has notStarted if the app doesn't work.
         """
         body = dict(json_body(request))
-        config, start = body.pop("config", {}), body.pop("start", False)
-        order = _order(body)
-        if order.security:
-            raise InvalidError([Fault("security", "needs an existing app", "false")])
-        if not isinstance(config, dict):
-            raise InvalidError([Fault("config", "is not an object", "an object of an app's keys")])
+        start = body.pop("start", False)
+        order, config = parse_first_order(body)
         if not isinstance(start, bool):
             raise InvalidError([Fault("start", WRONG, _SWITCH.allowed)])
         begin: Begin = partial(self._controller.init_from, app, order, config)

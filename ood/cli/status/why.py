@@ -7,8 +7,10 @@ from shlex import quote
 from typing import Any, TypeAlias
 
 import click
+import msgspec
 
 from ood.api.types import app_path
+from ood.cli.access import ApiError
 from ood.cli.names import APP
 from ood.cli.output import Output, adapt_sudo
 from ood.cli.root import command
@@ -17,6 +19,7 @@ from ood.cli.status.problems import Problem, ask_problems, concerning, show_prob
 from ood.cli.status.tables import warn_of_unreachable
 from ood.cli.text import count, duration, one_line, size
 from ood.model.findings import INTRUSION
+from ood.model.plan import SECRET, SKIP, VARIABLE, Entry, Plan
 from ood.model.remarks import NOT_READY, UNREADY
 
 Death: TypeAlias = Mapping[str, Any]
@@ -46,7 +49,8 @@ async def why_command(session: CommandContext, app: str | None, number: int | No
     """Show why an app's workers died, and what to do about it; without APP, the latest of all.
 
     Also shows its problems, why it can't use its database, the last error in its log, signs of a
-    break-in, what confinement has refused it, and how ood has changed the number of workers.
+    break-in, what confinement has refused it, how ood has changed the number of workers, and
+    which environment variables it has set.
     """
     limit = number or (DEATHS_MAX if session.output.json else DEATHS_DEFAULT)
     await (_latest(session, limit) if app is None else _of_one(session, app, limit))
@@ -59,8 +63,12 @@ async def _of_one(session: CommandContext, app: str, number: int) -> None:
     warn_of_unreachable(output, found, "deaths")
     status = await session.client.ask("GET", app_path(app))
     signs, problems = _signs_in(status), concerning(await ask_problems(session), [status["name"]])
+    variables = await _variables_of_ood(session, app) if status["release"] else []
     if output.json:
-        output.value({**found, "deaths": deaths, "signs": signs, "problems": problems})
+        names = [entry.name for entry in variables]
+        output.value(
+            {**found, "deaths": deaths, "signs": signs, "problems": problems, "variables": names}
+        )
         return
     _show_problems(output, [problem for problem in problems if problem["kind"] != UNREADY])
     _show_signs(output, app, signs)
@@ -70,6 +78,35 @@ async def _of_one(session: CommandContext, app: str, number: int) -> None:
         output.sentence(f"{app}: {NOT_READY}: {text}")
     for text in found.get("symptoms", ()):
         output.sentence(f"{app}: {text}")
+    _show_deaths(output, app, deaths, found)
+    _show_variables(output, app, variables)
+
+
+async def _variables_of_ood(session: CommandContext, app: str) -> list[Entry]:
+    """Return the plan's variables, without those that the administrator has set since."""
+    try:
+        plan = msgspec.convert(await session.client.ask("GET", app_path(app, "plan")), Plan)
+        configuration = await session.client.ask("GET", app_path(app, "config"))
+    except ApiError:  # a read-only user, or an older service
+        return []
+    return [entry for entry in plan.entries if entry.kind in {VARIABLE, SECRET}]
+
+
+def _show_variables(output: Output, app: str, variables: Sequence[Entry]) -> None:
+    if not variables:
+        return
+    names, quoted = ", ".join(entry.name for entry in variables), quote(app)
+    output.sentence(f"Environment variables that ood has set: {names}")
+    output.sentence(f"  For the reasons: ood plan {quoted} --current")
+    entry = f"{variables[0].kind}:NAME"
+    output.sentence(
+        f"  To remove one: ood config -a {quoted} -s {SKIP} {entry} && ood update {quoted}"
+    )
+
+
+def _show_deaths(
+    output: Output, app: str, deaths: Sequence[Death], found: Mapping[str, Any]
+) -> None:
     if not deaths:
         output.say(f"No worker of {app} has died.")
         return

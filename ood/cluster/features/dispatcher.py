@@ -109,7 +109,7 @@ class ClusterDispatcher(TaskService):
         has_body = bool(request.content.read(1))
         request.content.seek(0)
         body = json_body(request) if has_body or operation.body else None
-        if operation.name == "deploy_app":
+        if operation.name in {"deploy_app", "plan_deployment"}:
             await self._shipping.check_stored_source(machine, app, body or {})
         target = request.uri.decode()
         relay = _Relay(operation, request) if operation.lines else None

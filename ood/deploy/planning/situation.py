@@ -10,11 +10,9 @@ from typing import Any, NamedTuple
 from ood.detect.core.project import texts
 from ood.detect.facts import Facts
 from ood.model.document import App, to_plain
-from ood.model.plan import SKIP
+from ood.model.plan import COMMANDS, SKIP
 from ood.model.release import Order, Release
 from ood.model.sitefile import SiteFile
-
-COMMANDS = ("installCommand", "buildCommand", "releaseCommand", "startCommand")
 
 
 class Declared(NamedTuple):

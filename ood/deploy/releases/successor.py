@@ -18,7 +18,6 @@ from msgspec import structs
 from ood.common import userfiles
 from ood.deploy.core.pinning import LOCK_BYTES_MAX
 from ood.deploy.core.releases import ArchiveSource, GitSource, NpmSource, Source
-from ood.deploy.planning.situation import COMMANDS
 from ood.deploy.releases.build import source_of
 from ood.deploy.releases.files import ReleaseFiles
 from ood.deploy.releases.fixes import Fixed, Fixing
@@ -27,7 +26,7 @@ from ood.model import semver
 from ood.model.builtin import built_in_digest
 from ood.model.document import App, to_plain
 from ood.model.engines import SQL
-from ood.model.plan import SKIP
+from ood.model.plan import PLAN_SETTINGS
 from ood.model.release import Commit, FixOrder, NothingNewError, Order, PushOrder, Release
 from ood.system.accounts import SystemUser
 from ood.system.command import package
@@ -38,7 +37,7 @@ _WITH_REF = re.compile(r"(.+) [A-Za-z0-9][A-Za-z0-9._/@+-]*")
 def build_settings(app: App) -> str:
     """Return a digest of the administrator's settings for the plan; empty without any."""
     own = to_plain(app)
-    values = [(key, own[key]) for key in (*COMMANDS, SKIP, "sourceAnalysis") if key in own]
+    values = [(key, own[key]) for key in PLAN_SETTINGS if key in own]
     return sha256(msgspec.json.encode(values)).hexdigest() if values else ""
 
 

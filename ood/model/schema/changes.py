@@ -26,6 +26,12 @@ def changed_app(name: str, app: App, changes: Mapping[str, Any]) -> App:
     return check_app(name, _changed(to_plain(app), APP_KEYS, changes))
 
 
+def with_entries_nested(values: Mapping[str, Any]) -> dict[str, Any]:
+    """Move keys such as ``env.NAME`` among a new app's settings into their objects."""
+    entries = {key: value for key, value in values.items() if "." in key}
+    return _changed({key: values[key] for key in values if key not in entries}, APP_KEYS, entries)
+
+
 def _changed(
     plain: dict[str, Any], table: Mapping[str, Key], changes: Mapping[str, Any]
 ) -> dict[str, Any]:

@@ -1,0 +1,66 @@
+"""Operations that show plans. They are for administrators, because a plan quotes settings."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+from typing import Any
+
+from ood.api.follow import ProgressStream
+from ood.api.operation import Place, operation, stopping
+from ood.api.operations.apps import AppCommands
+from ood.api.operations.releases import DETACHED_QUERY, parse_first_order, parse_order_with_config
+from ood.api.problems import WebRequest
+from ood.api.requests import json_body, read_query
+from ood.errors import ConflictError, Fault, InvalidError, NotFoundError
+from ood.model.plan import Plan
+from ood.model.release import Order
+
+_dry_run = partial(
+    operation,
+    answer="PlanEvent",
+    body="PlanOrder",
+    lines=True,
+    query=DETACHED_QUERY,
+    errors=(409, 502),
+    file="source",
+)
+
+
+class PlanHandlers(AppCommands):
+    @operation("GET /apps/{app}/plan", "Plan", place=Place.DATA_OR_ANY)
+    async def get_plan(self, _request: WebRequest, app: str) -> object:
+        """The plan of an app's current release; empty if it has no release."""
+        return self._controller.plan(app)
+
+    @_dry_run("POST /apps/{app}/plan", place=Place.DATA)
+    async def plan_deployment(self, request: WebRequest, app: str) -> object:
+        """Fetch an app's source and plan its next deployment. It changes nothing, and runs none of
+        the project's code. One JSON object a line, the last one with the result.
+        """
+        order, config = parse_order_with_config(json_body(request))
+        if order.security:
+            raise InvalidError([Fault("security", "has no dry run", "false")])
+        self._controller.configuration(app)  # raises if there is no such app
+        return await self._preview(request, app, order, config)
+
+    @_dry_run("POST /apps/{app}/first-plan", place=Place.NEW_SITE)
+    async def plan_new_app(self, request: WebRequest, app: str) -> object:
+        """Plan the first deployment of an app that doesn't exist yet, as a dry run of init."""
+        order, config = parse_first_order(json_body(request))
+        try:
+            self._controller.configuration(app)
+        except NotFoundError:
+            return await self._preview(request, app, order, config)
+        raise ConflictError(f"the app {app} already exists", "choose another name")
+
+    async def _preview(
+        self, request: WebRequest, app: str, order: Order, config: Mapping[str, Any]
+    ) -> bytes:
+        if self._stopping:
+            raise stopping()
+        stream = ProgressStream[dict[str, Plan]](request, **read_query(request, DETACHED_QUERY))
+        with self._open(stream.follower):
+            begin = partial(self._controller.preview, app, order, config)
+            await stream.run(begin, lambda plans: {"result": {"plans": plans}})
+        return b""
