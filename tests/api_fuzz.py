@@ -62,6 +62,8 @@ MAY_BE_REFUSED = {
     "scale_app": "+N and -N are bounded by what there is",
     "maintain_app": "a hold that is written as a text is bounded",
     "deploy_app": "ref goes with a git repository only",
+    "plan_deployment": "the same",
+    "plan_new_app": "the same",
     "add_certificate": "the files have to be there and to fit each other",
     "add_service": "what is needed depends on the type, of the service and of its check",
     "set_services": "the same",

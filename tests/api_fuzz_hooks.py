@@ -11,6 +11,7 @@ SOURCES = "OOD_FUZZ_SOURCES"
 """Environment variable with the directory of deployable sources."""
 INSTANCES = "OOD_FUZZ_INSTANCES"
 """Environment variable with the API's worker limit; larger numbers must be refused."""
+FETCHING = frozenset({"deploy_app", "init_app_from", "plan_deployment", "plan_new_app"})
 WORKERS_MAX = 2
 SERVER = 'require("http").createServer((q, r) => r.end("new")).listen(process.env.PORT);\n'
 
@@ -35,7 +36,7 @@ def before_call(_context: Any, case: Any, _arguments: Any) -> None:
         return
     if _many(body.get("instances")):
         body["instances"] = WORKERS_MAX
-    deploys = case.operation.definition.raw.get("operationId") == "deploy_app"
+    deploys = case.operation.definition.raw.get("operationId") in FETCHING
     if deploys and isinstance(body.get("source"), str) and body["source"]:
         names = ("good", "good.tar.gz", "bad", "empty", "not.tar.gz", "missing")
         chosen = names[sum(map(ord, body["source"])) % len(names)]

@@ -14,7 +14,7 @@ from ood.cli.deploy import run_deployment, with_source
 from ood.cli.planreview import Reviewed, review
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.status.describe import job_sentence
-from ood.detect.databases.needs import SQL, TITLES
+from ood.model.engines import SQL, TITLES
 from ood.model.logins import ASK, DATABASE
 from ood.model.remarks import IN_PART
 
@@ -95,7 +95,7 @@ async def _lack(session: CommandContext, app: str, start: str, *, is_part: bool)
     """Describe what the build of an app has found missing; empty if nothing."""
     releases = (await session.client.ask("GET", app_path(app, "releases")))["releases"]
     current: Mapping[str, Any] = next((record for record in releases if record["current"]), {})
-    lead = f"not ready: {IN_PART.format(app) if is_part else ''}"
+    part = IN_PART.format(app) if is_part else ""
     # SQL comes last, because adding it builds the app, which may need the others.
     missing = sorted(current.get("missingDatabases", ()), key=lambda engine: engine in SQL)
     if missing:
@@ -105,12 +105,8 @@ async def _lack(session: CommandContext, app: str, start: str, *, is_part: bool)
     if missing:
         titles = " and ".join(TITLES[engine] for engine in missing)
         adding = " && ".join(f"ood database add {quote(app)} {quote(engine)}" for engine in missing)
-        return f"{lead}it needs {titles}. Next: {adding} && {start}"
+        return f"deployed, but {part}it seems to need {titles}. Next: {adding} && {start}"
     if (current.get("tables") or {}).get("failure"):
         session.invocation.is_incomplete = True
-        return f"{lead}its tables are not set up. If it creates them itself: {start}"
-    if (current.get("tables") or {}).get("lacksSchema"):
-        return f"{lead}its database has no tables. Once it has them: {start}"
-    if current.get("unusedDatabases"):
-        return f"{lead}it doesn't use its database. Once that is corrected: {start}"
+        return f"not ready: {part}its tables are not set up. If it creates them itself: {start}"
     return ""

@@ -137,7 +137,8 @@ class Controller:
             if not online and app.type == NODE and first_start is not None:
                 running, placed = self._apps.find(name), self._parts.releases.placed(name, app)
                 page = await first_start.watch(name, running, placed)
-                warnings += await first_start.warnings(name, running, placed, page)
+                facts = partial(self._parts.facts, name, app)
+                warnings += await first_start.warnings(name, running, placed, page, facts)
 
     @deferred
     async def stop(self, name: str) -> AppStatus:

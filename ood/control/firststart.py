@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import timedelta
-from pathlib import Path
 from shlex import quote
 from typing import Protocol
 
@@ -16,8 +15,7 @@ from twisted.internet.task import deferLater
 from ood.common.clock import stamp, wall_time
 from ood.common.speed import wait_seconds
 from ood.control.homepage import Page
-from ood.detect.detection import unshown_frontend
-from ood.detect.directory import Directory
+from ood.detect.facts import Facts
 from ood.errors import WorkerError
 from ood.events import Event, EventBus
 from ood.interfaces import IApp, ILogs
@@ -73,9 +71,7 @@ def _has_health_check(app: App) -> bool:
     return app.health_path not in {None, "/"}
 
 
-def _missing_frontend(name: str, placed: App) -> list[str]:
-    root = Path(placed.cwd.removesuffix(placed.directory))
-    directory = unshown_frontend(Directory(root, confined=True), placed.directory)
+def _missing_frontend(name: str, directory: str) -> list[str]:
     if not directory:
         return []
     where = "" if directory == "." else f" in {directory}"
@@ -152,7 +148,9 @@ class FirstStart:
             await self._raise_page(name, placed, pages[-1].status)
         return pages[-1]
 
-    async def warnings(self, name: str, app: IApp, placed: App, page: Page) -> list[str]:
+    async def warnings(
+        self, name: str, app: IApp, placed: App, page: Page, facts: Callable[[], Awaitable[Facts]]
+    ) -> list[str]:
         """Return the signs that visitors won't see the site, although it answers."""
         log = await self.workers_log(name, app)
         found = [NOT_RENDERED] if any(map(DISTRUSTS.search, log)) else []
@@ -164,7 +162,7 @@ class FirstStart:
         if page.status == UNAVAILABLE:
             found.append("its health check passes, but its home page is unavailable (503)")
         if page.status == NOT_FOUND:
-            found += _missing_frontend(name, placed)
+            found += _missing_frontend(name, (await facts()).build.unshown_frontend)
         return found + await self._missing_files(host, app, page)
 
     async def workers_log(self, name: str, app: IApp, since: str = "") -> list[str]:

@@ -95,11 +95,17 @@ class AppTests(ApiCase):
     def test_every_route_gets_404_for_an_unknown_app(self) -> None:
         """Every per-app route gets 404 for an unknown app, with the known apps as a hint."""
         for operation in OPERATIONS:
-            new_here = operation.name in {"init_app_from", "move_app", "continue_move"}
+            new_here = operation.name in {
+                "init_app_from",
+                "plan_new_app",
+                "move_app",
+                "continue_move",
+            }
             if "{app}" not in operation.path or new_here:
                 continue
             bodies = {
                 "deploy_app": {},
+                "plan_deployment": {},
                 "rollback_app": {},
                 "maintain_app": {"on": True},
                 "signal_app": {"signal": "HUP"},

@@ -12,6 +12,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.common.clock import stamp, wall_time
 from ood.control.firststart import READY_SECONDS_MAX, RETRY_SECONDS, SETTLING_SECONDS, FirstStart
 from ood.control.homepage import Page
+from ood.detect.building.facts import BuildFacts
+from ood.detect.facts import Facts
 from ood.errors import WorkerError
 from ood.events import EventBus
 from ood.model.death import DeathList, DeathReport
@@ -23,6 +25,10 @@ NAME = "shop.example"
 
 def _line(text: str) -> LogLine:
     return LogLine(time=stamp(wall_time()), instance=0, stream="err", text=text)
+
+
+async def _facts() -> Facts:
+    return Facts(build=BuildFacts(unshown_frontend="client"))
 
 
 class FirstStartTests(SynchronousTestCase):
@@ -63,8 +69,16 @@ class FirstStartTests(SynchronousTestCase):
 
     def test_angular_that_distrusts_the_proxy_is_reported(self) -> None:
         self.words = ['Received "x-forwarded-for" header but "trustProxyHeaders" was not set up']
-        found = Deferred.fromCoroutine(self.first.warnings(NAME, self.app, App(), Page(200)))
+        found = Deferred.fromCoroutine(
+            self.first.warnings(NAME, self.app, App(), Page(200), _facts)
+        )
         self.assertIn("lack their rendered text", self.successResultOf(found)[0])
+
+    def test_missing_home_page_is_reported_with_the_front_end_of_the_facts(self) -> None:
+        found = Deferred.fromCoroutine(
+            self.first.warnings(NAME, self.app, App(), Page(404), _facts)
+        )
+        self.assertIn("a front end in client", self.successResultOf(found)[0])
 
     def test_missing_style_sheet_is_reported_behind_a_redirect(self) -> None:
         html = '<link rel="icon" href="/a.ico"><link href="out.css" rel="stylesheet">'
@@ -74,7 +88,7 @@ class FirstStartTests(SynchronousTestCase):
             self.clock, self.events, logs, lambda _, __, path: succeed(pages.get(path, Page(404)))
         )
         home = Page(302, location="/posts/all")
-        found = Deferred.fromCoroutine(first.warnings(NAME, self.app, App(), home))
+        found = Deferred.fromCoroutine(first.warnings(NAME, self.app, App(), home, _facts))
         self.assertIn("loads /posts/out.css, which", self.successResultOf(found)[0])
 
     def test_death_fails_the_start_at_once_with_the_log(self) -> None:
@@ -104,6 +118,7 @@ class FirstStartTests(SynchronousTestCase):
             else:
                 error = self.failureResultOf(watched, WorkerError).value
                 self.assertIn("GET / returned 503", error.message)
+                self.assertIn("-s healthPath", error.hint)
             self.assertEqual(self.clock.getDelayedCalls(), [])
 
     def keep_failing(self) -> None:

@@ -30,6 +30,7 @@ PLACES = {
     "status": (APP, "online"),
     "config": ("#/apps/shop/all", "Find a setting"),
     "delete": (APP, "Delete"),
+    "plan": ("#/apps/shop/plan", "Plan the next deployment"),
     "deploy": (RELEASES, "Deploy"),
     "update": (RELEASES, "Deploy"),
     "audit": (RELEASES, "Check now"),

@@ -50,6 +50,7 @@ VIEWS = (
     "#/apps/shop/settings",
     "#/apps/shop/all",
     "#/apps/shop/database",
+    "#/apps/shop/plan",
     "#/apps/shop/releases",
     "#/apps/shop/deaths",
     "#/apps/none",

@@ -7,7 +7,6 @@ from shlex import quote
 from typing import Any, TypeAlias
 
 import click
-import msgspec
 
 from ood.api.types import app_path
 from ood.cli.access import ApiError
@@ -19,7 +18,6 @@ from ood.cli.status.problems import Problem, ask_problems, concerning, show_prob
 from ood.cli.status.tables import warn_of_unreachable
 from ood.cli.text import count, duration, one_line, size
 from ood.model.findings import INTRUSION
-from ood.model.plan import SECRET, SKIP, VARIABLE, Entry, Plan
 from ood.model.remarks import NOT_READY, UNREADY
 
 Death: TypeAlias = Mapping[str, Any]
@@ -65,9 +63,14 @@ async def _of_one(session: CommandContext, app: str, number: int) -> None:
     signs, problems = _signs_in(status), concerning(await ask_problems(session), [status["name"]])
     variables = await _variables_of_ood(session, app) if status["release"] else []
     if output.json:
-        names = [entry.name for entry in variables]
         output.value(
-            {**found, "deaths": deaths, "signs": signs, "problems": problems, "variables": names}
+            {
+                **found,
+                "deaths": deaths,
+                "signs": signs,
+                "problems": problems,
+                "variables": variables,
+            }
         )
         return
     _show_problems(output, [problem for problem in problems if problem["kind"] != UNREADY])
@@ -82,26 +85,24 @@ async def _of_one(session: CommandContext, app: str, number: int) -> None:
     _show_variables(output, app, variables)
 
 
-async def _variables_of_ood(session: CommandContext, app: str) -> list[Entry]:
-    """Return the plan's variables, without those that the administrator has set since."""
+async def _variables_of_ood(session: CommandContext, app: str) -> list[str]:
+    """Return the names of the variables that neither the user nor the project has set."""
+    from ood.model.document import FOUND
+
     try:
-        plan = msgspec.convert(await session.client.ask("GET", app_path(app, "plan")), Plan)
-        configuration = await session.client.ask("GET", app_path(app, "config"))
-    except ApiError:  # a read-only user, or an older service
+        settings = await session.client.ask("GET", app_path(app, "config"))
+    except ApiError:  # read-only users see no settings
         return []
-    return [entry for entry in plan.entries if entry.kind in {VARIABLE, SECRET}]
+    origins = settings["origins"]
+    return sorted(name for name in settings["env"] if origins.get(f"env.{name}") == FOUND)
 
 
-def _show_variables(output: Output, app: str, variables: Sequence[Entry]) -> None:
-    if not variables:
-        return
-    names, quoted = ", ".join(entry.name for entry in variables), quote(app)
-    output.sentence(f"Environment variables that ood has set: {names}")
-    output.sentence(f"  For the reasons: ood plan {quoted} --current")
-    entry = f"{variables[0].kind}:NAME"
-    output.sentence(
-        f"  To remove one: ood config -a {quoted} -s {SKIP} {entry} && ood update {quoted}"
-    )
+def _show_variables(output: Output, app: str, names: Sequence[str]) -> None:
+    if names:
+        quoted = quote(app)
+        output.sentence(f"Environment variables that ood has set: {', '.join(names)}")
+        output.sentence(f"  For the reasons: ood plan {quoted} --current")
+        output.sentence(f"  To remove one: ood env {quoted} --unset NAME && ood restart {quoted}")
 
 
 def _show_deaths(

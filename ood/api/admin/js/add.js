@@ -5,6 +5,7 @@ import { appPath, request, sessionKey } from "./api.js";
 import { explanation, jobView } from "./builds.js";
 import { archive, deploy, sourceOf } from "./deploying.js";
 import { h, show, text } from "./dom.js";
+import { firstPlan } from "./first-plan.js";
 import { apps, isProgram, isSite } from "./live.js";
 import { databaseField, variablesField } from "./new-app.js";
 import { appLink, siteUrls } from "./overview.js";
@@ -96,21 +97,33 @@ export function addView(root) {
   for (const item of textFields) if (item.name in draft) item.control.value = draft[item.name];
   const submit = h("button.btn.primary", "Install and start");
   const progress = h("span.summary", { role: "status" });
+  const plan = firstPlan(progress);
+  const planButton = button("Show the plan", () => attempt(async (app) => plan.load(app, await order())));
+  // Corrections belong to one project.
+  source.control.addEventListener("input", plan.reset);
+  file.control.addEventListener("change", plan.reset);
   const job = h("div");
   const result = h("section.card.stack", { hidden: true, "aria-label": "Result" });
   let view = null;
   let scrolledTo = null;
   let added = null;
 
-  async function add(app) {
+  async function order() {
     const env = variables.get();
-    const body = { start: true, answers: { database: database.control.value }, config: Object.keys(env).length ? { env } : {} };
+    const body = { answers: { database: database.control.value }, config: Object.keys(env).length ? { env } : {} };
     const from = await sourceOf(source, file, progress);
     if (from) body.source = from;
     if (ref.control.value.trim()) body.ref = ref.control.value.trim();
-    const ended = await deploy(app, appPath(app, "init"), body);
+    return body;
+  }
+
+  async function add(app) {
+    view = jobView(app);
+    job.replaceChildren(view.node);
+    const ended = await deploy(app, appPath(app, "init"), { ...plan.corrected(await order()), start: true });
     if (!ended.app) return;
     form.reset();
+    plan.reset();
     variables.control.value = "[]";
     draft = {};
     added = { app, job: ended, title: "" };
@@ -131,8 +144,8 @@ export function addView(root) {
     result.replaceChildren(...resultContent(added.app, added.job, title, tone).filter(Boolean));
   }
 
-  const form = h("form.card.stack", { novalidate: true, "aria-label": "Add an app", onsubmit: async (event) => {
-    event.preventDefault();
+  /** Run `work(app)` for the form, and show its faults. */
+  async function attempt(work) {
     if (submit.hasAttribute("aria-disabled")) return;
     clearErrors();
     showFaults(fields, []);
@@ -141,13 +154,11 @@ export function addView(root) {
       showFaults(fields, [{ key: "name", problem: "is missing" }]);
       return;
     }
-    view = jobView(app);
-    job.replaceChildren(view.node);
     added = null;
     show(result, false);
-    ariaDisable(submit, true);
+    for (const item of [submit, planButton]) ariaDisable(item, true);
     try {
-      await add(app);
+      await work(app);
     } catch (problem) {
       text(progress, "");
       // Hide the build of an earlier app with this name, which would look like this one's result.
@@ -156,12 +167,18 @@ export function addView(root) {
       const unmatched = showFaults(fields, problem.faults ?? []);
       if (unmatched.length || !problem.faults?.length) showError(problem);
     }
-    ariaDisable(submit, false);
+    for (const item of [submit, planButton]) ariaDisable(item, false);
+  }
+
+  const form = h("form.card.stack", { novalidate: true, "aria-label": "Add an app", onsubmit: (event) => {
+    event.preventDefault();
+    attempt(add);
   } }, name.node, h("div.fields", source.node, ref.node), file.node, h("div.fields", variables.node, database.node),
   h("p.doc", "ood detects the framework, installs and builds the app, and runs it under its own user account. You can leave this page in the meantime."),
-  h("div.actions", submit, progress));
-  root.append(heading("Add an app", button("Add from this server", addFromServer)), form, result, job);
+  h("div.actions", submit, planButton, progress));
+  root.append(heading("Add an app", button("Add from this server", addFromServer)), form, plan.node, result, job);
   function close() {
+    plan.reset();
     // Don't leave the draft to the next user after a logout.
     draft = sessionKey() ? Object.fromEntries(textFields.map((item) => [item.name, item.control.value])) : {};
   }

@@ -19,13 +19,14 @@ const TABS = {
   settings: ["Settings", lazy("./tab-settings.js", "settingsTab")],
   all: ["All settings", lazy("./tab-settings.js", "allSettings")],
   database: ["Database", lazy("./tab-database.js", "databaseTab")],
+  plan: ["Plan", lazy("./tab-plan.js", "planTab")],
   releases: ["Releases", lazy("./tab-releases.js", "releasesTab")],
   deaths: ["Crashes", lazy("./tab-deaths.js", "deathsTab")],
 };
 
 /** Static apps have no workers, and proxy apps no releases; only programs have databases. */
 const hasTab = ({ type }, tab) => !{
-  static: ["workers", "database", "deaths"], proxy: ["database", "releases", "deaths"],
+  static: ["workers", "database", "deaths"], proxy: ["database", "plan", "releases", "deaths"],
 }[type]?.includes(tab);
 
 /** The number of workers per machine, which is what scaling changes. */

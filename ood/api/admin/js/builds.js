@@ -5,6 +5,7 @@ import { appPath, request, streamJson } from "./api.js";
 import { List, h, show, text } from "./dom.js";
 import { dateTime, duration, stripAnsi } from "./format.js";
 import { apps, builds, live, redraw, reloadOn } from "./live.js";
+import { changeLines } from "./plan-text.js";
 import { badge, button, showError } from "./ui.js";
 
 const LINES_KEPT = 400;
@@ -19,6 +20,7 @@ const path = (app, id) => appPath(app, "builds", id);
 function applyMessages(job, values) {
   for (const value of values) {
     if (value.note) job.notes.push(value.note);
+    else if (value.plan) job.notes.push(...changeLines(value.plan));
     else if (value.state) {
       job.ended = value.state === "question" ? "failed" : value.state;
       if (value.reason) job.failure = { message: value.reason, hint: value.state === "question" ? "Add it again and answer the question" : value.hint };

@@ -8,7 +8,7 @@ import { redraw } from "./live.js";
 import { dialog, field, newId, textInput, toast } from "./ui.js";
 
 /** Show a question from the build; resolve with the answer, or null if there is none. */
-function askQuestion({ message, choices }) {
+export function askQuestion({ message, choices }) {
   return new Promise((resolve) => {
     const group = newId("answer");
     const options = (choices ?? []).map(({ value, text: detail }, at) => h("label.inline",

@@ -1,0 +1,20 @@
+// The words for a plan, as the ood command prints them.
+
+const SEPARATORS = { database: " → ", variable: "=", setting: " " };
+
+export function summary({ kind, name, value, pending }) {
+  const words = [name, value].filter(Boolean).join(SEPARATORS[kind] ?? ": ");
+  return pending ? `${words} (known after the build)`.trim() : words;
+}
+
+export const advice = ({ text, evidence, warning }) => `${warning ? "Warning: " : ""}${text}${text.includes(evidence) ? "" : ` (${evidence})`}`;
+
+/** Describe what a deployment reports as new in its plan. */
+export function changeLines({ entries, removed, suggestions, omitted, part }) {
+  return [
+    ...entries.map((entry) => `${entry.kind}: ${summary(entry)} (${entry.evidence})`),
+    ...removed.map((entry) => `No longer in the plan: ${entry.kind} ${summary(entry)}`),
+    ...suggestions.map((suggestion) => `Not applied: ${advice(suggestion)} ${suggestion.command}`),
+    ...omitted ? [`${omitted} more under Plan`] : [],
+  ].map((line) => (part ? `${part}: ${line}` : line));
+}

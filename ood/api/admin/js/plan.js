@@ -1,0 +1,74 @@
+// Shows a plan, and edits it through the settings that override its entries.
+
+import { Problem, streamJson } from "./api.js";
+import { askQuestion } from "./deploying.js";
+import { h, text } from "./dom.js";
+import { advice, summary } from "./plan-text.js";
+import { button, customCell, dialog, field, grid, textInput } from "./ui.js";
+
+const SKIP = "skipDetected";
+const STEPS = ["install", "build", "release", "start"];
+export const SKIPPABLE = ["database", "variable", "secret", "edit"];
+
+const keyOf = ({ kind, name }) => (name ? `${kind}:${name}` : kind);
+
+/** Plan a deployment, showing its steps in `status`. Returns `{ plans, answers }`. */
+export async function dryRun(path, order, status, signal) {
+  let last = {};
+  try {
+    await streamJson("POST", path, order, signal, (values) => {
+      last = values.at(-1);
+      text(status, last.step ?? "");
+    });
+  } finally {
+    text(status, "");
+  }
+  if (last.result) return { ...last.result, answers: order.answers };
+  if (last.error?.code !== "question") throw new Problem(0, last.error ?? { message: "ood exited before the plan was complete" });
+  const answer = await askQuestion(last.error);
+  if (answer === null) throw new DOMException("The plan needs an answer", "AbortError");
+  return dryRun(path, { ...order, answers: { ...order.answers, [last.error.option]: answer } }, status, signal);
+}
+
+/** Add a row for each step that the plan lacks, so that it can be given a command. */
+function withAllSteps(entries) {
+  const ofKind = (kind) => entries.filter((entry) => entry.kind === kind);
+  const steps = STEPS.flatMap((kind) => (ofKind(kind).length ? ofKind(kind) : { kind, evidence: "", setting: `${kind}Command` }));
+  return [...new Set([...ofKind("node"), ...ofKind("directory"), ...steps, ...entries])];
+}
+
+function changeDialog({ kind, setting, value }, settings, save) {
+  const isVariable = setting.startsWith("env.");
+  const input = isVariable ? h("input", { type: kind === "variable" ? "text" : "password", autocomplete: "new-password" }) : textInput(value);
+  if (!isVariable) input.value = settings[setting] ?? "";
+  const doc = isVariable ? "It replaces the value that ood provides."
+    : `${STEPS.includes(kind) ? "A shell command; none skips the step. " : ""}Leave it empty to let ood decide.`;
+  dialog({
+    title: `Change ${setting}`, ok: "Save", fields: [field(setting, setting, input, doc)],
+    allowed: () => !isVariable || input.value !== "",
+    submit: () => save(setting, isVariable ? input.value : input.value.trim() || null),
+  });
+}
+
+/** One app's plan. `save(key, value)` changes one of its `settings`, and throws if that is refused. */
+export function planView(name, { entries, suggestions }, settings, save, canChange = () => true) {
+  const skipped = settings[SKIP] ?? [];
+  const listButton = (label, key, list) => button(label, () => dialog({
+    title: `${label} ${key}?`, ok: label, submit: () => save(SKIP, list),
+  }), { "aria-label": `${label} ${key}` });
+  const controls = (entry) => [
+    entry.setting !== SKIP && button("Change", () => changeDialog(entry, settings, save), { "aria-label": `Change ${keyOf(entry)}` }),
+    SKIPPABLE.includes(entry.kind) && !skipped.includes(keyOf(entry)) && listButton("Leave out", keyOf(entry), [...skipped, keyOf(entry)]),
+  ];
+  const table = grid(`Plan of ${name}`, "", [
+    ["Entry", "name", (entry) => entry.kind],
+    ["What ood does", "source", customCell((entry) => [entry.basis ? h("code", summary(entry)) : h("span.summary", "nothing")])],
+    ["Evidence", "source", (entry) => `${entry.evidence}${entry.basis === "inferred" ? " (inferred)" : ""}`],
+    ["", "acts", customCell((entry) => [canChange(entry) && controls(entry)])],
+  ], keyOf);
+  table.update(withAllSteps(entries));
+  return h("div.stack", table.node,
+    skipped.length + suggestions.length > 0 && h("div.card.stack", h("h3", "Not applied"),
+      suggestions.map((item) => h("div.source", h(item.warning ? "p.warn" : "p", advice(item)), item.command && h("p.command", h("code", item.command)))),
+      skipped.map((key) => h("div.actions", h("code.source", key), "is left out.", listButton("Include", key, skipped.filter((other) => other !== key))))));
+}
