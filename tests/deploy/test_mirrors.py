@@ -24,7 +24,7 @@ FILE = "/cart/-/cart-1.0.0.tgz"
 class FormatTests(SynchronousTestCase):
     def test_each_format_loses_the_mirror_and_keeps_the_checksum(self) -> None:
         yarn = f'"@shop/cart@1":\n  version "1.0.0"\n  resolved "URL#0a"\n  integrity {SUM}\n'
-        pnpm = f"  '@shop/cart@1.0.0':\n    resolution: {{integrity: {SUM}URL}}\n"
+        pnpm = f"packages:\n  '@shop/cart@1.0.0':\n    resolution: {{integrity: {SUM}URL}}\n"
         bun = f'    "@shop/cart": ["@shop/cart@1.0.0", "URL", {{}}, "{SUM}"],\n'
         berry = (
             '"@shop/cart@npm:1":\n  resolution: "@shop/cart@npm:1.0.0URL"\n  checksum: 10c0/0a\n'

@@ -6,21 +6,16 @@ understand.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
 import msgspec
 
-NPM = ("npm-shrinkwrap.json", "package-lock.json")
-PNPM = "pnpm-lock.yaml"
-_INSTALLED = "node_modules/"
+from ood.deploy.core.pnpmlock import PNPM, project_packages
 
-_PNPM_PACKAGE = re.compile(
-    r"^  ['\"]?/?((?:@[^/@\s]+/)?[^/@\s]+)@[^\n]*:\n((?:    [^\n]*\n)+)", re.M
-)
-_PNPM_ENGINES = re.compile(r"^    engines: \{.*?\bnode: (?:'([^']+)'|\"([^\"]+)\"|([^,}]+))", re.M)
+NPM = ("npm-shrinkwrap.json", "package-lock.json")
+_INSTALLED = "node_modules/"
 
 
 @dataclass(frozen=True)
@@ -106,11 +101,9 @@ def _of_npm(data: bytes, file: str) -> PackageRequirements:
 
 
 def _of_pnpm(text: str) -> Iterator[tuple[str, Requirement]]:
-    for name, body in _PNPM_PACKAGE.findall(text):
-        engines = _PNPM_ENGINES.search(body)
-        if engines is not None:
-            asked = next(filter(None, engines.groups())).strip()
-            yield name, Requirement(asked, f"{name} in {PNPM}")
+    for package in project_packages(text):
+        if package.node:
+            yield package.name, Requirement(package.node, f"{package.name} in {PNPM}")
 
 
 def _partition(

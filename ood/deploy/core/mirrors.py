@@ -13,7 +13,8 @@ from urllib.parse import unquote
 
 import msgspec
 
-from ood.deploy.core.lockfiles import NPM, PNPM
+from ood.deploy.core.lockfiles import NPM
+from ood.deploy.core.pnpmlock import PNPM, all_packages, without_locations
 
 YARN = "yarn.lock"
 YARN_REGISTRY = "https://registry.yarnpkg.com"
@@ -31,13 +32,14 @@ _TARBALL = re.compile(
 _CHECKSUM = re.compile(r"\bsha(?:1|256|384|512)-[\w+/]{20}|#[0-9a-f]{40}\b")
 _ARCHIVE = re.compile(r'::__archiveUrl=(http[^"&]+)(?="\r?\n(?:  .*\n)*?  checksum: )')
 """A package's URL in the lock file of Yarn 2 or later, which otherwise names no registry."""
-_PNPM_TARBALL = re.compile(r", (?:tarball|registry): [^,}]*")
 
 
 def mirrors_in(file: str, text: str) -> dict[str, str]:
     """Return the mirrors in a lock file, each with the URL of one of its packages."""
     if file in NPM:
         urls = [entry["resolved"] for entry in _npm_entries(_decoded(text))]
+    elif file == PNPM:
+        urls = [package.checked_url for package in all_packages(text)] if "tarball" in text else []
     else:
         urls = [_checked_url(entry) for entry in _text_entries(file, text)]
     found = {mirror: url for url in reversed(urls) if (mirror := _mirror_of(url))}
@@ -61,6 +63,9 @@ def without_mirrors(file: str, text: str, mirrors: Collection[str], registry: st
             if _mirror_of(package["resolved"]) in mirrors:
                 del package["resolved"]
         return msgspec.json.format(msgspec.json.encode(lock)).decode() + "\n"
+    if file == PNPM:
+        mirrored = (one for one in all_packages(text) if _mirror_of(one.checked_url) in mirrors)
+        return without_locations(text, mirrored)
 
     def moved(entry: str) -> str:
         url = _checked_url(entry)
@@ -69,8 +74,6 @@ def without_mirrors(file: str, text: str, mirrors: Collection[str], registry: st
             return entry
         if _ARCHIVE.search(entry):
             return _ARCHIVE.sub("", entry)
-        if file == PNPM:
-            return _PNPM_TARBALL.sub("", entry)
         elsewhere = f"{registry.rstrip('/')}/{found['package']}/-/{found['file']}"
         return entry.replace(url, elsewhere if file == YARN else "")
 

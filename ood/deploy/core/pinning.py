@@ -9,6 +9,7 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from ood.deploy.core.pnpmlock import PNPM, project_packages
 from ood.model import semver
 from ood.model.audit import Fix, fixed_version
 
@@ -17,7 +18,6 @@ LOCK_BYTES_MAX = 32 << 20
 
 _NAME = r"(?:@[\w.~-]{1,100}/)?[\w.~-]{1,214}"
 _VERSION = r"\d{1,16}\.\d{1,16}\.\d{1,16}(?:-[0-9A-Za-z.-]{1,200}?)?"
-_PNPM = re.compile(rf"^  ['\"]?/?({_NAME})[@/]({_VERSION})[(_'\":]", re.M)
 _BUN = re.compile(rf'": \["({_NAME})@({_VERSION})"')
 _BUN_BINARY = re.compile(rf"/({_NAME})/-/[\w.~-]{{1,214}}?-({_VERSION})\.tgz")
 _YARN_LINE = re.compile(r'( +)"?([^\s"]+?)"?:? +"?([^"]*)')
@@ -88,8 +88,8 @@ class _NpmLock(msgspec.Struct):
 
 def locked_versions(file: str, text: str) -> Locked:
     """Return the versions in a lock file of any package manager; none if it is damaged."""
-    if file == "pnpm-lock.yaml":
-        pairs = _PNPM.findall(text.rpartition("\npackages:")[2])
+    if file == PNPM:
+        pairs = [(package.name, package.version) for package in project_packages(text)]
     elif file == "yarn.lock":
         pairs = [(entry.name, entry.version) for entry in yarn_entries(text) if entry.from_registry]
     elif file.startswith("bun."):

@@ -7,6 +7,7 @@ import os
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from msgspec import structs
@@ -133,6 +134,7 @@ class NodeVersions(TaskService):
         self._background = Background()
         environment = os.environ if inherited is None else inherited
         self._runner = Runner(reactor, clock)
+        self._in_thread = in_thread
         self._installer = NodeInstaller(reactor, clock, in_thread, runtime.versions, environment)
         self._runtime = runtime
         self._probed: object = None
@@ -299,7 +301,8 @@ class NodeVersions(TaskService):
         if app.node == SYSTEM:
             return None, None
         machine = await self._machine()
-        required = required_by(app, machine, installs=installs)
+        read = partial(required_by, app, machine, installs=installs)
+        required = await self._in_thread(read) if installs else read()  # lock files are large
         if machine is not None and (installs or app.interpreter == "npm") and not self._has_npm():
             why = "this machine has no npm"
             required = required or RequiredVersion(of_major(machine[0]), "npm", why, guessed=True)

@@ -1,0 +1,77 @@
+"""Reads YAML from untrusted projects as a stream.
+
+No tree is built and no alias is expanded, so the cost is linear in the text's length. The parser
+returns after each event, so a thread that reads a large file doesn't hold on to the GIL.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Any, NamedTuple
+
+import yaml
+
+DEPTH_MAX = 32
+"""Levels of nesting, each of which slows the scanner down; lock files have seven."""
+ITEM = "-"
+"""Stands for any item of a sequence in a path."""
+
+_LOADER = yaml.CBaseLoader if yaml.__with_libyaml__ else yaml.BaseLoader
+
+
+class Scalar(NamedTuple):
+    """:ivar document: its number, from 0.
+    :ivar path: the keys that lead to it.
+    :ivar start: the offset of its key in the text.
+    :ivar end: the offset after its value.
+    """
+
+    document: int
+    path: tuple[str, ...]
+    value: str
+    start: int
+    end: int
+
+
+@dataclass
+class _Collection:
+    """:ivar key: None while a mapping awaits its next key."""
+
+    path: tuple[str, ...]
+    is_mapping: bool
+    key: str | None = None
+    key_start: int = 0
+
+
+def scalars(text: str) -> Iterator[Scalar]:
+    """Yield the values in all documents, up to the first error."""
+    body = text.removeprefix("\ufeff")
+    with suppress(yaml.YAMLError, ValueError):
+        yield from _scalars(yaml.parse(body, _LOADER), len(text) - len(body))
+
+
+def _scalars(events: Iterator[Any], offset: int) -> Iterator[Scalar]:
+    document = 0
+    stack: list[_Collection] = []
+    for event in events:
+        if isinstance(event, yaml.DocumentEndEvent):
+            document += 1
+        elif isinstance(event, yaml.CollectionEndEvent):
+            stack.pop()
+        elif isinstance(event, yaml.NodeEvent):
+            start = event.start_mark.index + offset
+            path: tuple[str, ...] = ()
+            if stack and not stack[-1].is_mapping:
+                path = (*stack[-1].path, ITEM)
+            elif stack and (key := stack[-1].key) is not None:
+                path, start, stack[-1].key = (*stack[-1].path, key), stack[-1].key_start, None
+            elif stack:
+                stack[-1].key, stack[-1].key_start = getattr(event, "value", ""), start
+            if isinstance(event, yaml.CollectionStartEvent):
+                if len(stack) == DEPTH_MAX:
+                    return
+                stack.append(_Collection(path, isinstance(event, yaml.MappingStartEvent)))
+            elif path and isinstance(event, yaml.ScalarEvent):
+                yield Scalar(document, path, event.value, start, event.end_mark.index + offset)
