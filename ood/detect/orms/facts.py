@@ -19,7 +19,7 @@ class Command(msgspec.Struct, frozen=True):
     """A shell command for the ORM's directory, with ``node_modules/.bin`` in ``PATH``.
 
     :ivar evidence: relative to the root of the sources.
-    :ivar basis: declared if the tool's own configuration is all that it needs.
+    :ivar basis: declared if the project is laid out for the tool's documented deployment.
     :ivar title: stands for a script of ood's, which needs ``OOD_DATABASE_URL``.
     :ivar pending: whether it loads a compiled file, whose path is only certain after the build.
     """
@@ -29,6 +29,18 @@ class Command(msgspec.Struct, frozen=True):
     basis: str = INFERRED
     title: str = ""
     pending: bool = False
+
+
+class Prompt(msgspec.Struct, frozen=True):
+    """An option that makes a command wait for a confirmation.
+
+    :ivar path: its file, relative to the root of the sources.
+    :ivar text: the content of that file with the option turned off.
+    """
+
+    path: str
+    evidence: str
+    text: str
 
 
 class Orm(msgspec.Struct, frozen=True, kw_only=True):
@@ -53,6 +65,7 @@ class Orm(msgspec.Struct, frozen=True, kw_only=True):
     :ivar push_keeps_data: whether ``push`` refuses to drop data, so that updates can repeat it.
     :ivar converts_columns: whether its migrations may empty a column to change its type.
     :ivar generate: writes the client that the code imports, so it precedes the build.
+    :ivar resolve: the command that settles a failed migration in the journal.
     :ivar syncs_at: where the server creates or migrates its tables by itself, also in production.
     """
 
@@ -72,8 +85,10 @@ class Orm(msgspec.Struct, frozen=True, kw_only=True):
     prefers_migrate: bool = False
     refuses_newer_journal: bool = False
     push: Command | None = None
+    push_prompt: Prompt | None = None
     push_keeps_data: bool = True
     converts_columns: bool = False
     generate: Command | None = None
     seed: Command | None = None
+    resolve: str = ""
     syncs_at: str = ""

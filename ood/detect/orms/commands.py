@@ -1,0 +1,41 @@
+"""Commands that run or load a project's own files."""
+
+from __future__ import annotations
+
+import posixpath
+from shlex import join
+
+from ood.detect.core.project import Project, texts
+from ood.detect.orms.facts import Command
+from ood.detect.source.resolution import compiler_options
+
+_OUTPUTS = ("dist", "build", "lib")
+
+
+def compiled(project: Project, file: str) -> str:
+    """Return the JavaScript for a file: as built, or else as expected. Empty if there is none."""
+    if not file.endswith("ts"):
+        return file
+    script, options = f"{file[:-2]}js", texts(compiler_options(project))
+    declared = [posixpath.normpath(options["outDir"])] if "outDir" in options else []
+    tails = (script, script.partition("/")[2])
+    built = (f"{output}/{tail}" for output in (*declared, *_OUTPUTS) for tail in tails)
+    if path := next(filter(project.has, built), ""):
+        return path
+    output = (*declared, *_OUTPUTS)[0]
+    if "build" not in project.scripts or project.has_directory("node_modules"):
+        return ""
+    root = posixpath.normpath(options.get("rootDir", "src"))
+    return f"{output}/{script.removeprefix(f'{root}/')}"
+
+
+def run_file(project: Project, file: str, *arguments: str) -> Command:
+    runners = ("tsx", "ts-node") if file.endswith("ts") else ()
+    runner = next(filter(project.uses, runners), "")
+    path = file if runner else compiled(project, file) or file
+    line = join((runner or "node", path, *arguments))
+    return Command(line, project.path(file), pending=not project.has(path))
+
+
+def running(project: Project, file: str) -> str:
+    return run_file(project, file).line

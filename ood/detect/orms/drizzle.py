@@ -1,0 +1,128 @@
+"""Drizzle ORM and drizzle-kit."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from hashlib import sha256
+from shlex import join, quote
+
+from msgspec.structs import replace
+
+from ood.detect.orms.commands import run_file
+from ood.detect.orms.facts import Command, Orm, Prompt
+from ood.detect.orms.provider import (
+    Package,
+    Provider,
+    engine_of,
+    url_variables,
+)
+from ood.detect.orms.versions import version_of
+from ood.detect.source.file import SourceFile
+from ood.model.plan import DECLARED, INFERRED
+
+_JOURNAL = "meta/_journal.json"
+_DEFAULTS = ("drizzle.config.ts", "drizzle.config.js", "drizzle.config.json")
+_MIGRATES_SINCE = (0, 21)
+"""Before this version, drizzle-kit has no ``migrate``, and one ``push`` for each dialect."""
+_MIGRATOR_MODULE = re.compile(r"drizzle-orm/([\w-]+)/migrator")
+_SCHEMA_MODULE = re.compile(r"drizzle-orm/\w+-core")
+_CLIENTS = {
+    "postgres-js": "require('postgres')(url, { max: 1 })",
+    "node-postgres": "new (require('pg').Pool)({ connectionString: url })",
+    "mysql2": "require('mysql2/promise').createPool(url)",
+}
+_MIGRATOR = (
+    "const url = process.env.OOD_DATABASE_URL,"
+    " db = require('drizzle-orm/{driver}').drizzle({client});"
+    "require('drizzle-orm/{driver}/migrator').migrate(db, {{ migrationsFolder: process.argv[1] }})"
+    ".then(() => process.exit())"
+)
+
+
+def _detect(package: Package) -> Orm:
+    project = package.project
+    file = package.configuration(r"drizzle\.config\.(?:[cm]?[jt]s|json)")
+    out = next((node.string for node in file.properties("out")), None) if file else None
+    configured = [*project.matching(posixpath.normpath(f"{out}/{_JOURNAL}"))] if out else []
+    journals = configured or [*package.named(rf"/{_JOURNAL}\Z")]
+    folder = journals[0].removesuffix(f"/{_JOURNAL}") if journals else ""
+    snapshots = package.named(r"/snapshot\.json\Z")  # version 1 has these in place of a journal
+    orm = Orm(
+        name="drizzle",
+        migrations=tuple(project.matching(f"{folder}/*.sql") if folder else snapshots),
+        has_migrations=bool(folder),
+        schema_digest=_schema_digest(package),
+    )
+    is_old = (0, 0) < (version_of(project, "drizzle-kit") or _MIGRATES_SINCE) < _MIGRATES_SINCE
+    if file is not None:
+        orm = replace(
+            orm,
+            engine=engine_of(file.properties("dialect", "driver")),
+            url_variables=url_variables(*file.properties("url", "connectionString", "uri")),
+            push_prompt=_prompt(file),
+        )
+    if file is not None and project.uses("drizzle-kit"):
+        is_misplaced = bool(out and folder and not configured and "/" not in file.path)
+        orm = _with_kit(orm, file, is_old=is_old, can_migrate=not (is_old or is_misplaced))
+    return _with_own_migrator(orm, package, folder) if is_old else orm
+
+
+def _with_kit(orm: Orm, file: SourceFile, *, is_old: bool, can_migrate: bool) -> Orm:
+    option = "" if file.path in _DEFAULTS else f" --config {quote(file.path)}"
+    basis = DECLARED if can_migrate and not option else INFERRED
+    driver = next((node.name for node in file.properties("driver")), "")
+    dialect = {"pg": ":pg", "mysql2": ":mysql"}.get(driver, ":sqlite") if is_old else ""
+    return replace(
+        orm,
+        migrate=Command(f"drizzle-kit migrate{option}", file.place, basis) if can_migrate else None,
+        push=Command(f"drizzle-kit push{dialect}{option}", file.place, basis),
+    )
+
+
+def _with_own_migrator(orm: Orm, package: Package, folder: str) -> Orm:
+    migrators = [file for file in package.files("/migrator") if _migrator_driver(file)]
+    if not migrators:  # nothing applies them, but they lead to the schema that is pushed
+        return replace(orm, migrations=(), has_migrations=False)
+    if script := next((file for file in migrators if package.is_standalone(file.path)), None):
+        return replace(orm, migrate=run_file(package.project, script.path))
+    driver, place = _migrator_driver(migrators[0]), migrators[0].place
+    if folder and driver in _CLIENTS:
+        code = _MIGRATOR.format(driver=driver, client=_CLIENTS[driver])
+        line = join(("node", "-e", code, f"./{folder}"))
+        orm = replace(orm, migrate=Command(line, place, title="the migrations of drizzle"))
+    return replace(orm, syncs_at=place)
+
+
+def _migrator_driver(file: SourceFile) -> str:
+    modules = (_MIGRATOR_MODULE.match(found.specifier) for found in file.imports)
+    return next((module[1] for module in modules if module), "")
+
+
+def _schema_digest(package: Package) -> str:
+    texts = [
+        file.text
+        for file in package.files("drizzle-orm/")
+        if any(_SCHEMA_MODULE.match(found.specifier) for found in file.imports)
+    ]
+    return sha256("".join(texts).encode(errors="replace")).hexdigest() if texts else ""
+
+
+def _prompt(file: SourceFile) -> Prompt | None:
+    """With ``strict``, every push asks for confirmation, and no option overrides that."""
+    strict = next((node for node in file.properties("strict") if node.type == "true"), None)
+    if strict is None:
+        return None
+    code = file.text.encode(errors="replace")
+    start = strict.raw.start_byte - (file.root.raw.end_byte - len(code))  # JSON gets a prefix
+    text = code[:start] + b"false" + code[start + len("true") :]
+    return Prompt(file.place, strict.place, text.decode(errors="replace"))
+
+
+PROVIDER = Provider(
+    name="drizzle",
+    packages={"drizzle-kit": 1, "drizzle-orm": 1},
+    detect=_detect,
+    migrate_command=r"drizzle-kit migrate",
+    is_migrator=lambda file: bool(_migrator_driver(file)),
+)
