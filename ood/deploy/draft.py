@@ -18,6 +18,7 @@ from zope.interface import implementer
 from ood.common.background import completed
 from ood.common.clock import stamp, wall_time
 from ood.deploy.core import releases
+from ood.deploy.planning.orms import explaining_failed_migration
 from ood.deploy.planning.situation import Situation
 from ood.deploy.releases.archive import digest_of
 from ood.deploy.releases.build import SourceFetch
@@ -182,7 +183,8 @@ class Draft:
 
     async def build(self) -> Release:
         async with self._migration.watching_build():
-            await self._build.run(self._runtime, self._added, self._migration)
+            with explaining_failed_migration(self._situation):
+                await self._build.run(self._runtime, self._added, self._migration)
         return self._record()
 
     async def validate(self) -> None:
@@ -190,7 +192,8 @@ class Draft:
         self.migrates = self._migration.is_due
 
     async def migrate(self) -> None:
-        await self._migration.run()
+        with explaining_failed_migration(self._situation):
+            await self._migration.run()
 
     async def finish(self) -> Release:
         tools, steps, name = self._tools, self._steps, self._situation.name

@@ -8,6 +8,7 @@ from ood.detect.building.analysis import analyse_build, analyse_serving
 from ood.detect.core.project import Files, Project
 from ood.detect.databases.analysis import analyse_databases
 from ood.detect.facts import Facts
+from ood.detect.orms.analysis import find_orms
 from ood.detect.request import BUILT, SOURCES, Request
 from ood.detect.runtime.analysis import analyse_runtime
 from ood.detect.schema.analysis import analyse_schema, analyse_startup
@@ -32,6 +33,7 @@ def _analyse(files: Files, request: Request) -> Facts:
         facts = Facts(serving=analyse_serving(project, request))
         request = replace(request, start=facts.serving.start)
     else:
+        facts = replace(facts, orms=find_orms(project))
         databases = analyse_databases(project, request)
         variables = analyse_variables(project, request, databases)
         schema = analyse_schema(project, request, databases)

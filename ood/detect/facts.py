@@ -9,6 +9,7 @@ import msgspec
 
 from ood.detect.building.facts import BuildFacts, ServingFacts
 from ood.detect.databases.facts import DatabaseFacts
+from ood.detect.orms.facts import Orm
 from ood.detect.runtime.facts import RuntimeFacts
 from ood.detect.schema.facts import SchemaFacts, StartupFacts
 from ood.detect.variables.facts import VariableFacts
@@ -18,6 +19,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     """:ivar failure: why the source code wasn't read, although it should have been."""
 
     build: BuildFacts = BuildFacts()
+    orms: tuple[Orm, ...] = ()
     databases: DatabaseFacts = DatabaseFacts()
     variables: VariableFacts = VariableFacts()
     schema: SchemaFacts = SchemaFacts()

@@ -28,7 +28,7 @@ _REASONS = (
     (r"[Ff]ailed to replace env in config|[Ee]nvironment variable not found"
      r"|[Mm]issing (?:required )?env|[Ee]nvironment variables? (?:is|are) (?:not|missing|required)"
      r"|environment variables are not defined|[Ii]nvalid environment variables"
-     rf"|{UNSET_VARIABLE}",
+     rf"|Cannot resolve environment variable|{UNSET_VARIABLE}",
      f"{UNSET}: NAME",
      "<env.NAME VALUE>"),
     (r"npm (error|ERR!) code E40[13]|ERR_PNPM_FETCH_40[13]|YN0041"

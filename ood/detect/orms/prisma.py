@@ -23,7 +23,8 @@ from ood.detect.source.file import SourceFile
 from ood.model.plan import DECLARED
 
 GENERATES = re.compile(
-    r"(?:(?:npx(?: -y| --yes)?|bunx|pnpm(?: exec)?|yarn|npm exec(?: --)?) +|(?:\./)?node_modules/\.bin/)?"
+    r"(?:(?:npx(?: -y| --yes)?|bunx|pnpm(?: exec)?|yarn|npm exec(?: --)?) +"
+    r"|(?:\./)?node_modules/\.bin/)?"
     r"(prisma7? (?:generate|contract emit)(?: +(?!--watch)[\w./=@-]+)*)"
 )
 """A command that writes the client. It belongs in the build, since a release is read-only."""

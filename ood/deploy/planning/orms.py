@@ -1,0 +1,53 @@
+"""Advice on an app's ORM."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from shlex import join, quote
+
+from ood.deploy.planning.situation import Situation
+from ood.errors import ReleaseError
+from ood.model.plan import Suggestion
+
+_FAILED_MIGRATION = re.compile(r"The `([^`\n]+)` migration started at|Migration name: (\S+)")
+"""Prisma's errors P3009, for an earlier failure, and P3018, for the failure itself."""
+
+
+def unknown_version(app: str, version: str) -> Suggestion:
+    return Suggestion(
+        text=f"ood doesn't know the commands of {version}, and doesn't guess how to migrate.",
+        command=join(("ood", "config", "-a", app, "-s", "releaseCommand", "COMMAND")),
+        evidence="package.json",
+        warning=True,
+    )
+
+
+@contextmanager
+def explaining_failed_migration(situation: Situation) -> Iterator[None]:
+    """Add the command that unblocks a journal in which a migration is marked as failed."""
+    try:
+        yield
+    except ReleaseError as error:
+        found = _FAILED_MIGRATION.search("\n".join(error.log))
+        orm = next((orm for orm in situation.facts.orms if orm.resolve), None)
+        if found and orm:
+            name = found[1] or found[2]
+            command = f"{orm.resolve} --rolled-back {quote(name)}"
+            error.hint = (
+                f"Prisma applies no more migrations to this database until {name} is resolved. "
+                "Correct it and undo any changes that it has left, then run this and deploy "
+                f"again: {_run_in(situation, orm.directory, command)}"
+            )
+        raise
+
+
+def _run_in(situation: Situation, directory: str, command: str) -> str:
+    if situation.is_first:  # there is no release to run it in
+        return f"{command} (in your own checkout, and only if you have supplied the database)"
+    path = posixpath.relpath(f"/{directory}", f"/{situation.facts.build.directory}")
+    if path != ".":
+        command = join(("sh", "-c", f"cd {quote(path)} && {command}"))
+    return f"ood run {quote(situation.name)} -- {command}"
