@@ -11,15 +11,14 @@ from collections.abc import Mapping
 
 from ood.detect.building.serving import DEVELOPMENT, STARTS
 from ood.detect.core.project import Project
+from ood.detect.source.resolution import compiler_options
 
 _RESOLVES = re.compile(r"\btsx\b|tsconfig-paths/register")
 
 
 def aliases(project: Project) -> tuple[str, ...]:
     """Return the beginnings of such names."""
-    options = project.settings("tsconfig.json").get("compilerOptions")
-    if not isinstance(options, Mapping):
-        return ()
+    options = compiler_options(project)
     paths, base = options.get("paths"), options.get("baseUrl")
     found = [pattern.partition("*")[0] for pattern in paths] if isinstance(paths, Mapping) else []
     if isinstance(base, str):

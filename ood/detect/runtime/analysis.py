@@ -2,10 +2,63 @@
 
 from __future__ import annotations
 
-from ood.detect.core.project import Project
-from ood.detect.request import Request
+import re
+from pathlib import PurePosixPath
+
+from ood.detect.building.serving import detector_of, server_framework
+from ood.detect.core.project import PACKAGE, Project
+from ood.detect.core.scripts import expanded, start_command
+from ood.detect.detection import detectors
+from ood.detect.request import Request, Start
+from ood.detect.runtime.aliases import aliases, resolving_script
 from ood.detect.runtime.facts import RuntimeFacts
+from ood.detect.runtime.listening import background_work
+from ood.detect.runtime.paths import sqlite_directories
+from ood.detect.runtime.saving import Saving, saving_of
+from ood.detect.source.imports import imported_packages
+from ood.detect.source.index import index_of
+
+NAMES_MAX = 1_000
+"""Length of each list in the facts; large apps import a few hundred packages."""
+
+_WORD = re.compile(r"[\w@./-]+")
 
 
 def analyse_runtime(project: Project, request: Request) -> RuntimeFacts:
-    return RuntimeFacts()
+    index, start = index_of(project), request.start or Start()
+    is_node = start.interpreter == "node"
+    saving = (saving_of(project, start.script) if is_node else None) or Saving()
+    starts = _start_files(project, start)
+    above = {
+        str(path) for file in index.loaded(*starts) for path in PurePosixPath(file.path).parents
+    }
+    nested = sorted(path for path in above - {"."} if project.has(f"{path}/{PACKAGE}"))
+    return RuntimeFacts(
+        worker=background_work(project, start.script) if is_node else "",
+        is_server=bool(server_framework(project) or detector_of(project, detectors())),
+        saves_state=saving.evidence,
+        saved_files=saving.files[:NAMES_MAX],
+        packages=tuple(sorted(imported_packages(project, *starts))[:NAMES_MAX]),
+        package_directories=tuple(nested[:NAMES_MAX]),
+        sqlite_directories=sqlite_directories(index)[:NAMES_MAX],
+        aliases=aliases(project)[:NAMES_MAX],
+        alias_script=resolving_script(project.scripts),
+        nextjs=_nextjs(project),
+    )
+
+
+def _start_files(project: Project, start: Start) -> list[str]:
+    """Return the words of the start command, of which some are the app's files."""
+    command = start_command(project, start.interpreter, start.script)
+    if "node_modules/" in start.script:  # a runner such as tsx
+        return _WORD.findall(expanded(project, "npm start"))
+    return [start.script, *(word for word in _WORD.findall(command) if "node_modules/" not in word)]
+
+
+def _nextjs(project: Project) -> int:
+    manifest = project.installed("next/package.json") if project.uses("next") else None
+    configuration = index_of(project).configuration("next.config")
+    if manifest is None or any(configuration.words("cacheHandler", "incrementalCacheHandlerPath")):
+        return 0
+    major = re.match(r"[0-9]{1,4}\b", str(project.settings(manifest).get("version")))
+    return int(major[0]) if major else 0

@@ -4,23 +4,33 @@ from __future__ import annotations
 
 import msgspec
 
+NO_OVERLAP_NOTE = (
+    "it saves data from its memory, so a restart stops the old worker first (overlap false)"
+)
+
 
 class RuntimeFacts(msgspec.Struct, frozen=True, kw_only=True):
     """Evidence is ``file:line`` or a package in package.json, and empty if nothing was found.
 
     :ivar worker: evidence that the app works in the background and opens no port.
+    :ivar is_server: whether it depends on a framework that answers requests.
     :ivar saves_state: evidence that it loads data at its start and saves all of it from memory.
     :ivar saved_files: the files that it writes as it exits, relative to its directory.
     :ivar packages: those that its start file loads, directly or through its other files.
+    :ivar package_directories: the directories of such files that have their own package.json.
+    :ivar sqlite_directories: those in which its code names a SQLite file.
     :ivar aliases: the prefixes of the import aliases in tsconfig.json.
     :ivar alias_script: a script of package.json that starts it with a resolver for them.
     :ivar nextjs: the major version of Next.js if it uses the built-in cache; otherwise 0.
     """
 
     worker: str = ""
+    is_server: bool = False
     saves_state: str = ""
     saved_files: tuple[str, ...] = ()
     packages: tuple[str, ...] = ()
+    package_directories: tuple[str, ...] = ()
+    sqlite_directories: tuple[str, ...] = ()
     aliases: tuple[str, ...] = ()
     alias_script: str = ""
     nextjs: int = 0

@@ -2,73 +2,48 @@
 
 from __future__ import annotations
 
-import re
-
 from ood.detect.core.project import Project
-from ood.detect.source.imports import loaded_files
+from ood.detect.source.file import SourceFile
+from ood.detect.source.index import index_of
 
-TEXT_LENGTH_MAX = 1_000_000
-"""Files of this size may not have been read completely."""
-
-_SERVES = re.compile(r"\b(?:listen|serve)\s*\(|\blisten[\"'\]]|Server\b|\bserver\s*[.=(]")
-"""Code that only servers have, with any library; comments don't count."""
-_UNKNOWN = re.compile(r"\b(?:require|import)\s*\(\s*[^\s\"')]")
-"""An import whose module can't be determined."""
-_TIMER = re.compile(r"\bsetInterval\s*\(")
 _WORKER_PACKAGES = frozenset(
-    [
-        "agenda",
-        "amqplib",
-        "bee-queue",
-        "bull",
-        "bullmq",
-        "cron",
-        "discord.js",
-        "grammy",
-        "kafkajs",
-        "mqtt",
-        "nats",
-        "node-cron",
-        "node-schedule",
-        "node-telegram-bot-api",
-        "pg-boss",
-        "sqs-consumer",
-        "telegraf",
-        "tmi.js",
-    ]
+    {"agenda", "bee-queue", "bull", "bullmq", "pg-boss", "sqs-consumer"}
+    | {"amqplib", "kafkajs", "mqtt", "nats", "cron", "node-cron", "node-schedule"}
+    | {"discord.js", "grammy", "node-telegram-bot-api", "telegraf", "tmi.js"}
 )
-"""Packages of queues, bots and timers."""
+"""Packages of queues, timers and bots."""
 _BUILTIN_MODULES = frozenset(
-    [
-        "child_process",
-        "crypto",
-        "dns",
-        "events",
-        "fs",
-        "http",
-        "https",
-        "os",
-        "path",
-        "process",
-        "readline",
-        "stream",
-        "timers",
-        "url",
-        "util",
-        "worker_threads",
-        "zlib",
-    ]
+    {"child_process", "crypto", "dns", "events", "fs", "http", "https", "os", "path", "process"}
+    | {"readline", "stream", "timers", "url", "util", "worker_threads", "zlib"}
 )
 """Node modules that workers use; any other package may open a port."""
 
 
+def background_work(project: Project, script: str) -> str:
+    """Return ``file:line`` of a queue, bot or timer, if no port is opened; empty if in doubt."""
+    files = list(index_of(project).loaded(script))
+    if any(map(_may_serve, files)):
+        return ""
+    imports = (found for file in files for found in file.imports)
+    foreign = [
+        found
+        for found in imports
+        if not found.specifier.startswith((".", "#", "node:"))
+        and found.package not in _BUILTIN_MODULES
+    ]
+    workers = (found.node for found in foreign if found.package in _WORKER_PACKAGES)
+    timers = (call for file in files for call in file.calls("setInterval"))
+    return next((node.place for node in (workers if foreign else timers)), "")
+
+
+def _may_serve(file: SourceFile) -> bool:
+    if file.is_left_out or not all(found.specifier for found in file.imports):
+        return True
+    names = file.root.find("identifier", "property_identifier") if file.mentions("Server") else ()
+    if any(file.words("listen")) or any(name.text.endswith("Server") for name in names):
+        return True
+    return any(file.references("serve", "server"))
+
+
 def opens_no_port(project: Project, script: str) -> bool:
-    """Whether a program certainly opens no port; False if in doubt."""
-    timer, loaded = False, set[str]()
-    for _, text, packages in loaded_files(project, [script]):
-        if len(text) >= TEXT_LENGTH_MAX or _SERVES.search(text) or _UNKNOWN.search(text):
-            return False
-        timer = timer or _TIMER.search(text) is not None
-        loaded |= packages
-    foreign = {one for one in loaded if one not in _BUILTIN_MODULES and not one.startswith("node:")}
-    return bool(foreign & _WORKER_PACKAGES) or (timer and not foreign)
+    return bool(background_work(project, script))

@@ -105,7 +105,9 @@ class Index:
         :param declared: whether it is a tool's configuration, whatever its name.
         """
         path = posixpath.normpath(path)
-        if not (self.reads_code or declared or self._listed.get(path) is Role.CONFIG):
+        if not (
+            self.reads_code or declared or file_role(path, is_top="/" not in path) is Role.CONFIG
+        ):
             return self._left_out(path)
         if path not in self._files:
             if self._characters < 0 and not declared:

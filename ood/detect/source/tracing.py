@@ -106,6 +106,9 @@ class Flow:
             return self._called(node)
         if node.type in STRINGS or (node.type, node.operator) == ("binary_expression", "+"):
             return self._string(node)
+        return self._constructed(node)
+
+    def _constructed(self, node: Node) -> Values:
         match node.type:
             case "number":
                 return (Text(node.text, node),)
@@ -237,7 +240,11 @@ class Flow:
             return (*setting, *texts(self._any(arguments[1:2])))
         if function == "Object.assign":
             return self._any(reversed(arguments))
-        callee = self.values(call.callee)
+        return self._result(call, first)
+
+    def _result(self, call: Node, first: Values) -> Values:
+        """:param first: the values of the first argument."""
+        name, arguments, callee = call.name, call.arguments, self.values(call.callee)
         if name in PASSING_ON or Imported("convict") in callee:
             return first
         packages = tuple(value for value in callee if isinstance(value, Imported))

@@ -1,0 +1,45 @@
+"""Reads the paths of data files that are written in the code."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+
+from ood.detect.source.index import Index
+from ood.detect.source.scopes import definition_of
+from ood.detect.source.syntax import CALLS, Node
+
+_INSIDE = re.compile(r"\w[\w./-]{0,200}")
+_SQLITE_FILE = r"\.(?:db|sqlite3?)\b"
+
+
+def written_path(expression: Node) -> str:
+    """Return a path relative to the app's directory; empty if it is computed or leads outside."""
+    node = definition_of(expression)
+    places = dict.fromkeys(
+        ("__dirname", "import.meta.dirname"), posixpath.dirname(node.path) or "."
+    )
+    places["process.cwd()"] = "."
+    segments = (
+        "".join(
+            part if isinstance(part, str) else places.get(part.text, "?") for part in each.parts
+        )
+        for each in (node.arguments if _joins(node) else [node])
+    )
+    path = "/".join(segments)
+    normal = posixpath.normpath(path)
+    return normal if "?" not in path and _INSIDE.fullmatch(normal) else ""
+
+
+def _joins(node: Node) -> bool:
+    return node.type in CALLS and node.name in {"join", "resolve"}
+
+
+def sqlite_directories(index: Index) -> tuple[str, ...]:
+    """Return the directories in which the code wants a SQLite file."""
+    found = []
+    for string in index.strings(_SQLITE_FILE):
+        outer = string.passed_to or string.parent
+        whole = outer if outer and (_joins(outer) or outer.operator == "+") else string
+        found.append(posixpath.dirname(written_path(whole)))
+    return tuple(dict.fromkeys(filter(None, found)))
