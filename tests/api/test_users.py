@@ -22,6 +22,7 @@ from ood.api.site import Api, PageFiles
 from ood.api.users import USERS_MAX, WAITING_MAX, WRONG_SECONDS
 from ood.errors import StartupError
 from ood.model.passwords import verify
+from ood.model.plan import Plan, Suggestion
 from ood.model.release import Release
 from tests.api.support import TOKEN, Answer
 from tests.api.test_sessions import SETTINGS, BrowserCase
@@ -154,7 +155,8 @@ class UserTests(BrowserCase):
         self.assertEqual({one.name for one in OPERATIONS if one.role == Role.ANYBODY}, PUBLIC)
 
     def test_release_configuration_is_hidden_from_read_only_users(self) -> None:
-        release = Release(name="1", time="", source="/srv", found={"env": {"KEY": "hidden"}})
+        found, plan = {"env": {"KEY": "hidden"}}, Plan(suggestions=(Suggestion(text="hidden"),))
+        release = Release(name="1", time="", source="/srv", found=found, plan=plan)
         self.controller.made["shop.example"] = [release]
         self.put("bob", password=SECRET, readOnly=True)
         self.assertIn(b"hidden", self.ask("GET", f"{SHOP}/releases").body)
