@@ -8,12 +8,12 @@ import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, nullcontext
 from functools import partial
-from pathlib import Path
 from shlex import join, quote
 from typing import Any
 
 import click
 
+from ood.analyzer.blocking import analyse
 from ood.api.types import app_path
 from ood.cli.access import ApiError
 from ood.cli.asking import choose, is_interactive, require_confirmation
@@ -31,10 +31,17 @@ from ood.cli.root import command, group
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.status.problems import ask_problems
 from ood.common.atomic import room_bytes
-from ood.detect.core.project import Project
-from ood.detect.databases.needs import TITLES, SiteDatabases, advice, question
-from ood.detect.directory import Directory
+from ood.detect.databases.advice import (
+    as_note,
+    is_required,
+    local_logins,
+    question,
+    unmet,
+    unmet_suggestion,
+)
+from ood.detect.request import RUNNING, Request, Start
 from ood.errors import ConflictError, NotFoundError, OodError, OtherSourcesError
+from ood.model.engines import TITLES
 from ood.model.logins import NONE
 from ood.net.listen import port_is_free
 
@@ -177,19 +184,27 @@ async def provide_databases(
     :param given: the user's decision; None: ask if there is a terminal.
     """
     if given is None:
-        site = SiteDatabases(Project(Directory(Path(values["cwd"]))))
-        absent = [
-            login.engine for login in site.local_logins().values() if port_is_free(login.port)
-        ]
-        missing = site.needs(values.get("env", {}), absent).engines
-        if missing and is_interactive(session.output):
-            asked = question(missing)
-            given = choose(asked.text, [vars(one) for one in asked.choices])
-        elif not session.output.json:
-            for engine in missing:
-                session.output.sentence(f"  {advice(app, engine)}")
-    for engine in filter(None, (given or "").replace(NONE, "").split(",")):
+        given = _offer_databases(session, app, values)
+    for engine in filter(None, given.replace(NONE, "").split(",")):
         await add_database(session, app, {"engine": engine}, silent=session.output.json)
+
+
+def _offer_databases(session: CommandContext, app: str, values: Mapping[str, Any]) -> str:
+    """Return the engines that the user accepts; without a terminal, only suggest them."""
+    start = Start(values.get("script", ""), values.get("interpreter", "node"))
+    infers = values.get("sourceAnalysis") is not False
+    facts = analyse(
+        Request(stage=RUNNING, root=values["cwd"], app=app, reads_code=infers, start=start)
+    )
+    dead = [login.engine for login in local_logins(facts) if port_is_free(login.port)]
+    needs = [*unmet(facts, values.get("env", {}), dead)]
+    missing = [need.engine for need in needs if is_required(facts.databases, need, dead)]
+    if missing and is_interactive(session.output):
+        asked = question(missing)
+        return choose(asked.message, [vars(one) for one in asked.choices])
+    for need in () if session.output.json else needs:
+        session.output.sentence(f"  {as_note(unmet_suggestion(facts.databases, app, need))}")
+    return ""
 
 
 async def add_database(

@@ -1,24 +1,19 @@
-"""Looks at a running site for signs that it can't save anything, which its home page hides."""
+"""Reads a running app's log for errors of its database, which its home page may hide."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
-from itertools import islice
-from pathlib import Path
 from shlex import quote
 
 from ood.control.parts import Parts
-from ood.detect.core.project import BrokenPackageError, Project
-from ood.detect.databases.needs import SQL
-from ood.detect.directory import Directory
-from ood.detect.orms.tools import Sources
-from ood.detect.schema.inserts import Columns, Inserts, renaming
-from ood.detect.schema.migrations import has_own_tables
+from ood.control.readiness import missing_databases, row_counts
 from ood.errors import OodError
 from ood.interfaces.data import IDescribingEngine
 from ood.model.document import App
+from ood.model.engines import MONGODB, PORTS, SQL
 from ood.model.logins import Login
+from ood.model.tables import has_own_tables
 from ood.procmon.core.causes import Cause, explain_page, last_error
 from ood.procmon.core.missing import is_still_missing
 from ood.procmon.core.nodeerrors import NO_COLUMN, NO_SQLITE, NO_TABLE
@@ -27,8 +22,10 @@ LOGGED = "it runs, but its log shows that"
 """Beginning of the warning of an error that an app has survived."""
 IMPLIED = frozenset({"createdat", "updatedat", "deletedat"})
 """Columns that an ORM uses although no model names them."""
-INSERTS_SHOWN = 3
-"""Statements to name; further ones usually have the same cause."""
+REFUSALS = frozenset(
+    {"database-login", "database-tls", "database-driver", "fixed-login", "no-database"}
+)
+"""Kinds of errors with which a server turns an app away."""
 
 
 async def logged_faults(parts: Parts, name: str, *, with_any: bool = False) -> list[str]:
@@ -49,7 +46,7 @@ async def logged_faults(parts: Parts, name: str, *, with_any: bool = False) -> l
 
 
 async def missed_in_log(parts: Parts, name: str, since: str) -> list[str]:
-    """Return the table, column or SQLite file that an app's log names, if it is still missing.
+    """Return the error of a database in an app's log, if its cause remains.
 
     :param since: the first time to read of; if empty, the start of the app's youngest worker.
     """
@@ -59,7 +56,7 @@ async def missed_in_log(parts: Parts, name: str, since: str) -> list[str]:
     app = parts.apps.find(name)
     log = await first_start.workers_log(name, app, since)
     cause = explain_page(name, log)
-    if cause is not None and cause.kind == NO_SQLITE:  # only new workers can show its repair
+    if cause is not None and cause.kind not in (NO_TABLE, NO_COLUMN):  # a restart may have helped
         cause = first_start.logged_cause(name, placed, await first_start.workers_log(name, app))
     if cause is None or not await _is_missing(parts, name, cause, log):
         return []
@@ -69,64 +66,32 @@ async def missed_in_log(parts: Parts, name: str, since: str) -> list[str]:
 async def _is_missing(parts: Parts, name: str, cause: Cause, log: Sequence[str]) -> bool | None:
     """Whether an app lacks what an error names; None if that can't be known."""
     if cause.kind not in (NO_TABLE, NO_COLUMN):
-        return True if cause.kind == NO_SQLITE else None
+        return cause.kind == NO_SQLITE or await _is_locked_out(parts, name, cause) or None
     placed, login = _running(parts, name), _sql_login(parts, name)
     if placed is None or login is None or (columns := await _columns(parts, login)) is None:
         return None
     is_lacking = is_still_missing(columns, cause, log)
     if is_lacking and cause.kind == NO_COLUMN:
         column = cause.text.rpartition(": ")[2].rpartition(".")[2]
-        return await parts.in_thread(_is_in_sources, placed, column) or None
+        return await _is_own_column(parts, name, column) or None
     return is_lacking
 
 
-def _is_in_sources(placed: App, column: str) -> bool:
-    """Whether a column is one of the site's own; a visitor can ask to sort by any other."""
-    sources, word = _sources(placed), column.replace("_", "").lower()
-    texts = (*sources.code.values(), *map(sources.project.text, sources.named(r"\.prisma\Z")))
-    return word in IMPLIED or any(
-        word.removesuffix("id") in text.replace("_", "").lower() for text in texts
-    )
+async def _is_own_column(parts: Parts, name: str, column: str) -> bool:
+    """Whether an app's code names a column; a visitor can ask to sort by any other."""
+    facts = await parts.facts(name, parts.store.document.app(name))
+    word = column.replace("_", "").lower()
+    return word in IMPLIED or word.removesuffix("id") in facts.databases.words
 
 
-def _sources(placed: App) -> Sources:
-    return Sources(Project(Directory(Path(placed.cwd), confined=True)), with_nested=False)
-
-
-async def failing_inserts(parts: Parts, name: str) -> tuple[list[str], list[str]]:
-    """Say if a site's code writes to tables or columns that its database lacks.
-
-    :return: causes, and warnings: once the database has rows, the code may never run.
-    """
-    placed, login = _running(parts, name), _sql_login(parts, name)
-    if placed is None or login is None or login.external:
-        return [], []
-    places: dict[str, str] = {}
-    with suppress(BrokenPackageError):
-        inserts: Inserts = await parts.in_thread(Inserts, _sources(placed), login.engine)
-        if inserts.are_known and (columns := await _columns(parts, login)) is not None:
-            places = await parts.in_thread(inserts.failing, login.database, columns)
-    named = [f"{what} ({place})" for what, place in islice(places.items(), INSERTS_SHOWN)]
-    if not named:
-        return [], []
-    remedy = f"change its tables by hand: ood database shell {quote(name)}"
-    statements = [renaming(what, login.engine) for what in places]
-    if all(statements):
-        remedy = f"rename: echo {quote('; '.join(statements))} | ood database shell {quote(name)}"
-    cause = (
-        f"saving will fail, because its code writes to {', and to '.join(named)}. "
-        f"Correct its sources, or {remedy}"
-    )
-    return ([], [f"warning: {cause}"]) if await _has_rows(parts, login) else ([cause], [])
-
-
-async def _has_rows(parts: Parts, login: Login) -> bool:
-    """Whether a site's own tables have any; true if ood can't look."""
-    assert parts.databases is not None, "it has a login"
-    with suppress(OodError):
-        counts = await parts.databases.engine(login.engine).counts(login)
-        return has_own_tables(table for table, rows in counts.items() if rows)
-    return True
+async def _is_locked_out(parts: Parts, name: str, cause: Cause) -> bool:
+    """Whether a failed connection is the one to the app's own database; saved rows disprove it."""
+    ports = tuple(f":{PORTS[need.engine]}" for need in await missing_databases(parts, name))
+    if cause.kind not in REFUSALS:
+        return cause.kind == "refused" and cause.text.endswith(ports)
+    counts = await row_counts(parts, name, (*SQL, MONGODB))
+    filled = (table for tables in counts for table, rows in tables.items() if rows)
+    return bool(ports or counts) and not has_own_tables(filled)
 
 
 def _running(parts: Parts, name: str) -> App | None:
@@ -141,7 +106,7 @@ def _sql_login(parts: Parts, name: str) -> Login | None:
     return found[0] if len(found) == 1 else None
 
 
-async def _columns(parts: Parts, login: Login) -> Columns | None:
+async def _columns(parts: Parts, login: Login) -> Collection[tuple[str, str]] | None:
     assert parts.databases is not None, "it has a login"
     engine = parts.databases.engine(login.engine)
     if IDescribingEngine.providedBy(engine):

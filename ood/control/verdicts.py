@@ -10,8 +10,14 @@ from msgspec import structs
 from ood.common.clock import stamp, wall_time
 from ood.control.machines import Machines
 from ood.control.parts import Parts
-from ood.control.readiness import empty_databases, failed_tables, unreadiness, unusable_databases
-from ood.control.symptoms import failing_inserts, logged_faults, missed_in_log
+from ood.control.readiness import (
+    empty_databases,
+    failed_tables,
+    suspected_databases,
+    unreadiness,
+    unusable_databases,
+)
+from ood.control.symptoms import logged_faults, missed_in_log
 from ood.model.remarks import IN_PART, NOT_READY
 from ood.model.status import AppStatus
 
@@ -59,8 +65,8 @@ class Verdicts:
         """Add the verdict on a site and its parts to its status."""
         found: list[str] = []
         for name, label in self._labels(status.name).items():
-            causes, others = await self.judge(name)
-            others += () if causes else await logged_faults(self._parts, name)
+            causes = await self.judge(name)
+            others = [] if causes else await self._doubts(name)
             others += await unusable_databases(self._parts, name)
             if not (causes or others or warnings):
                 others += await empty_databases(self._parts, name)
@@ -73,7 +79,7 @@ class Verdicts:
         found: list[str] = []
         for name, label in self._labels(status.name).items():
             if status.running:
-                found += _remarks(label, await self.judge(name))
+                found += _remarks(label, _Verdict(await self.judge(name), []))
             else:
                 found += _remarks(label, _Verdict(await failed_tables(self._parts, name), []))
         return structs.replace(status, trouble=(*status.trouble, *found, *warnings))
@@ -82,22 +88,25 @@ class Verdicts:
         """Return why a site or a part is not ready, or else the lesser signs that it can't save."""
         found = _Verdict([], [])
         for name, label in self._labels(site).items():
-            causes, warnings = await self.judge(name)
-            logged = [] if causes else await logged_faults(self._parts, name, with_any=True)
+            causes = await self.judge(name)
+            warnings = [] if causes else await self._doubts(name, with_any=True)
             found.causes.extend(label + cause for cause in causes)
-            found.warnings.extend(label + warning for warning in (*logged, *warnings))
+            found.warnings.extend(label + warning for warning in warnings)
         return found._replace(warnings=[]) if found.causes else found
 
-    async def judge(self, name: str) -> _Verdict:
-        """Look at one app, and remember whether it is ready."""
+    async def judge(self, name: str) -> list[str]:
+        """Return and remember why an app is not ready: only what is declared or observed."""
         causes = await unreadiness(self._parts, name) or await self.missed(name)
-        verdict = _Verdict(*((causes, []) if causes else await failing_inserts(self._parts, name)))
         app = self._store.document.apps.get(name)
-        if verdict.causes and app is not None and app.running:
-            self.unready[name] = verdict.causes[0]
+        if causes and app is not None and app.running:
+            self.unready[name] = causes[0]
         else:
             self.unready.pop(name, None)
-        return verdict
+        return causes
+
+    async def _doubts(self, name: str, *, with_any: bool = False) -> list[str]:
+        logged = await logged_faults(self._parts, name, with_any=with_any)
+        return [*logged, *await suspected_databases(self._parts, name)]
 
     async def missed(self, name: str) -> list[str]:
         """Return what an app's present version has missed in its database, if it still would."""

@@ -23,6 +23,14 @@ DIALECTS: Mapping[str, Mapping[str, str]] = {
     MARIADB: {"TYPE": "mysql", "DIALECT": "mysql", "CLIENT": "mysql2"},
 }
 """Values for the variables that select one of several engines, by name suffix."""
+LIBPQ: Mapping[str, str] = {
+    "PGHOST": "host",
+    "PGPORT": "port",
+    "PGDATABASE": "database",
+    "PGUSER": "user",
+    "PGPASSWORD": "password",
+}
+"""The variables that PostgreSQL's clients read by themselves, with their parts of a login."""
 FILE = f"file:{DATA}/site.db"
 """URL of the SQLite database of an app that lets a variable choose it."""
 

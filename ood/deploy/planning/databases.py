@@ -2,8 +2,47 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import cached_property
+
+from ood.deploy.planning.situation import Situation
+from ood.detect.core.project import texts
+from ood.detect.databases.advice import (
+    env_file_wins,
+    is_required,
+    known_variables,
+    login_suggestions,
+    redirection,
+    set_command,
+    storage_suggestions,
+    unmet,
+    unmet_suggestion,
+    unread_login,
+)
+from ood.detect.databases.diagnosis import Diagnosis, add_command, fixed_login, obstacles
+from ood.detect.databases.facts import DatabaseFacts, LoginVariable, Need
+from ood.model import logins
+from ood.model.databaseurls import LOCATING, leading_elsewhere
+from ood.model.engines import DIALECTS, FILE, LIBPQ, REDIS, SQL, SQLITE, usual_variable
+from ood.model.logins import Login
+from ood.model.plan import (
+    DATABASE,
+    DECLARED,
+    EDIT,
+    OBSERVED,
+    SKIP,
+    VARIABLE,
+    Entry,
+    Plan,
+    Suggestion,
+)
+from ood.model.sitefile import OWN_FILE
+
+ENV_EDIT = "database-login"
+"""The name of the edit that comments out a developer's login in ``.env``."""
+OF_DRIVERS = "libpq"
+"""The name of the entry for the variables that PostgreSQL's clients read by themselves."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -17,6 +56,8 @@ class Provided:
     :ivar missing: the engines that it seems to need, and won't have.
     :ivar unused: those of ``engines`` that its code or its ``.env`` seems to lead past.
     :ivar is_bypassed: whether that is to another database, which may have data.
+    :ivar elsewhere: those of ``engines`` for which its code or variables lead to another database.
+    :ivar sqlite: whether its data is in an SQLite file.
     :ivar urls: for each engine that it has or lacks, its variable for the URL, if any.
     :ivar foreign: the same for an SQL database to which only the administrator's variables lead.
     :ivar unreached: why it may miss a new database, and the remedy; explains a failure.
@@ -29,6 +70,316 @@ class Provided:
     missing: tuple[str, ...] = ()
     unused: tuple[str, ...] = ()
     is_bypassed: bool = False
+    elsewhere: tuple[str, ...] = ()
+    sqlite: bool = False
+    migrates: bool = False
+    migrates_at_start: bool = False
     urls: Mapping[str, str] = field(default_factory=dict)
     foreign: Mapping[str, str] = field(default_factory=dict)
     unreached: tuple[str, str] | None = None
+
+
+@dataclass(frozen=True, kw_only=True)
+class Observed:
+    """:ivar dead: the engines for which the sources have a login on localhost that doesn't work.
+    :ivar ports: those of the databases that exist, by engine.
+    """
+
+    logins: Sequence[Login] = ()
+    dead: Collection[str] = ()
+    ports: Mapping[str, str] = field(default_factory=dict)
+
+
+def is_skipped(skipped: Collection[str], engine: str, variable: str) -> bool:
+    """Whether one of the ``skipped`` keys turns a database's variable off."""
+    entries = (engine, OF_DRIVERS) if variable in LIBPQ else (engine,)
+    keys = (f"{VARIABLE}:{variable}", *(f"{DATABASE}:{name}" for name in entries))
+    return any(key in skipped for key in keys)
+
+
+class DatabaseDecision:
+    """Only the administrator has a database created; the facts say how the app reaches it."""
+
+    def __init__(self, situation: Situation, observed: Observed) -> None:
+        self._situation, self._observed = situation, observed
+        self._facts, current = situation.facts.databases, situation.current
+        earlier = situation.current_facts
+        self._earlier = earlier.databases if earlier else DatabaseFacts()
+        self._before = texts(current.found.get("env")) if current else {}
+        self._was_unused = current.unused_databases if current else ()
+        self._answer = situation.order.answers.get(logins.DATABASE, "")
+        settled = {"", logins.ASK, logins.NONE, *situation.engines}
+        self._new = tuple(engine for engine in self._answer.split(",") if engine not in settled)
+        self._engines = (*situation.engines, *self._new)
+        self._given = known_variables({**situation.configured, **situation.app.env}, self._engines)
+
+    @cached_property
+    def provided(self) -> Provided:
+        env, engines = self._env, self._engines
+        missing = tuple(
+            need.engine
+            for need in self._unmet
+            if is_required(self._facts, need, self._observed.dead)
+        )
+        lacking = {
+            key: text for one in missing for key, text in self._facts.access(one).env.items()
+        }
+        every = {**lacking, **env, **self._situation.app.env}
+        names = {value: name for name, value in reversed(every.items())}
+        causes = (self._unreached(engine) for engine in self._new if engine != REDIS)
+        return Provided(
+            engines=engines,
+            new=self._new,
+            env=env,
+            migrates=bool(env),
+            file=next((name for name in env if self._given.get(name, env[name]) == FILE), ""),
+            missing=missing,
+            unused=tuple(one for one in engines if self._fixed(one) or self._is_overridden(one)),
+            is_bypassed=any(self._is_bypassed(engine) for engine in engines if engine != REDIS),
+            elsewhere=tuple(filter(self._leads_elsewhere, engines)),
+            sqlite=self._facts.uses_sqlite or FILE in env.values(),
+            urls={engine: names.get(f"{{{engine}.url}}", "") for engine in (*engines, *missing)},
+            foreign=self._foreign(),
+            unreached=next(filter(None, causes), None),
+        )
+
+    @property
+    def asks(self) -> bool:
+        """Whether to offer the missing databases before anything is built."""
+        is_open = self._answer == logins.ASK and self._situation.app.release is None
+        return is_open and bool(self.provided.missing)
+
+    @cached_property
+    def disabled(self) -> tuple[str, ...]:
+        """The variables to comment out in ``.env``, whose dead login would replace ood's."""
+        if not env_file_wins(self._situation.facts) or self._skips(EDIT, ENV_EDIT):
+            return ()
+        # A login that the app has used so far may only be down at the moment.
+        dead = {*self._observed.dead} - {*self._was_unused}
+        names = (name for one in self._engines if one in dead for name in self._variables[one])
+        return tuple(name for name in names if name in self._situation.facts.variables.files)
+
+    @property
+    def plan(self) -> Plan:
+        return Plan(entries=tuple(self._entries()), suggestions=tuple(self._suggestions()))
+
+    def _skips(self, kind: str, name: str) -> bool:
+        return f"{kind}:{name}" in self._situation.skipped
+
+    # -- variables
+
+    @cached_property
+    def _variables(self) -> dict[str, dict[str, str]]:
+        """The variables by engine; one that suits two databases stays with the one that it has."""
+        offered = {engine: self._of_server(engine) for engine in self._engines}
+        offered[SQLITE] = self._of_file()
+        present = {**self._before, **self._given}
+        owners: dict[str, str] = {}
+        for engine, env in offered.items():
+            owners |= {
+                key: engine for key in env if key not in owners or present.get(key) == env[key]
+            }
+        return {
+            engine: {
+                key: env[key] for key in env if owners[key] == engine and self._sets(engine, key)
+            }
+            for engine, env in offered.items()
+        }
+
+    @cached_property
+    def _env(self) -> dict[str, str]:
+        return {name: value for env in self._variables.values() for name, value in env.items()}
+
+    def _sets(self, engine: str, name: str) -> bool:
+        return not is_skipped(self._situation.skipped, engine, name)
+
+    def _of_server(self, engine: str) -> dict[str, str]:
+        access, before = self._facts.access(engine), self._before
+        kept = {name: value for name, value in before.items() if f"{{{engine}." in value}
+        if not kept or engine in (*self._new, *self._was_unused):
+            return kept | access.env
+        dialects = DIALECTS.get(engine, {}).items()
+        kept |= {
+            key: text for key, text in before.items() if (key.rpartition("_")[2], text) in dialects
+        }
+        had = {*before, *self._given}
+        served = {one.part for one in access.variables if one.evidence and one.name in had}
+        wanted = (
+            one for one in access.variables if one.name in had or self._adds(engine, one, served)
+        )
+        return kept | {variable.name: variable.value for variable in wanted}
+
+    def _adds(self, engine: str, variable: LoginVariable, served: set[str]) -> bool:
+        """Whether an update gets a variable: it must be new, and the app's only way to a part.
+
+        :param served: the parts of the login that the new code reads from variables that it has.
+        """
+        name = variable.name
+        if variable.basis == DECLARED or name in LIBPQ:
+            return True
+        if name in self._earlier.names or variable.remote_host:
+            return False
+        same = LOCATING if variable.part in LOCATING else {"url", variable.part}
+        return name == usual_variable(engine) or served.isdisjoint(same)
+
+    def _of_file(self) -> dict[str, str]:
+        """Choose the SQLite file of an app that has had none, and names none itself."""
+        app, variables, earlier = self._situation.app, self._facts.file, self._earlier
+        env = {variable.name: variable.value for variable in variables}
+        if kept := {name: value for name, value in self._before.items() if value == FILE}:
+            served = {name for engine in self._engines for name in self._facts.access(engine).env}
+            return env | {name: FILE for name in kept if env or name not in served}
+        if not variables or app.source is None:
+            return {}
+        had_none = self._situation.current_facts and not (earlier.uses_sqlite or earlier.file)
+        chosen = self._given.get(variables[0].name, FILE if app.release is None or had_none else "")
+        return env if chosen == FILE else {}
+
+    # -- what the app lacks or misses
+
+    @cached_property
+    def _unmet(self) -> list[Need]:
+        """The needs to report; one that the administrator has declined is no news."""
+        situation, observed = self._situation, self._observed
+        if self._answer not in {"", logins.ASK} or (
+            situation.current and not situation.current_facts
+        ):
+            return []
+        still = situation.current.missing_databases if situation.current else ()
+        declined = {need.engine for need in self._earlier.needs if not need.is_optional} - {*still}
+        return [
+            need
+            for need in unmet(situation.facts, self._given, observed.dead)
+            if need.engine not in (*self._engines, *declined)
+            if not self._skips(DATABASE, need.engine)
+            and (situation.infers or need.basis == DECLARED)
+        ]
+
+    def _port(self, engine: str) -> str:
+        return self._observed.ports.get(engine, "")
+
+    def _fixed(self, engine: str) -> Diagnosis | None:
+        return fixed_login(self._facts, engine, self._port(engine))
+
+    def _is_overridden(self, engine: str) -> bool:
+        in_file = self._situation.facts.variables.files.keys() - {*self.disabled}
+        return env_file_wins(self._situation.facts) and not in_file.isdisjoint(
+            self._variables[engine]
+        )
+
+    def _is_bypassed(self, engine: str) -> bool:
+        parts = {
+            one.part for one in obstacles(self._facts.access(engine), engine, self._port(engine))
+        }
+        return self._is_overridden(engine) or bool(parts & {"host", "port", "database"})
+
+    def _leads_elsewhere(self, engine: str) -> bool:
+        env, given = self._variables[engine], self._given
+        if not env and not any(f"{{{engine}." in value for value in given.values()):
+            return True
+        access = self._facts.access(engine)
+        plain = {
+            name: text
+            for name, text in access.possible_env.items()
+            if name == usual_variable(engine)
+        }
+        in_settings = leading_elsewhere(given, plain | env, engine, self._observed.logins)
+        return self._is_bypassed(engine) or any(given[name] for name in in_settings)
+
+    def _unreached(self, engine: str) -> Diagnosis | None:
+        app = "" if self._situation.is_first else self._situation.name
+        unread = unread_login(self._facts, app, engine, self._given)
+        return self._fixed(engine) or self._diverted(engine) or unread
+
+    def _diverted(self, engine: str) -> Diagnosis | None:
+        for name in leading_elsewhere(self._situation.configured, self._env, engine):
+            return Diagnosis(
+                f"its own settings ({OWN_FILE}) point {name} at another database than ood's",
+                f"in its sources, change that value to {self._env[name]}",
+            )
+        return None
+
+    def _foreign(self) -> dict[str, str]:
+        engine = self._facts.sql_engine
+        if not engine or {*SQL} & {*self._engines}:
+            return {}
+        wanted = self._facts.access(engine).possible_env
+        names = [key for key in leading_elsewhere(self._given, wanted, engine) if self._given[key]]
+        url = next((name for name in names if wanted[name].endswith(".url}")), "")
+        return {engine: url} if names else {}
+
+    # -- the plan
+
+    def _entries(self) -> Iterator[Entry]:
+        for engine, env in self._variables.items():
+            own = {key: text for key, text in self._given.items() if f"{{{engine}." in text}
+            names = sorted(
+                {*own, *(key for key in env if self._given.get(key, env[key]) == env[key])}
+            )
+            if names or engine in self._new:
+                yield self._entry(engine, [name for name in names if name not in LIBPQ] or names)
+            if standard := [name for name in LIBPQ if name in names]:
+                yield Entry(
+                    kind=DATABASE,
+                    name=OF_DRIVERS,
+                    value=", ".join(standard),
+                    basis=DECLARED,
+                    evidence="read by PostgreSQL's clients",
+                    setting=SKIP,
+                )
+        if self.disabled:
+            yield Entry(
+                kind=EDIT,
+                name=ENV_EDIT,
+                value=f"comment out {', '.join(self.disabled)}",
+                basis=OBSERVED,
+                evidence=".env, whose login doesn't work here",
+                setting=SKIP,
+            )
+
+    def _entry(self, engine: str, names: list[str]) -> Entry:
+        variables = self._facts.file if engine == SQLITE else self._facts.access(engine).variables
+        first = next((one for one in variables if one.evidence and one.name in names), None)
+        return Entry(
+            kind=DATABASE,
+            name=engine,
+            value=", ".join(names) or "no variable",
+            basis=first.basis if first else DECLARED,
+            evidence=first.evidence if first else "the app's database",
+            setting=SKIP,
+        )
+
+    def _suggestions(self) -> Iterator[Suggestion]:
+        name, facts = self._situation.name, self._facts
+        yield from (unmet_suggestion(facts, name, need) for need in self._unmet)
+        yield from storage_suggestions(facts, name, self._given)
+        for engine in (one for one in self._engines if not self._skips(DATABASE, one)):
+            if diverted := self._diverted(engine):
+                yield diverted.suggestion(name)
+            if self._situation.infers:
+                yield from login_suggestions(facts, name, engine, self._port(engine), self._given)
+            yield from self._on_variables(engine)
+        for engine in (need.engine for need in facts.needs if need.engine not in self._engines):
+            for variable in facts.access(engine).variables:
+                if variable.name not in self._given and (host := variable.remote_host):
+                    text = f"Its sources point {variable.name} at {host}, so its data goes there."
+                    yield Suggestion(text=text, command=add_command(name, engine), warning=True)
+
+    def _on_variables(self, engine: str) -> Iterator[Suggestion]:
+        app = self._situation.name
+        if self._is_overridden(engine):
+            cause = "its .env replaces the variables for ood's database"
+            yield Diagnosis(cause, "to use that database, remove those lines").suggestion(app)
+            return
+        for variable in self._facts.access(engine).variables:
+            name, host = variable.name, variable.remote_host
+            if name in self._given or name in self._before or not self._sets(engine, name):
+                continue
+            if name in self._env and host:
+                yield redirection(app, name, host)
+            elif name not in self._env and variable.evidence:
+                yield Suggestion(
+                    text=f"{name} is not set, and may be meant for the app's database.",
+                    command=set_command(app, name, variable.value),
+                    evidence=variable.evidence,
+                )

@@ -1,72 +1,127 @@
-"""Gives a release its databases."""
+"""Gives a release its databases, before its build, which may already need them."""
 
 from __future__ import annotations
 
-from collections.abc import (
-    Sequence,
-)
+from collections.abc import Collection
 from pathlib import Path
 
+from msgspec import UNSET, structs
+
+from ood.deploy.planning.databases import DatabaseDecision, Observed, Provided
 from ood.deploy.planning.situation import Situation
-from ood.deploy.releases.databases import Provided, Running, provide
 from ood.deploy.releases.steps import Steps
 from ood.deploy.releases.tools import Tools
-from ood.detect.core.project import Project, texts
-from ood.detect.databases.needs import SiteDatabases
+from ood.detect.core.project import Project
+from ood.detect.databases.advice import env_file_wins, local_logins, question
 from ood.detect.directory import Directory
-from ood.model.placeholders import DATA, DATABASE
+from ood.detect.facts import Facts
+from ood.detect.variables.facts import ENV_FILES
+from ood.errors import MissingPackagesError, OodError
+from ood.interfaces.data import IDatabases
+from ood.model.engines import SQL, TITLES
+from ood.model.logins import Login
+from ood.model.placeholders import DATA, DATABASE, database_port
 from ood.model.plan import Plan
+from ood.net.listen import port_is_free
+from ood.text.dotenv import assignments
 
 
 class Databases:
-    """:ivar provided: what the app has once they are provisioned."""
+    """:ivar provided: valid after :meth:`decide`."""
 
     def __init__(self, tools: Tools, situation: Situation, steps: Steps) -> None:
         self._tools, self._situation, self._steps = tools, situation, steps
-        self.notes: Sequence[str] = ()
-        self.provided = Provided()
-
-    @property
-    def plan(self) -> Plan:
-        return Plan()
+        self._dead: Collection[str] = ()
+        self._disabled: Collection[str] = ()
+        self.notes: list[str] = []
+        self.provided, self.plan = Provided(), Plan()
 
     async def decide(self) -> None:
-        """Complete the plan with what only the database servers can tell."""
+        """:raises QuestionError: the administrator can be asked whether to create a database."""
+        situation, databases = self._situation, self._tools.databases
+        if not situation.app.is_program:
+            return
+        if databases is not None:
+            replaced = () if env_file_wins(situation.facts) else situation.engines
+            engines = TITLES.keys() - {*replaced}
+            self._dead = await dead_logins(situation.facts, databases, situation.app.user, engines)
+        if self._decide().asks:
+            raise question(self.provided.missing)
+
+    def _decide(self) -> DatabaseDecision:
+        name, databases = self._situation.name, self._tools.databases
+        known = databases.placeholders(name) if databases else {}
+        observed = Observed(
+            dead=self._dead,
+            ports={engine: database_port(known, engine) for engine in TITLES},
+            logins=databases.of(name) if databases else (),
+        )
+        decision = DatabaseDecision(self._situation, observed)
+        self.provided, self.plan = decision.provided, decision.plan
+        self._disabled = decision.disabled
+        return decision
 
     async def provision(self) -> None:
-        situation, steps, tools = self._situation, self._steps, self._tools
-        name, app, record = situation.name, situation.app, situation.current
-        directory = situation.facts.build.directory
-        site = SiteDatabases(
-            Project(Directory(Path(steps.context.target), confined=True), directory)
-        )
-        running = None
-        if record is not None and situation.current_facts is not None:
-            files = Directory(tools.files.directory(name, record.name), confined=True)
-            running = Running(
-                SiteDatabases(Project(files, directory)),
-                texts(record.found.get("env")),
-                record.unused_databases,
-                record.missing_databases,
-            )
-        if not app.is_program:
-            return
-        if tools.databases is not None:
-            self.provided = await provide(
-                name,
-                app,
-                situation.order,
-                site,
-                steps,
-                databases=tools.databases,
-                configured=situation.configured,
-                running=running,
-                withheld=(),
-            )
-        found, self.notes = self.provided, self.provided.notes
-        located = {key: text for key, text in situation.configured.items() if DATA in text}
-        given = {**found.env, **app.env}
-        logins = {
-            key: text for key, text in given.items() if key in found.env or DATABASE.search(text)
-        }
-        steps.context = steps.context.with_variables(tools.resolved(name, app, logins | located))
+        situation, steps, databases = self._situation, self._steps, self._tools.databases
+        if databases is not None and self.provided.new:
+            for engine in self.provided.new:
+                await self._create(databases, engine)
+            self._decide()  # their ports are known now
+        if self._disabled:
+            await self._edit_env_files()
+        own = self.provided.env
+        given = {**own, **situation.app.env}
+        env = {key: text for key, text in given.items() if key in own or DATABASE.search(text)}
+        env |= {key: text for key, text in situation.configured.items() if DATA in text}
+        resolved = self._tools.resolved(situation.name, situation.app, env)
+        steps.context = steps.context.with_variables(resolved)
+
+    async def _create(self, databases: IDatabases, engine: str) -> None:
+        name, title = self._situation.name, databases.engine(engine).title
+        self._steps.begin(f"creating its database in {title}")
+        login = await databases.provide(name, engine)
+        numbered = login.database.isdecimal()  # a server of its own, with numbered databases
+        named = title if numbered else f"the database {login.database} in {title}"
+        self.notes += (f"has {named}, which no other site can use", *databases.remarks(name, login))
+
+    async def _edit_env_files(self) -> None:
+        files = Directory(Path(self._steps.context.target), confined=True)
+        project = Project(files, self._situation.facts.build.directory)
+        for file in ENV_FILES:
+            text = project.text(file)
+            if (edited := _commented_out(text, self._disabled)) != text:
+                await self._steps.replace(project.path(file), edited)
+
+
+def _commented_out(text: str, names: Collection[str]) -> str:
+    found = (each for each in assignments(text) if each.name in names)
+    numbers = {number for each in found for number in range(each.line, each.last_line + 1)}
+    lines = enumerate(text.split("\n"), 1)
+    return "\n".join(f"# set by ood: {line}" if at in numbers else line for at, line in lines)
+
+
+async def dead_logins(
+    facts: Facts, databases: IDatabases, user: str | None, engines: Collection[str]
+) -> set[str]:
+    """Return those of ``engines`` for which the sources have a login on localhost that fails.
+
+    :param user: the app's system user, who runs the client.
+    """
+    return {
+        login.engine
+        for login in local_logins(facts)
+        if login.engine in engines
+        if not await _works(structs.replace(login, system_user=user or UNSET), databases)
+    }
+
+
+async def _works(login: Login, databases: IDatabases) -> bool:
+    """Try a login for SQL, because the server at that port may be the one of ood's other apps."""
+    if port_is_free(login.port):
+        return False
+    try:
+        if login.engine in SQL and login.user:
+            await databases.engine(login.engine).check(login)
+    except OodError as error:
+        return isinstance(error, MissingPackagesError)  # no client, so no server of ood's
+    return True

@@ -11,6 +11,7 @@ from ood.detect.databases.facts import Access, DatabaseFacts, Literal
 from ood.model.databaseurls import LOCAL
 from ood.model.engines import MONGODB, PORTS, TITLES
 from ood.model.logins import Login
+from ood.model.plan import Suggestion
 from ood.text.phrases import NO_DATABASE_TLS, SELF_SIGNED
 
 _NOUNS = {"database": "name", "url": "URL"}
@@ -20,6 +21,11 @@ _REFUSED_USER = re.compile(r"""(?:(?:denied|failed) for user|\brole) ["']([^"'\n
 class Diagnosis(NamedTuple):
     cause: str
     remedy: str
+
+    def suggestion(self, app: str) -> Suggestion:
+        """Suggest a remedy that is a change to the app's sources."""
+        text = f"{self.cause[0].upper()}{self.cause[1:]}; {self.remedy}."
+        return Suggestion(text=text, command=f"ood update {quote(app)}", warning=True)
 
 
 def add_command(app: str, engine: str) -> str:

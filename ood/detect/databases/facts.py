@@ -27,7 +27,7 @@ class LoginVariable(msgspec.Struct, frozen=True):
     """:ivar part: url, server, host, port, database, user or password; empty for an option.
     :ivar value: leads to ood's database, with placeholders.
     :ivar evidence: empty if the name is only a convention.
-    :ivar remote_host: the other machine that its default in the code names.
+    :ivar remote_host: the other machine that its value in ``.env``, or its default, names.
     """
 
     name: str
@@ -59,6 +59,7 @@ class Access(msgspec.Struct, frozen=True, kw_only=True):
     :ivar portless: the place of a login that can't take a port.
     :ivar passwordless: likewise, a password.
     :ivar tls: the place that demands a trusted certificate.
+    :ivar url_overrides_tls: whether a parameter in the URL can turn that off.
     :ivar remedy: the change to its code that replaces the literals.
     :ivar at_default_address: whether it expects a server on localhost, without a password.
     """
@@ -70,12 +71,17 @@ class Access(msgspec.Struct, frozen=True, kw_only=True):
     portless: str = ""
     passwordless: str = ""
     tls: str = ""
+    url_overrides_tls: bool = False
     remedy: str = ""
     at_default_address: bool = False
 
     @property
     def env(self) -> dict[str, str]:
         return {variable.name: variable.value for variable in self.variables}
+
+    @property
+    def possible_env(self) -> dict[str, str]:
+        return {variable.name: variable.value for variable in self.alternatives} | self.env
 
     @property
     def locating(self) -> set[str]:
@@ -88,14 +94,22 @@ class DatabaseFacts(msgspec.Struct, frozen=True, kw_only=True):
     """:ivar needs: its main database, if that has a server, and Redis.
     :ivar uses_sqlite: whether it has a driver for SQLite, and no other main database.
     :ivar file: the variables without a default that choose its SQLite file, the URL first.
-    :ivar env_file_wins: whether its ``.env`` replaces the variables that it is started with.
+    :ivar in_memory: where it opens an SQLite database without a file.
+    :ivar development_settings: the file in which it finds no database for production.
+    :ivar start_loads_env: whether its start command replaces its variables by those in ``.env``.
+    :ivar env_files: the other env files that its code names, relative to its directory.
+    :ivar words: those in its code, in lower case and without underscores, to look up columns.
     """
 
     needs: tuple[Need, ...] = ()
     accesses: Mapping[str, Access] = {}
     uses_sqlite: bool = False
     file: tuple[LoginVariable, ...] = ()
-    env_file_wins: bool = False
+    in_memory: str = ""
+    development_settings: str = ""
+    start_loads_env: bool = False
+    env_files: tuple[str, ...] = ()
+    words: str = ""
 
     def access(self, engine: str) -> Access:
         usual = LoginVariable(usual_variable(engine), "url", f"{{{engine}.url}}")

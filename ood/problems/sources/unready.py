@@ -23,7 +23,7 @@ from ood.problems.sources.looking import Errands
 from ood.traffic.traffic import Traffic
 
 LOOK_SECONDS = 60.0
-"""A look at such a site reads its sources, which can take a second."""
+"""Interval between checks, each of which queries the app's database."""
 LEAD = " is not ready: "
 
 

@@ -1,0 +1,192 @@
+"""Compares the databases that an app uses with the logins that it has, also between deployments."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from shlex import join, quote
+
+from ood.detect.databases.diagnosis import Diagnosis, add_command, fixed_login
+from ood.detect.databases.facts import DatabaseFacts, Need
+from ood.detect.facts import Facts
+from ood.errors import Choice, QuestionError
+from ood.model.builtin import is_built_in
+from ood.model.databaseurls import local_login, usual_login
+from ood.model.engines import MONGODB, PORTS, POSTGRES, REDIS, TITLES, usual_variable
+from ood.model.logins import DATABASE, NONE, Login
+from ood.model.plan import DECLARED, Suggestion
+
+_PLACEHOLDER = re.compile(r"<[\w -]{1,40}>|\byour[ _-]", re.IGNORECASE)
+
+
+def known_variables(env: Mapping[str, str], engines: Collection[str]) -> dict[str, str]:
+    """Leave out the variables with a placeholder for a database that the app doesn't have."""
+    absent = [f"{{{engine}." for engine in TITLES if engine not in engines]
+    return {name: text for name, text in env.items() if not any(part in text for part in absent)}
+
+
+def env_file_wins(facts: Facts) -> bool:
+    """Whether an app's ``.env`` replaces the variables that it is started with."""
+    return facts.variables.files_override or facts.databases.start_loads_env
+
+
+def local_logins(facts: Facts) -> Iterator[Login]:
+    """Yield the logins for this machine in an app's sources, which are often the developer's."""
+    needed = {need.engine for need in facts.databases.needs}
+    for engine in (engine for engine in PORTS if engine in needed):
+        access = facts.databases.access(engine)
+        parts = {variable.name: variable.part for variable in access.variables}
+        if access.at_default_address and engine == MONGODB:
+            yield usual_login(engine)
+        elif login := local_login(engine, parts, facts.variables.files):
+            yield login
+
+
+def unmet(facts: Facts, given: Collection[str], dead: Collection[str]) -> Iterator[Need]:
+    """Yield the needs for which an app has no address.
+
+    :param given: the variables that its settings have.
+    :param dead: the engines whose :func:`local_logins` don't work.
+    """
+    in_file = {
+        name
+        for name, value in facts.variables.files.items()
+        if value and not _PLACEHOLDER.search(value)
+    }
+    for need in (need for need in facts.databases.needs if need.engine in TITLES):
+        locating = {usual_variable(need.engine), *facts.databases.access(need.engine).locating}
+        if locating.isdisjoint(given) and (need.engine in dead or locating.isdisjoint(in_file)):
+            yield need
+
+
+def is_required(facts: DatabaseFacts, need: Need, dead: Collection[str]) -> bool:
+    """Whether an app seems to fail without a database of ood's."""
+    if facts.access(need.engine).at_default_address:
+        return need.engine in dead
+    return not need.is_optional
+
+
+def question(engines: Sequence[str]) -> QuestionError:
+    titles = " and ".join(TITLES[engine] for engine in engines)
+    text = f"It needs {titles}. Should ood create a database, and install its server if necessary?"
+    no = Choice(NONE, "no, I will set the variables for another one")
+    return QuestionError(text, DATABASE, (Choice(",".join(engines), "yes"), no))
+
+
+def unmet_suggestion(facts: DatabaseFacts, app: str, need: Need) -> Suggestion:
+    engine, title = need.engine, TITLES[need.engine]
+    if facts.access(engine).at_default_address:
+        return _default_address(facts, app, engine)
+    verb = "can use" if need.is_optional else "needs" if need.basis == DECLARED else "seems to need"
+    return Suggestion(
+        text=f"It {verb} {title}, and has no database; "
+        f"an empty {usual_variable(engine)} declines one.",
+        command=add_command(app, engine),
+        evidence=need.evidence,
+        warning=not need.is_optional,
+    )
+
+
+def _default_address(facts: DatabaseFacts, app: str, engine: str) -> Suggestion:
+    text = f"It expects {TITLES[engine]} at 127.0.0.1:{PORTS[engine]}, which all apps could use"
+    if engine == REDIS:
+        return Suggestion(text=f"{text}.", command="apt install redis-server")
+    return Suggestion(
+        text=f"{text}; for a database of its own: {facts.access(engine).remedy}.",
+        command=f"ood update {quote(app)} && {add_command(app, engine)}",
+        warning=True,
+    )
+
+
+def login_suggestions(
+    facts: DatabaseFacts, app: str, engine: str, port: str, given: Mapping[str, str]
+) -> Iterator[Suggestion]:
+    """Warn of code that may miss a database of ood's, or publish its password.
+
+    :param given: the variables that the app's settings have.
+    """
+    access = facts.access(engine)
+    if engine == REDIS and access.at_default_address:
+        yield _default_address(facts, app, engine)
+    elif fixed := fixed_login(facts, engine, port):
+        yield fixed.suggestion(app)
+    elif unread := unread_login(facts, app, engine, given):
+        yield Suggestion(text=f"{unread.cause}; {unread.remedy}.", warning=True)
+    if access.tls and not any("sslmode=" in value for value in given.values()):
+        yield _without_tls(facts, app, engine)
+    for name, value in {**access.env, **given}.items():
+        if is_built_in(name) and any(
+            f"{{{engine}.{part}}}" in value for part in ("url", "password")
+        ):
+            yield Diagnosis(
+                f"{name} has the password of its database, and builds put variables with that "
+                "prefix into pages that visitors can read",
+                "in its sources, remove the prefix",
+            ).suggestion(app)
+
+
+def _without_tls(facts: DatabaseFacts, app: str, engine: str) -> Suggestion:
+    access = facts.access(engine)
+    text = "It demands a certificate from its database, which needs no encryption on this machine"
+    url = next((one.name for one in access.variables if one.part == "url" and one.evidence), "")
+    if url and engine == POSTGRES and access.url_overrides_tls:
+        command = set_command(app, url, "{postgres.url}?sslmode=disable")
+        return Suggestion(text=f"{text}.", command=command, evidence=access.tls, warning=True)
+    remedy = "remove the option ssl or sslmode in its sources"
+    return Diagnosis(f"{text} ({access.tls})", remedy).suggestion(app)
+
+
+def unread_login(
+    facts: DatabaseFacts, app: str, engine: str, given: Mapping[str, str]
+) -> Diagnosis | None:
+    """Say if no variable is known to lead an app to a database.
+
+    :param app: empty if it doesn't exist yet.
+    """
+    is_read = any(one.evidence and one.part for one in facts.access(engine).variables)
+    if is_read or any(f"{{{engine}." in value for value in given.values()):
+        return None
+    url = f"{{{engine}.url}}"
+    setting = set_command(app, "NAME", url) if app else f"--env NAME={quote(url)}"
+    return Diagnosis(
+        f"ood found no variable from which it reads the login for {TITLES.get(engine, engine)}",
+        f"if its documentation names one, put that in place of NAME: {setting} (for separate "
+        "variables, see: ood help databases)",
+    )
+
+
+def storage_suggestions(
+    facts: DatabaseFacts, app: str, given: Collection[str]
+) -> Iterator[Suggestion]:
+    if facts.in_memory:
+        cause = (
+            f"it has a database only in memory, which is empty at each start ({facts.in_memory})"
+        )
+        yield Diagnosis(cause, "in its sources, change :memory: to site.db").suggestion(app)
+    if facts.development_settings and "NODE_ENV" not in given:
+        yield Suggestion(
+            text="It has database settings for development, but none for production; with those, "
+            "its error pages may show visitors details of its code.",
+            command=set_command(app, "NODE_ENV", "development"),
+            evidence=facts.development_settings,
+            warning=True,
+        )
+
+
+def redirection(app: str, variable: str, host: str) -> Suggestion:
+    return Suggestion(
+        text=f"In its sources, {variable} leads to {host}; it now leads to ood's database instead, "
+        "unless you set each variable of that login.",
+        command=set_command(app, variable, "VALUE"),
+        warning=True,
+    )
+
+
+def set_command(app: str, variable: str, value: str) -> str:
+    return join(("ood", "config", "-a", app, "-s", f"env.{variable}", value))
+
+
+def as_note(suggestion: Suggestion) -> str:
+    """Return a suggestion as one line, for a command that shows no plan."""
+    command = suggestion.command and f" Next: {suggestion.command}"
+    return f"{'warning: ' * suggestion.warning}{suggestion.text}{command}"

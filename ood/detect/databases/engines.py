@@ -1,0 +1,106 @@
+"""Finds the engines that an app uses: the one that its ORM declares, or else by its drivers."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Container, Iterator, Sequence
+
+from ood.detect.building.examples import missing_settings
+from ood.detect.core.project import PACKAGE, texts
+from ood.detect.databases.clients import Connection
+from ood.detect.databases.drivers import DRIVERS, LIKE_MONGODB, NAMED, SQLITE_DRIVER
+from ood.detect.databases.facts import Need
+from ood.detect.databases.names import WORDS
+from ood.detect.orms.facts import Orm
+from ood.detect.source.environment import reads_in
+from ood.detect.source.index import Index
+from ood.model.engines import MONGODB, REDIS, SQL, SQLITE
+from ood.model.plan import DECLARED
+
+SERVER_DIRECTORIES = ("server", "backend")
+"""Where an app whose scripts are at the top may have its server, as a package of its own."""
+COMPOSE = ("docker-compose.yml", "docker-compose.yaml", "compose.yml", "compose.yaml")
+_IMAGE = re.compile(
+    r"^[ \t]*(?:-[ \t]*)?image:[ \t]*[\"']?(?:[\w.:-]+/)*"
+    r"(postg\w+|mariadb|mysql|redis|valkey|mongo)\b",
+    re.MULTILINE,
+)
+_CHOSEN = re.compile(r"\b(?:type|dialect|client)[\"']?[ \t]*:[ \t]*[\"']?([\w-]+)")
+"""The database type in a configuration file."""
+
+
+def find_needs(
+    index: Index, connections: Sequence[Connection], orms: Sequence[Orm]
+) -> Iterator[Need]:
+    """Yield the main database, which may be SQLite, and then Redis."""
+    project, drivers = index.project, _drivers(index)
+    beside = {NAMED.get(image) for name in COMPOSE for image in _IMAGE.findall(project.text(name))}
+    if {MONGODB, REDIS} <= drivers.keys() and drivers.keys() & {*SQL}:  # it supports any
+        drivers = {engine: drivers[engine] for engine in drivers if engine in {*beside, SQLITE}}
+    of_orms = (orm.engine for orm in orms if orm.engine)
+    if named := next(
+        (one for one in of_orms if one.basis == DECLARED or one.value in drivers), None
+    ):
+        yield Need(named.value, named.evidence, named.basis)
+    elif main := _main(index, drivers, beside, connections):
+        yield _inferred(main, drivers[main], connections)
+    if REDIS in drivers:
+        yield _inferred(REDIS, drivers[REDIS], connections, is_tested=_tests_for_redis(index))
+
+
+def _drivers(index: Index) -> dict[str, str]:
+    """Return the engines for which an app has a driver, each with the manifest that lists it."""
+    found: dict[str, str] = {}
+    for directory in (".", *SERVER_DIRECTORIES, *index.resolver.workspace.values()):
+        path = f"{directory}/{PACKAGE}"
+        package = index.project.settings(path)
+        names = {*texts(package.get("dependencies")), *texts(package.get("optionalDependencies"))}
+        engines = [engine for engine, drivers in DRIVERS.items() if drivers & names]
+        engines += [SQLITE] if any(map(SQLITE_DRIVER.search, names)) else []
+        found = dict.fromkeys(engines, index.project.path(path)) | found
+    return found
+
+
+def _main(
+    index: Index,
+    drivers: Container[str],
+    beside: Container[str | None],
+    connections: Sequence[Connection],
+) -> str:
+    """Choose among several drivers; an app that can do with SQLite needs no server.
+
+    :param beside: the engines in its Compose file.
+    """
+    project = index.project
+    kinds = SQL if project.uses(*LIKE_MONGODB) else (*SQL, MONGODB)
+    servers = [engine for engine in kinds if engine in drivers]
+    examples = (index.file(name).text for name, _ in missing_settings(project))
+    in_examples = (NAMED.get(name, "") for text in examples for name in _CHOSEN.findall(text))
+    candidates = (
+        *(engine for engine in in_examples if engine in servers),
+        *(engine for engine in servers if engine in beside),
+        *([SQLITE] if SQLITE in drivers else []),
+        *(engine for engine in servers if any(each.suits(engine) for each in connections)),
+        *servers,
+    )
+    return next(iter(candidates), "")
+
+
+def _inferred(
+    engine: str, manifest: str, connections: Sequence[Connection], *, is_tested: bool = False
+) -> Need:
+    own = [each for each in connections if each.suits(engine) and not each.in_script]
+    is_optional = is_tested or (bool(own) and all(each.is_optional for each in own))
+    return Need(engine, own[0].node.place if own else manifest, is_optional=is_optional)
+
+
+def _tests_for_redis(index: Index) -> bool:
+    """Whether a variable turns Redis on. As a cache, it is often opened far from that test."""
+    words = WORDS[REDIS]
+    reads = (read for file in index.files(*words.split("|")) for read in reads_in(file))
+    users = (read.node.parent for read in reads if re.search(words, read.name))
+    return any(
+        user.type == "if_statement"
+        or (user.parent and user.operator == user.parent.operator == "!")
+        for user in filter(None, users)
+    )

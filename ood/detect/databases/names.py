@@ -1,0 +1,117 @@
+"""Recognizes the variables of a database by their names."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from itertools import chain, islice
+from typing import NamedTuple
+
+from ood.detect.source.environment import reads_in
+from ood.detect.source.index import Index
+from ood.detect.source.roles import Role
+from ood.detect.variables.envfiles import example_files
+from ood.model.engines import DIALECTS, MARIADB, MONGODB, POSTGRES, REDIS
+from ood.text.dotenv import assignments
+
+NAMES_MAX = 300
+"""Variables with a database's name to examine; large apps have a few dozen."""
+
+WORDS: Mapping[str, str] = {
+    POSTGRES: "PG|PSQL|POSTGRES(?:QL|DB)?",
+    MARIADB: "MYSQL|MARIADB",
+    REDIS: "REDIS|VALKEY",
+    MONGODB: "MONGO(?:_?DB)?|MONGOOSE|MONGOLAB|ATLAS",
+}
+"""Words in the names of an engine's variables."""
+ANY_SQL = "DB|DATABASE|SQL|TYPEORM|SEQUELIZE|KNEX"
+PARTS: Mapping[str, str] = {
+    "url": "URL|URI|DSN|CONNECTION_(?:STRING|URL|URI)",
+    "host": "HOST|HOSTNAME|SERVER",
+    "port": "PORT",
+    "database": "NAME|DATABASE|DB|DBNAME|DB_NAME|DATABASE_NAME",
+    "user": "USER|USERNAME|USER_NAME",
+    "password": "PASS|PASSWORD|PASSWD|PWD",
+}
+"""Variable name suffixes for each part of a login."""
+UNRELATED = "TEST|TESTING|SHADOW|ELASTIC|ADMIN|ROOT|SQLITE|FIREBASE|TURSO|INFLUX|NEO4J|COUCH"
+"""Words that mark a variable as unrelated to the app's main database."""
+
+_ANY_WORD = "|".join((*WORDS.values(), ANY_SQL))
+_END = "|".join((*(f"(?P<{part}>{ends})" for part, ends in PARTS.items()), "TYPE|DIALECT|CLIENT"))
+_PLAIN = re.compile(rf"(?:(?:{_ANY_WORD})_?){{1,2}}(?:{_END})")
+_CANDIDATE = re.compile(rf"(?:[A-Z0-9]+_)*?(?:{_ANY_WORD})_?(?:{_END})")
+_NAME = re.compile(r"[A-Z][A-Z0-9_]{4,60}")
+_SETTINGS = re.compile(r"(?i)(?:config|settings|database|compose).*\.(?:json|ya?ml)\Z|^app\.json\Z")
+_RESERVED = re.compile(
+    r"PORT|HOME|PATH|NODE_\w+|LD_\w+|OOD_\w+|(?:\w+_)?(?:TEST|TESTING|SHADOW)(?:_\w+)?",
+    re.IGNORECASE,
+)
+"""Variables that mean something else to ood or to Node, and those whose database tests erase."""
+_VALID = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,99}")
+
+
+class Mention(NamedTuple):
+    """:ivar value: its example or default."""
+
+    evidence: str
+    value: str = ""
+    in_example: bool = False
+
+
+def is_settable(name: str) -> bool:
+    return bool(_VALID.fullmatch(name)) and not _RESERVED.fullmatch(name)
+
+
+def is_plain(name: str) -> bool:
+    """Whether a name is a conventional one without a prefix, such as ``DB_HOST``."""
+    return _PLAIN.fullmatch(name) is not None
+
+
+def mentions(index: Index) -> dict[str, Mention]:
+    """Return the variables in an app's examples, and those elsewhere that name a database."""
+    project, found = index.project, dict[str, Mention]()
+    for name, mention in islice(_in_sources(index), NAMES_MAX):
+        found.setdefault(name, mention)
+    for file in example_files(project) if index.reads_code else ():
+        for name, value, line, _ in assignments(project.text(file)):
+            known = found.get(name, Mention(f"{project.path(file)}:{line}"))
+            found[name] = Mention(known.evidence, value or known.value, in_example=True)
+    return {name: mention for name, mention in found.items() if is_settable(name)}
+
+
+def _in_sources(index: Index) -> Iterator[tuple[str, Mention]]:
+    """Any use of a name counts, because apps also read variables through schemas and helpers."""
+    for file in index.files(roles=Role.OWN):
+        for name in _candidates(file.text):
+            reads = (read for read in reads_in(file) if read.name == name)
+            fallback = next((read.fallback.string for read in reads if read.fallback), "")
+            for node in islice(chain(file.words(name), file.strings(name)), 1):
+                yield name, Mention(node.place, fallback or "")
+    for file in map(index.file, index.named(_SETTINGS)):
+        yield from ((name, Mention(file.place)) for name in _candidates(file.text))
+
+
+def _candidates(text: str) -> Iterator[str]:
+    return filter(_CANDIDATE.fullmatch, dict.fromkeys(_NAME.findall(text)))
+
+
+def part_for(engine: str, name: str, value: str, *, is_main: bool) -> str:
+    """Return the part of a login that a variable seems to hold; empty if none.
+
+    :param is_main: whether a word such as ``DB`` means this engine.
+    """
+    others = "|".join(words for other, words in WORDS.items() if other != engine)
+    if re.search(rf"(?:^|_)(?:{others}|{UNRELATED})(?:_|$)", name) or re.match("https?://", value):
+        return ""
+    if engine == MONGODB and value.startswith(("mongodb://", "mongodb+srv://")):
+        return "url"
+    words = f"{WORDS[engine]}|{ANY_SQL}" if is_main else WORDS[engine]
+    match = re.fullmatch(rf"(?:[A-Z0-9]+_)*?(?:{words})_?(?:{_END})", name)
+    return (match and match.lastgroup) or ""
+
+
+def dialect_for(engine: str, name: str) -> str:
+    """Return the value for a variable that seems to choose the engine; otherwise empty."""
+    match = re.fullmatch(rf"(?:[A-Z0-9]+_)*?(?:{ANY_SQL})_([A-Z]+)", name)
+    return DIALECTS.get(engine, {}).get(match[1], "") if match else ""
