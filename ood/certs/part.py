@@ -17,7 +17,7 @@ from twisted.internet.interfaces import IReactorTime
 from zope.interface import implementer
 
 from ood.certs.context import CertificateContext
-from ood.certs.core.plan import NOTHING, plan
+from ood.certs.core.plan import NOTHING, is_local, plan
 from ood.certs.report import NameState, app_certificate, metrics
 from ood.common.clock import wall_time
 from ood.interfaces import Certificate, ICertificateAdmin, ICertificateCopies, Metric, RunCommand
@@ -197,6 +197,10 @@ class CertificatesPart(Service):
         return app_certificate(
             self._plan, app, self._state_of, agreed=self._settings.acme_agree_tos
         )
+
+    def has_certificate(self, name: str) -> bool:
+        """Whether a public name has one; expiry doesn't move an app back to HTTP."""
+        return bool(self._manager and not is_local(name) and self._manager.serving(name))
 
     def _state_of(self, name: str) -> NameState:
         return NameState() if self._manager is None else self._manager.state_of(name)

@@ -80,6 +80,8 @@ from ood.interfaces.data import IDatabaseEngine, IDatabaseEngineMaker
 from ood.intrusions.service import Intrusions
 from ood.model.apptypes import PROGRAMS, PROXY, STATIC
 from ood.model.document import App, Document
+from ood.model.placeholders import URL
+from ood.model.publicurl import USUAL_PORTS, public_url
 from ood.model.schema import changed_settings
 from ood.model.upstreams import Tls
 from ood.net.listen import port_is_free
@@ -126,6 +128,18 @@ class EffectiveDocument:
 
     def withdraw(self, *, is_out: bool) -> None:
         self.is_out, self._known = is_out, {}
+
+    def forget_old_urls(self) -> bool:
+        """Have apps placed again if their ``{url}`` has changed; return whether there are any."""
+        moved = [
+            name
+            for name, (app, placed) in self._known.items()
+            if not self.is_out and any(URL in text for text in (*app.args, *app.env.values()))
+            if self._placed(name, app) != placed
+        ]
+        for name in moved:
+            del self._known[name]
+        return bool(moved)
 
     def of(self, document: Document) -> Document:
         """Return the document with the options' ports and each app's real working directory."""
@@ -267,6 +281,7 @@ class Parts:
             run=str(base.home.run),
             databases=self.databases,
             settings=lambda: self.store.document.settings,
+            url=self._public_url,
         )
         self.effective = EffectiveDocument(base.overrides, self.releases.placed)
         context = MonitorContext(
@@ -499,6 +514,11 @@ class Parts:
             name: partial(maker.make, self.reactor, self.clock, servers / name)
             for name, maker in makers.items()
         }
+
+    def _public_url(self, name: str, app: App) -> str:
+        is_behind_proxy = self.store.document.settings.trusted_proxies
+        ports = USUAL_PORTS if is_behind_proxy else self.base.settings.ports(root=os.geteuid() == 0)
+        return public_url(name, app, ports, self.certificates.has_certificate)
 
     async def _commanded_app(self, name: str) -> BaseApp:
         await self.controller.prepare_command(name)

@@ -170,6 +170,7 @@ def make_service(parts: Parts) -> OodService:
     store.subscribe(partial(_converge, parts))
     _keep_saved(base.home.path, store, base.retries)
     _converge(parts, store.document)
+    parts.certificates.subscribe(partial(_follow_urls, parts), lambda: None)
     parts.reactor.callWhenRunning(parts.notifier.startService)  # it stops after the other parts
     return service
 
@@ -179,11 +180,19 @@ def _converge(parts: Parts, document: Document) -> None:
     parts.confiner.hide(document)
     parts.traffic.converge(effective)
     parts.certificates.converge(effective.sites())
+    parts.effective.forget_old_urls()  # certificates may only just have been read
+    effective = parts.effective.of(document)
     parts.edges.converge(effective.sites())
     parts.intrusions.converge(effective)
     for part in (parts.apps, parts.nodes, parts.balancer, parts.notifier, parts.backups):
         part.converge(effective)
     parts.audits.converge(document)
+
+
+def _follow_urls(parts: Parts) -> None:
+    """Give new workers the ``{url}`` that a certificate has changed. Running ones stay."""
+    if parts.effective.forget_old_urls():
+        parts.apps.converge(parts.effective.of(parts.store.document))
 
 
 def _keep_saved(home: Path, store: IStore, retries: Retries) -> None:

@@ -44,6 +44,7 @@ from ood.interfaces import IDraft, IReleases
 from ood.interfaces.data import IDatabases
 from ood.model.document import App, Settings
 from ood.model.plan import Plan
+from ood.model.publicurl import PublicUrl, public_url
 from ood.model.release import (
     Order,
     Release,
@@ -118,6 +119,7 @@ class ReleaseStore(TaskService):
         run: str = "",
         databases: IDatabases | None = None,
         settings: Callable[[], Settings] = Settings,
+        url: PublicUrl = public_url,
     ) -> None:
         super().__init__()
         self._settings = settings
@@ -132,6 +134,7 @@ class ReleaseStore(TaskService):
             nodes=nodes,
             databases=databases,
             in_thread=in_thread,
+            url=url,
         )
         self._inherited = os.environ if inherited is None else inherited
         self._confiner = confiner or Confiner(apps, inherited=self._inherited)
@@ -155,7 +158,7 @@ class ReleaseStore(TaskService):
 
     def placed(self, name: str, app: App) -> App:
         """Return ``app`` with its real working directory as ``cwd``."""
-        return placed(str(self._apps), name, app)
+        return placed(str(self._apps), name, app, self._tools.url)
 
     def with_draft(
         self,

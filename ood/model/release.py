@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -11,6 +11,7 @@ from ood.model.audit import Fix
 from ood.model.nodeversions import NodeChoice
 from ood.model.placeholders import DATA, HOSTS, PORT, URL, fill
 from ood.model.plan import Plan, PlanChanges
+from ood.model.publicurl import PublicUrl, public_url
 
 if TYPE_CHECKING:  # commands that only show releases start faster without the settings
     from ood.model.document import App
@@ -241,7 +242,7 @@ def temporary_directory(apps: str, name: str) -> str:
     return f"{apps}/{name}/tmp"  # noqa: S108 - not /tmp
 
 
-def placed(apps: str, name: str, app: App) -> App:
+def placed(apps: str, name: str, app: App, url: PublicUrl = public_url) -> App:
     """Return ``app`` with its real working directory as ``cwd``.
 
     An app with a source has its data directory as its home.
@@ -260,7 +261,7 @@ def placed(apps: str, name: str, app: App) -> App:
         changes["cwd"] = f"{changes.get('cwd', app.cwd)}/{app.root}"
     if app.is_program:
         hosts, data = app.hosts(name), data_directory(apps, name)
-        known = {PORT: str(app.port), HOSTS: ",".join(hosts), URL: _url(app, hosts)}
+        known = {PORT: str(app.port), HOSTS: ",".join(hosts), URL: url(name, app)}
         home = {}
         if app.source is not None:
             known[DATA], home = data, {"HOME": data}
@@ -269,9 +270,3 @@ def placed(apps: str, name: str, app: App) -> App:
         if (args, env) != (app.args, app.env):
             changes.update(args=args, env=env)
     return msgspec.structs.replace(app, **changes) if changes else app
-
-
-def _url(app: App, hosts: Sequence[str]) -> str:
-    """Return the URL of an app; HTTP redirects to HTTPS once that is available."""
-    scheme = "https" if app.https == "only" else "http"
-    return f"{scheme}://{hosts[0]}" if hosts else f"http://127.0.0.1:{app.port}"

@@ -16,6 +16,7 @@ from ood.deploy.releases.files import ReleaseFiles
 from ood.interfaces.data import IDatabases
 from ood.model.document import App
 from ood.model.placeholders import with_databases
+from ood.model.publicurl import PublicUrl, public_url
 from ood.model.release import (
     placed,
 )
@@ -30,10 +31,11 @@ class Tools:
     nodes: NodeVersions | None
     databases: IDatabases | None
     in_thread: InThread
+    url: PublicUrl = public_url
 
     def resolved(self, name: str, app: App, env: Mapping[str, str]) -> Mapping[str, str]:
         """Replace the placeholders in ``env`` as for a worker, and leave removed variables out."""
-        filled = placed(str(self.files.apps), name, structs.replace(app, env=env)).env
+        filled = placed(str(self.files.apps), name, structs.replace(app, env=env), self.url).env
         own = {key: filled[key] for key in env if not app.is_removed(f"env.{key}")}
         databases = self.databases
         return own if databases is None else with_databases(own, databases.placeholders(name))

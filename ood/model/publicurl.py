@@ -1,0 +1,29 @@
+"""The address at which visitors reach an app: the value of ``{url}``."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from ood.model.document import HTTP_PORT, HTTPS_PORT, App
+
+PublicUrl = Callable[[str, App], str]
+USUAL_PORTS = (HTTP_PORT, HTTPS_PORT)
+
+
+def public_url(
+    name: str,
+    app: App,
+    ports: tuple[int, int] = USUAL_PORTS,
+    has_certificate: Callable[[str], bool] = lambda _: False,
+) -> str:
+    """Return the URL of an app's first host name that doesn't redirect.
+
+    :param ports: those to which visitors connect for HTTP and HTTPS.
+    :param has_certificate: whether browsers trust the certificate for a host name.
+    """
+    if not app.is_site:
+        return f"http://127.0.0.1:{app.port}"
+    host, (http, https) = app.main_host(name), ports
+    if app.https == "only" or app.tls == "passthrough" or (https and has_certificate(host)):
+        return f"https://{host}" if https in {0, HTTPS_PORT} else f"https://{host}:{https}"
+    return f"http://{host}" if http in {0, HTTP_PORT} else f"http://{host}:{http}"
