@@ -73,7 +73,7 @@ class Watching:
                 clock, store, parts.traffic, parts.controller, problems, masked=parts.masking.masked
             ),
             "the apps' variables": UnsafeVariables(
-                store, home.apps, parts.controller.machines.leads, deferToThread
+                store, parts.analyzer.of, parts.controller.machines.leads
             ),
             "the sites' health": Health(clock, store, asker, problems),
             "the workers' event loops": partial(spinning, programs),

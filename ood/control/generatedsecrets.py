@@ -3,26 +3,24 @@
 from __future__ import annotations
 
 import hashlib
-import re
 import secrets
 from base64 import b64decode, b64encode
 
 from msgspec import structs
 
-from ood.deploy.stages.variables import GENERATED, SECRET_BYTES
 from ood.model.builtin import ACTIONS_KEY
 from ood.model.document import FOUND, App
+from ood.model.variables import GENERATED, GENERATED_BASE64, SECRET_BYTES
 
 CHECKSUM_BYTES = 4
 """End of a renewed value, by which ood knows its own from those that a user has set."""
-_BASE64 = re.compile(r"[A-Za-z0-9+/]{43}=")
 
 
 def generated_variables(app: App) -> list[str]:
     """Return the variables whose values ood has generated or renewed."""
 
     def is_generated(name: str, value: str) -> bool:
-        if not (_BASE64 if name == ACTIONS_KEY else GENERATED).fullmatch(value):
+        if not (GENERATED_BASE64 if name == ACTIONS_KEY else GENERATED).fullmatch(value):
             return False
         raw = b64decode(value) if name == ACTIONS_KEY else bytes.fromhex(value)
         return app.origins.get(f"env.{name}") == FOUND or raw == _sealed(raw[:-CHECKSUM_BYTES])

@@ -13,18 +13,17 @@ from typing import Any
 
 import msgspec
 
-from ood.detect.databases.needs import DIALECTS
-from ood.detect.variables.names import is_plain_value
-from ood.detect.variables.switches import QUANTITY
 from ood.errors import Fault, InvalidError
 from ood.model import placeholders
 from ood.model.document import BY_HAND, FOUND, App, Document, to_plain
+from ood.model.engines import DIALECTS
 from ood.model.guardwarnings import guard_warnings
 from ood.model.logins import DATABASE
 from ood.model.release import Order, Release
 from ood.model.schema import APP_KEYS, check_app, parse_value
 from ood.model.schema.key import stored_key
 from ood.model.tightening import GUARD_KEYS, tightened
+from ood.model.variables import QUANTITY, is_plain_value
 
 SHARED = "shared"
 """Paths that releases share; the app's own files are added to them."""

@@ -223,7 +223,6 @@ class Draft:
             config_file=site.name,
             notes=(
                 *self._build.notes,
-                *self._variables.notes,
                 *self._databases.notes,
                 *self._migration.notes,
                 *site.notes,

@@ -7,7 +7,7 @@ from base64 import b64decode, b64encode
 
 from msgspec import structs
 
-from ood.detect.variables.serveractions import MANIFEST
+from ood.detect.variables.declared import ACTIONS_MANIFEST
 from ood.model.builtin import ACTIONS_KEY
 from ood.model.document import App
 from tests.deploy.test_releases import ReleasesCase, run
@@ -38,7 +38,7 @@ class ActionsKeyTests(ReleasesCase):
         """Make it a site whose release was built without the variable."""
         release = "20261224-120000-0000"
         manifest = json.dumps({"node": {}, "encryptionKey": key}, indent=2)
-        self.write(f"apps/app/releases/{release}/.next/{MANIFEST}", manifest)
+        self.write(f"apps/app/releases/{release}/.next/{ACTIONS_MANIFEST}", manifest)
         self.app = structs.replace(self.app, release=release)
 
     @run

@@ -2,34 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
-from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.detect.facts import Facts
 from ood.model.document import FOUND, App, Document
 from ood.problems.sources.examplevalues import UnsafeVariables
+from tests.detect.test_variables import analysed
 
 
 class UnsafeVariablesTests(SynchronousTestCase):
     def setUp(self) -> None:
-        apps = Path(self.mktemp()).absolute()
-        release = apps / "shop/releases/1"
-        release.mkdir(parents=True)
-        (release / "README.md").write_text("SIZE=20\nRESET_DB=1 npm start\n")
-        (release / "app.js").write_text("use(process.env.SIZE, Boolean(process.env.RESET_DB))")
         self.store: Any = SimpleNamespace()
         self.readings = 0
-        self.source = UnsafeVariables(self.store, apps, lambda _: True, self.in_thread)
+        self.source = UnsafeVariables(self.store, self.facts, lambda _: True)
         self.source.startService()
         self.addCleanup(self.source.stopService)
 
-    def in_thread(self, work: Callable[[], Any]) -> Deferred[Any]:
+    async def facts(self, name: str, app: App) -> Facts:
         self.readings += 1
-        return maybeDeferred(work)
+        code = "use(process.env.SIZE, Boolean(process.env.RESET_DB))"
+        return Facts(variables=analysed(code, {"README.md": "SIZE=20\nRESET_DB=1 npm start\n"}))
 
     def commands(self, *detected: str) -> list[str]:
         env = {"SIZE": "20", "RESET_DB": "1 npm start"}

@@ -2,13 +2,194 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Container, Iterator
+from itertools import islice
+
+from msgspec.structs import replace
+
 from ood.detect.core.project import Project
 from ood.detect.databases.facts import DatabaseFacts
-from ood.detect.request import Request
-from ood.detect.variables.facts import VariableFacts
+from ood.detect.request import RUNNING, Request
+from ood.detect.source.environment import Read
+from ood.detect.source.index import Index, index_of
+from ood.detect.variables.declared import (
+    VOLUME,
+    built_actions_key,
+    command_variables,
+    declared_variables,
+)
+from ood.detect.variables.envfiles import files_override, written_values
+from ood.detect.variables.examples import (
+    Example,
+    find_examples,
+    is_production,
+    is_switch,
+    value_for_server,
+)
+from ood.detect.variables.exposed import exposed_passwords, exposed_text, exposed_variables
+from ood.detect.variables.facts import ExposedSecret, Variable, VariableFacts
+from ood.detect.variables.sessions import find_signing, secure_cookie
+from ood.detect.variables.usage import Usage, find_usages
+from ood.model.placeholders import DATA, URL
+from ood.model.variables import PLACEHOLDER, is_app_variable, is_plain_value
+
+VARIABLES_MAX = 1_000
+"""Variables of each kind to examine; large apps have a few hundred."""
+EXPOSED_MAX = 20
+"""Secrets to warn of; a seed may have a password for each of its users."""
+
+_SECRET = re.compile(
+    r"\b(?:(?:ACCESS|ADMIN|APP|AUTH|COOKIE|CSRF|JWT|NEXTAUTH|REFRESH|SERVER|SESSION|TOKEN)_){0,9}"
+    r"(?:SECRET(?:_KEY(?:_BASE)?)?|APP_KEYS?)|(?:API|TRANSFER)_TOKEN_SALT"
+)
+"""Secrets that can be any random string; those of other services have the service's name."""
+_OWN_HOST = re.compile(r"(?:(?:APP|BASE|DEFAULT|PUBLIC|SITE)_)?DOMAIN=localhost(?::\d+)?")
+_FOR_DATA = re.compile(r"(?:DB|DATA|DATABASE|SQLITE|STORAGE|UPLOADS?)_(?:DIR|FILE|FOLDER|LOC|PATH)")
+_IN_CONTAINER = re.compile(rf"(?!.*\.\.)(?:{VOLUME.pattern}|/(?:etc|app)/[\w./-]+)")
+"""Paths that no app may write to, and that are therefore no fallback."""
+_OF_TYPEORM = re.compile(r"TYPEORM_(?:CONNECTION|ENTITIES|MIGRATIONS(?:_TABLE_NAME)?)")
 
 
 def analyse_variables(
     project: Project, request: Request, databases: DatabaseFacts
 ) -> VariableFacts:
-    return VariableFacts()
+    index = index_of(project)
+    survey = _Survey(index, databases.names)
+    return VariableFacts(
+        variables=tuple(survey.variables()),
+        exposed=tuple(islice(survey.exposed(), EXPOSED_MAX)),
+        files={name: value for name, (value, _) in islice(survey.files.items(), VARIABLES_MAX)},
+        files_override=files_override(index),
+        switches=tuple(survey.switches()),
+        of_commands=tuple(islice(command_variables(project), VARIABLES_MAX)),
+        secure_cookie=secure_cookie(index),
+        actions_key=built_actions_key(project) if request.stage == RUNNING else "",
+    )
+
+
+class _Survey:
+    """Combines what code, env files, examples and manifests say of each variable."""
+
+    def __init__(self, index: Index, of_databases: Container[str]) -> None:
+        self._index, project = index, index.project
+        self.files = written_values(index)
+        self._signing = find_signing(index)
+        self._listed = [*islice(find_examples(project), VARIABLES_MAX)] if index.reads_code else []
+        self._examples = {each.name: each for each in self._listed if not each.is_command}
+        usages = find_usages(index) if index.reads_code else {}
+        names = [*usages, *self._signing.secrets, *self._examples, *_named_secrets(index)]
+        self._declared = {each.name: each for each in declared_variables(project, names)}
+        self._usages = {
+            name: usages.get(name) or _by_name(index, name)
+            for name in islice(dict.fromkeys((*self._declared, *names)), VARIABLES_MAX)
+            if is_app_variable(name) and name not in of_databases
+        }
+        self._secrets = {*self._signing.secrets, *filter(_SECRET.fullmatch, self._usages)}
+        self._secrets |= {name for name, variable in self._declared.items() if variable.secret}
+        plain = {each.name for each in self._listed if is_plain_value(each.name, each.value)}
+        for name, usage in self._usages.items():
+            usage.is_followed = name in self._secrets or name in plain
+
+    def variables(self) -> Iterator[Variable]:
+        for name, usage in self._usages.items():
+            variable = self._declared.get(name)
+            if variable is not None:
+                variable = replace(
+                    variable, alternatives=variable.alternatives + usage.alternatives
+                )
+            elif usage.reads or usage.rules:
+                variable = self._of_code(usage)
+            elif name in self._signing.secrets:
+                variable = self._of_signing(name)
+            elif (example := self._examples.get(name)) and not example.in_readme:
+                variable = self._of_example(example, usage)
+            if variable is not None and not variable.is_set(self.files):
+                yield variable
+
+    def _of_code(self, usage: Usage) -> Variable:
+        name, example, default = usage.name, self._examples.get(usage.name), usage.default
+        if default and _FOR_DATA.search(name) and _IN_CONTAINER.fullmatch(default.text):
+            return Variable(name=name, evidence=default.place, value=DATA + default.text)
+        is_secret = name in self._secrets
+        value = value_for_server(example, usage) if example and not is_secret else ""
+        required = usage.is_required or (is_production(value) and not default)
+        if usage.has_empty_default and not is_secret:  # nothing can be signed with an empty secret
+            required = usage.is_enforced
+        return Variable(
+            name=name,
+            evidence=example.place if example and value else usage.place,
+            required=required or bool(example and self._needs_all_examples),
+            alternatives=usage.alternatives,
+            value=value or self._signing.lifetimes.get(name, ""),
+            secret=is_secret,
+            is_address=value == URL or bool(example and _is_own_host(example)),
+        )
+
+    def _of_signing(self, name: str) -> Variable:
+        """Describe a secret that only tracing has found, as through a function of the app."""
+        has_fallback = any(name in names for names in self._signing.written.values())
+        place = self._signing.secrets[name]
+        return Variable(name=name, evidence=place, required=not has_fallback, secret=True)
+
+    def _of_example(self, example: Example, usage: Usage) -> Variable | None:
+        """Describe a variable that only a dependency can be reading."""
+        name, project = example.name, self._index.project
+        variable = Variable(name=name, evidence=example.place, secret=name in self._secrets)
+        if _OF_TYPEORM.fullmatch(name) and project.uses("typeorm"):  # up to version 0.2
+            return (
+                None
+                if project.configuration("ormconfig")
+                else replace(variable, value=example.value)
+            )
+        if example.value and value_for_server(example, usage) == URL:
+            return replace(variable, value=URL, is_address=True)
+        is_blank = variable.secret or PLACEHOLDER.fullmatch(example.value)
+        return variable if is_blank or self._needs_all_examples else None
+
+    @property
+    def _needs_all_examples(self) -> bool:
+        return self._index.project.uses("dotenv-safe")
+
+    def switches(self) -> Iterator[tuple[str, str]]:
+        for example in self._listed:
+            name, value, usage = example.name, example.value, self._usages.get(example.name)
+            is_data = name in self._signing.lifetimes or _OF_TYPEORM.fullmatch(name)
+            if is_data or usage is None or not (usage.reads or usage.rules):
+                continue
+            if is_plain_value(name, value) and is_switch(example, usage):
+                yield name, value
+
+    def exposed(self) -> Iterator[ExposedSecret]:
+        """Yield each variable, and each file with other secrets, once."""
+        seen: set[str] = set()
+        for secret in (
+            *exposed_variables(self._usages, self.files, self._secrets),
+            *(exposed_text(text, *names) for text, names in self._signing.written.items()),
+            *exposed_passwords(self._index),
+        ):
+            keys = secret.variables or (secret.evidence.rpartition(":")[0],)
+            if keys[0] not in seen and all(map(is_app_variable, secret.variables)):
+                yield secret
+            seen.update(keys)
+
+
+def _is_own_host(example: Example) -> bool:
+    return _OWN_HOST.fullmatch(f"{example.name}={example.value}") is not None
+
+
+def _named_secrets(index: Index) -> Iterator[str]:
+    strings = (string.name for string in index.strings("SECRET|APP_KEY") if string.passed_to)
+    return (name for name in strings if "_" in name and _SECRET.fullmatch(name))
+
+
+def _by_name(index: Index, name: str) -> Usage:
+    """Take a name in quotes for a read, as in ``required('NAME')`` or a list of such names."""
+    reads = []
+    for string in (word for word in index.words(name) if word.string):
+        call = string.passed_to
+        is_getter = call is not None and call.argument(0) == string
+        reads.append(
+            Read(name, call, call.argument(1)) if call and is_getter else Read(name, string)
+        )
+    return Usage(name, index, reads)

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
+from typing import NamedTuple
 
 from ood.detect.core.project import Project
+from ood.detect.source.index import Index
 from ood.detect.variables.facts import ENV_FILES
-from ood.text.dotenv import parse_dotenv
+from ood.text.dotenv import assignments, parse_dotenv
 
 _EXAMPLE = re.compile(
     r"\.?(?:env(?:[._-](?:local|production))?[._-](?:example|sample|template|dist|defaults?)"
@@ -14,6 +17,38 @@ _EXAMPLE = re.compile(
 )
 _IN_SCRIPT = re.compile(r"(?:--env-file[\s=]+|\benv-cmd\s+(?:-f|--file)\s+)[\"']?([\w./-]+)")
 """An env file that a script requires."""
+_NAMED = re.compile(r"(?:[\w-][\w./-]{0,100})?\.env(?:\.(?!dev|test|example|sample)[\w.]{1,30})?\Z")
+"""The path of an env file for production, without what leads to the project."""
+
+
+class Written(NamedTuple):
+    value: str
+    place: str
+
+
+def written_values(index: Index) -> dict[str, Written]:
+    """Return the values in the usual env files and those that the app loads; no empty ones."""
+    project = index.project
+    return {
+        found.name: Written(found.value, f"{project.path(file)}:{found.line}")
+        for file in (*dict.fromkeys(_loaded_files(index)), *ENV_FILES)
+        for found in assignments(project.text(file))
+        if found.value
+    }
+
+
+def _loaded_files(index: Index) -> Iterator[str]:
+    yield from _IN_SCRIPT.findall(index.project.scripts.get("start", ""))
+    for string in index.strings(r"""\.env(?:\.[a-z.]+)?["'`]"""):
+        if named := _NAMED.search(string.template()):
+            yield from (directory + named[0] for directory in ("", "config/", "src/"))
+
+
+def files_override(index: Index) -> bool:
+    """Whether the app lets its ``.env`` replace the variables that it is started with."""
+    calls = (call for file in index.files("dotenv") for call in file.calls("config"))
+    options = (argument.get("override") for call in calls for argument in call.arguments)
+    return any(option and option.type == "true" for option in options)
 
 
 def file_variables(project: Project, files: tuple[str, ...] = ENV_FILES) -> dict[str, str]:

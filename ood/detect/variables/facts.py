@@ -19,6 +19,7 @@ class Variable(msgspec.Struct, frozen=True, kw_only=True):
     :ivar alternatives: variables that the app accepts in its place.
     :ivar value: one that suits it, with placeholders; empty if only the administrator knows one.
     :ivar secret: whether any random value suits it.
+    :ivar is_address: whether it seems to be the app's own URL or host name.
     :ivar description: the developer's.
     """
 
@@ -29,6 +30,7 @@ class Variable(msgspec.Struct, frozen=True, kw_only=True):
     alternatives: tuple[str, ...] = ()
     value: str = ""
     secret: bool = False
+    is_address: bool = False
     description: str = ""
 
     def is_set(self, known: Container[str]) -> bool:
@@ -40,13 +42,11 @@ class ExposedSecret(msgspec.Struct, frozen=True, kw_only=True):
 
     :ivar variables: those that replace it; none if the sources have to be changed.
     :ivar guessable: whether it can be found without reading the sources.
-    :ivar in_seed: whether only a seed has it.
     """
 
     evidence: str
     variables: tuple[str, ...] = ()
     guessable: bool = False
-    in_seed: bool = False
 
 
 class VariableFacts(msgspec.Struct, frozen=True, kw_only=True):
@@ -54,6 +54,7 @@ class VariableFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar files: the values in the app's own env files. They may be secrets.
     :ivar files_override: whether the code lets these replace the variables that it is started with.
     :ivar switches: names and values in its examples that are switches or command lines.
+    :ivar of_commands: names and values that its own start commands set.
     :ivar secure_cookie: the file and line that restrict a cookie to HTTPS.
     :ivar actions_key: the key for Server Actions that Next.js has put into a build.
     """
@@ -63,6 +64,7 @@ class VariableFacts(msgspec.Struct, frozen=True, kw_only=True):
     files: Mapping[str, str] = {}
     files_override: bool = False
     switches: tuple[tuple[str, str], ...] = ()
+    of_commands: tuple[tuple[str, str], ...] = ()
     secure_cookie: str = ""
     actions_key: str = ""
 

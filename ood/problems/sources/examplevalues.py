@@ -2,20 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from pathlib import Path
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from shlex import join, quote
 from typing import NamedTuple
 
-from ood.common.background import BackgroundService, InThread
-from ood.detect.core.project import BrokenPackageError, Project
-from ood.detect.databases.needs import SiteDatabases
-from ood.detect.directory import Directory
-from ood.detect.variables.names import is_plain_value
+from ood.common.background import BackgroundService
+from ood.detect.facts import Facts
 from ood.interfaces import IStore
 from ood.model.document import FOUND, App, Document
 from ood.model.problems import Trouble
-from ood.model.release import release_directory
+from ood.model.variables import is_plain_value
 
 KIND = "variable"
 
@@ -23,32 +19,25 @@ KIND = "variable"
 class _Candidates(NamedTuple):
     """The variables that ood may have copied from the examples of a release."""
 
-    release: Path
-    directory: str
+    app: str
+    release: str
     variables: frozenset[tuple[str, str]]
-
-    def unsafe(self) -> frozenset[tuple[str, str]]:
-        project = Project(Directory(self.release, confined=True), self.directory)
-        try:
-            examples = SiteDatabases(project).example_values()
-        except BrokenPackageError:
-            return frozenset()
-        return frozenset(pair for pair in self.variables if examples.is_unsafe(*pair))
 
 
 class UnsafeVariables(BackgroundService):
-    """Reads an app's sources in a thread, and again only for another release or other variables.
+    """Asks for an app's facts again only for another release or other variables.
 
-    :param apps: the directory with all apps' files.
     :param leads: whether this machine reports for an app.
     """
 
     def __init__(
-        self, store: IStore, apps: Path, leads: Callable[[App], bool], in_thread: InThread
+        self,
+        store: IStore,
+        facts: Callable[[str, App], Awaitable[Facts]],
+        leads: Callable[[App], bool],
     ) -> None:
         super().__init__()
-        self._store, self._apps = store, apps
-        self._leads, self._in_thread = leads, in_thread
+        self._store, self._facts, self._leads = store, facts, leads
         self._document: Document | None = None
         self._candidates: dict[str, _Candidates] = {}
         self._unsafe: dict[_Candidates, frozenset[tuple[str, str]]] = {}
@@ -65,7 +54,9 @@ class UnsafeVariables(BackgroundService):
         }
         if not self._is_reading and self._unsafe.keys() != {*mine.values()}:
             self._is_reading = True
-            self._background.run("checking the apps' variables", self._read([*mine.values()]))
+            self._background.run(
+                "checking the apps' variables", self._read([*mine.values()], document.apps)
+            )
         if self._is_reading:
             return None
         unsafe = {name: sorted(self._unsafe.get(found, ())) for name, found in mine.items()}
@@ -79,15 +70,15 @@ class UnsafeVariables(BackgroundService):
                 if app.origins.get(f"env.{variable}") == FOUND and is_plain_value(variable, value)
             )
             if variables and app.running and app.release is not None:
-                release = Path(release_directory(str(self._apps), name, app.release))
-                yield name, _Candidates(release, app.directory, variables)
+                yield name, _Candidates(name, app.release, variables)
 
-    async def _read(self, wanted: list[_Candidates]) -> None:
+    async def _read(self, wanted: list[_Candidates], apps: Mapping[str, App]) -> None:
         self._unsafe = {key: self._unsafe[key] for key in wanted if key in self._unsafe}
         try:
             for candidates in (key for key in wanted if key not in self._unsafe):
                 self._unsafe[candidates] = frozenset()  # a failure is logged, and not repeated
-                self._unsafe[candidates] = await self._in_thread(candidates.unsafe)
+                facts = await self._facts(candidates.app, apps[candidates.app])
+                self._unsafe[candidates] = candidates.variables & {*facts.variables.switches}
         finally:
             self._is_reading = False
 

@@ -1,0 +1,245 @@
+"""Decides which environment variables ood gives an app.
+
+An app keeps those that ood has set. Declared ones are added when they appear. An inferred one is
+only supplied at the first deployment, and only if the app can't work without it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterator, Mapping
+from dataclasses import dataclass, field
+from shlex import join, quote
+
+from ood.deploy.planning.recorded import recorded_plan
+from ood.deploy.planning.situation import Situation
+from ood.detect.core.project import texts
+from ood.detect.facts import Facts
+from ood.detect.variables.facts import ExposedSecret, Variable
+from ood.model.builtin import ACTIONS_KEY, is_built_in
+from ood.model.placeholders import DATA, URL
+from ood.model.plan import DECLARED, INFERRED, SECRET, VARIABLE, Entry, Plan, Suggestion
+from ood.model.release import Release
+from ood.model.variables import GENERATED, is_app_variable
+
+KEPT = "an earlier release"
+NAMES_SHOWN = 40
+"""Unset variables that fit into one suggestion."""
+
+
+@dataclass(frozen=True)
+class Supply:
+    """:ivar values: to record with the release, with placeholders.
+    :ivar generated: the variables that get a new random value.
+    """
+
+    values: Mapping[str, str] = field(default_factory=dict, repr=False)
+    generated: tuple[str, ...] = ()
+    plan: Plan = field(default_factory=Plan)
+
+
+def plan_variables(situation: Situation) -> Supply:
+    if not situation.app.is_program:
+        return Supply()
+    app, variables = situation.app, situation.facts.variables.variables
+    given = {**situation.configured, **app.env}
+    values: dict[str, str] = {}
+    entries: dict[str, Entry] = {}
+    for entry, value in _kept(situation):
+        if not _is_skipped(situation, entry.name):
+            entries[entry.name], values[entry.name] = entry, value
+    for variable in sorted(variables, key=lambda variable: len(variable.alternatives)):
+        if not variable.is_set({*given, *entries}) and _may_supply(situation, variable):
+            entries[variable.name] = _entry(variable)
+            if value := variable.value or _earlier_secret(situation, variable.name):
+                values[variable.name] = value
+    # A secret that has been replaced must not return, and the app's data may depend on the new one.
+    secrets = {variable.name for variable in variables if variable.secret}
+    secrets |= {name for name, entry in entries.items() if entry.kind == SECRET}
+    values |= {name: value for name, value in app.env.items() if name in secrets}
+    used = [name for name in entries if name not in given and not app.is_removed(f"env.{name}")]
+    plan = Plan(
+        entries=tuple(entries[name] for name in used),
+        suggestions=tuple(_suggestions(situation, {*given, *used}, used)),
+    )
+    return Supply(values, tuple(name for name in entries if name not in values), plan)
+
+
+def _entry(variable: Variable) -> Entry:
+    return Entry(
+        kind=SECRET if variable.secret else VARIABLE,
+        name=variable.name,
+        value=variable.value,
+        basis=DECLARED if variable.declared else INFERRED,
+        evidence=f"{variable.evidence}, generated" if variable.secret else variable.evidence,
+        setting=f"env.{variable.name}",
+    )
+
+
+def _is_skipped(situation: Situation, name: str) -> bool:
+    return any(f"{kind}:{name}" in situation.skipped for kind in (VARIABLE, SECRET))
+
+
+def _is_declined(situation: Situation, name: str) -> bool:
+    return _is_skipped(situation, name) or situation.app.is_removed(f"env.{name}")
+
+
+def _may_supply(situation: Situation, variable: Variable) -> bool:
+    if not (variable.secret or variable.value) or _is_declined(situation, variable.name):
+        return False
+    if DATA in variable.value and not (situation.is_first and situation.app.source):
+        return False  # the app has its data elsewhere
+    if not variable.declared:
+        return variable.required and situation.is_first and situation.infers
+    if situation.is_first or variable.name == ACTIONS_KEY:
+        return True
+    if situation.current_facts is None:
+        return False
+    before = situation.current_facts.variables  # so far, the app may have had another value
+    return not variable.is_set({*before.files, *(known.name for known in before.variables)})
+
+
+# -- earlier releases
+
+
+def _env(release: Release) -> Mapping[str, str]:
+    return texts(release.found.get("env"))
+
+
+def _earlier_secret(situation: Situation, name: str) -> str:
+    """Return the value of a release that was rolled back or deleted; data may depend on it."""
+    facts = situation.current_facts or Facts()
+    built = facts.variables.actions_key if name == ACTIONS_KEY else ""
+    return built or next(filter(None, (_env(each).get(name) for each in situation.records)), "")
+
+
+def _kept(situation: Situation) -> Iterator[tuple[Entry, str]]:
+    """Yield the variables that ood has set. A deleted app passes its secrets on with its data."""
+    is_new = situation.app.release is None
+    release = next(filter(_env, situation.records), None) if is_new else situation.current
+    if release is None:
+        return
+    found = {variable.name: variable for variable in situation.facts.variables.variables}
+    plan = recorded_plan(release)
+    for name, value in _env(release).items():
+        entry = plan.entry(f"{SECRET}:{name}") or plan.entry(f"{VARIABLE}:{name}")
+        is_secret = GENERATED.fullmatch(value) or (name in found and found[name].secret)
+        if is_secret or (entry and entry.kind == SECRET):
+            yield entry or _entry(Variable(name=name, evidence=KEPT, secret=True)), value
+        elif not is_new and (entry or name in found) and _is_carried_over(situation, name, value):
+            yield entry or _entry(Variable(name=name, evidence=KEPT)), value
+
+
+def _is_carried_over(situation: Situation, name: str, value: str) -> bool:
+    """Leave out the variables of a release's databases and start, which are planned anew."""
+    now, before = situation.facts, situation.current_facts or Facts()
+    if not is_app_variable(name) or name in now.databases.names | before.databases.names:
+        return False
+    if (name, value) in before.variables.switches and situation.infers:  # gone with its example
+        needed = {variable.name for variable in now.variables.missing(())}
+        return (name, value) in now.variables.switches or name in needed
+    if value == URL or value.startswith(DATA):
+        return True
+    is_address = "{" in value or "://" in value or (is_built_in(name) and value[:1] in {"", "/"})
+    return not is_address and (name, value) not in before.variables.of_commands
+
+
+# -- suggestions
+
+
+def _suggestions(
+    situation: Situation, known: Container[str], supplied: Container[str]
+) -> Iterator[Suggestion]:
+    app, facts = situation.name, situation.facts.variables
+    for secret in sorted(facts.exposed, key=lambda secret: not secret.guessable):
+        if facts.files_override and not facts.files.keys().isdisjoint(secret.variables):
+            yield _exposed(app, secret, is_settable=False)
+        elif not any(name in known for name in secret.variables):
+            yield _exposed(app, secret, is_settable=bool(secret.variables))
+    unset = [
+        variable
+        for variable in facts.variables
+        if not variable.is_set(known) and not variable.is_set(dict(facts.of_commands))
+        if not _is_declined(situation, variable.name)
+    ]
+    yield from _required(app, [variable for variable in unset if variable.required])
+    exposed = {name for secret in facts.exposed for name in secret.variables}
+    for variable in unset:
+        if not variable.required and variable.name not in exposed:
+            yield from _optional(situation, variable)
+    for name in facts.files:
+        if name in supplied and name not in exposed and not facts.files_override:
+            yield Suggestion(
+                text=f"The app's env file has a value for {name}, but ood's takes precedence.",
+                command=join(("ood", "env", app, "--unset", name)),
+            )
+    if facts.secure_cookie:
+        yield Suggestion(
+            text="The app's cookies need HTTPS, so visitors may stay logged in only over HTTPS.",
+            command="ood help https",
+            evidence=facts.secure_cookie,
+        )
+
+
+def _set(app: str, name: str, value: str = "") -> str:
+    return join(("ood", "env", app, f"{name}={value or 'VALUE'}"))
+
+
+def _set_random(app: str, name: str) -> str:
+    """Return a command that keeps the secret out of the process list."""
+    return f"echo {quote(name)}=$(openssl rand -hex 32) | ood config -a {quote(app)} --env-file -"
+
+
+def _exposed(app: str, secret: ExposedSecret, *, is_settable: bool) -> Suggestion:
+    file = secret.evidence.rpartition(":")[0]
+    what = f"the value of {secret.variables[0]}" if secret.variables else "a password or secret"
+    who = "Anybody could guess" if secret.guessable else "Whoever can read the sources knows"
+    if is_settable:
+        advice, command = "Set your own", _set_random(app, secret.variables[0])
+    else:
+        advice, command = "Move it to an environment variable", join(("ood", "update", app))
+    return Suggestion(
+        text=f"{who} {what} in {file}. {advice}, and change any account that was created with it.",
+        command=command,
+        evidence=secret.evidence,
+        warning=True,
+    )
+
+
+def _required(app: str, variables: list[Variable]) -> Iterator[Suggestion]:
+    others: list[Variable] = []
+    for variable in variables:
+        name, evidence = variable.name, variable.evidence
+        if variable.secret:
+            text = (
+                f"The secret {name} is not set. If the app's data depends on an earlier value, "
+                "set that; otherwise a random one."
+            )
+            yield Suggestion(
+                text=text, command=_set_random(app, name), evidence=evidence, warning=True
+            )
+        elif variable.value or variable.declared:
+            about = f" ({variable.description})" if variable.description else ""
+            text = f"The app {'needs' if variable.declared else 'may need'} {name}{about}."
+            yield Suggestion(text=text, command=_set(app, name, variable.value), evidence=evidence)
+        else:
+            others.append(variable)
+    if others:
+        others.sort(key=lambda variable: variable.name)
+        names = ", ".join(variable.name for variable in others[:NAMES_SHOWN])
+        more = f" and {len(others) - NAMES_SHOWN} more" if others[NAMES_SHOWN:] else ""
+        yield Suggestion(
+            text=f"The app reads variables that are not set: {names}{more}.",
+            command=_set(app, others[0].name),
+            evidence=others[0].evidence,
+        )
+
+
+def _optional(situation: Situation, variable: Variable) -> Iterator[Suggestion]:
+    app, name = situation.name, variable.name
+    if variable.is_address:
+        text = f"{name} seems to be the app's own address, and is not set."
+        command = _set(app, name, variable.value or situation.app.main_host(app))
+        yield Suggestion(text=text, command=command, evidence=variable.evidence)
+    elif variable.secret:
+        text = f"The optional secret {name} is not set, so a feature may be off."
+        yield Suggestion(text=text, command=_set(app, name), evidence=variable.evidence)

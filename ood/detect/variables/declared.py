@@ -1,0 +1,105 @@
+"""The variables that app.json, a Dockerfile or a library's documentation declare."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Container, Iterator
+
+from ood.detect.building.dockerfile import image
+from ood.detect.core.project import PACKAGE, Project, texts
+from ood.detect.frameworks.fullstack import nextjs
+from ood.detect.variables.facts import Variable
+from ood.model.builtin import ACTIONS_KEY
+from ood.model.placeholders import DATA, URL
+from ood.model.variables import GENERATED_BASE64
+
+DESCRIPTION_LENGTH_MAX = 120
+"""Characters of a developer's description that fit into a suggestion."""
+ACTIONS_MANIFEST = "server/server-reference-manifest.json"
+VOLUME = re.compile(r"/(?:data|db|storage|uploads|var/lib)(?:/[\w./-]*)?")
+"""Where containers usually have their volumes."""
+
+_AUTH_JS = ("@auth/sveltekit", "@auth/express", "@auth/solid-start", "auth-astro")
+_SECRETS = {
+    "next-auth": ("NEXTAUTH_SECRET", "AUTH_SECRET"),
+    "better-auth": ("BETTER_AUTH_SECRET", "AUTH_SECRET"),
+    "nuxt-auth-utils": ("NUXT_SESSION_PASSWORD",),
+    **dict.fromkeys(_AUTH_JS, ("AUTH_SECRET",)),
+}
+"""Libraries that sign sessions, with the variables in which they look for the secret."""
+_VALUES = {
+    **{package: {"AUTH_TRUST_HOST": "true"} for package in ("@auth/core", *_AUTH_JS)},
+    "next-auth": {"AUTH_TRUST_HOST": "true", "NEXTAUTH_URL": URL},
+}
+"""The variables with which libraries work behind a proxy."""
+_ASSIGNMENT = re.compile(r"""\b(\w+)=(?:"([^"]*)"|'([^']*)'|([^\s;&]*))""")
+
+
+def declared_variables(project: Project, mentioned: Container[str]) -> Iterator[Variable]:
+    """:param mentioned: the variables in the app's code and examples."""
+    yield from _of_app_json(project)
+    yield from _of_volumes(project)
+    manifest = project.path(PACKAGE)
+    for package in filter(project.uses, {**_SECRETS, **_VALUES}):
+        evidence = f'{manifest}, "{package}"'
+        if names := sorted(_SECRETS.get(package, ()), key=lambda name: name not in mentioned):
+            name, others = names[0], tuple(names[1:])
+            yield Variable(
+                name=name, evidence=evidence, declared=True, secret=True, alternatives=others
+            )
+        for name, value in _VALUES.get(package, {}).items():
+            yield Variable(name=name, evidence=evidence, declared=True, value=value)
+    if nextjs.matches(project):  # or each build has its own key, and forms in open tabs fail
+        evidence = f'{manifest}, "next"'
+        yield Variable(
+            name=ACTIONS_KEY, evidence=evidence, declared=True, required=False, secret=True
+        )
+
+
+def _of_app_json(project: Project) -> Iterator[Variable]:
+    env = project.settings("app.json").get("env")
+    for name, about in env.items() if isinstance(env, dict) else ():
+        if not isinstance(about, dict):
+            continue
+        is_secret = about.get("generator") == "secret"
+        if is_secret or (about.get("required") is True and not about.get("value")):
+            yield Variable(
+                name=name,
+                evidence=project.path("app.json"),
+                declared=True,
+                secret=is_secret,
+                description=texts(about).get("description", "")[:DESCRIPTION_LENGTH_MAX],
+            )
+
+
+def _of_volumes(project: Project) -> Iterator[Variable]:
+    container, evidence = image(project.text("Dockerfile")), project.path("Dockerfile")
+    volumes = [path for path in container.volumes if not _is_below(path, container.directory)]
+    for name, path in container.paths.items():
+        is_in_volume = VOLUME.fullmatch(path) or any(_is_below(path, top) for top in volumes)
+        if is_in_volume and ".." not in path:
+            yield Variable(
+                name=name, evidence=evidence, declared=True, required=False, value=DATA + path
+            )
+
+
+def _is_below(path: str, directory: str) -> bool:
+    directory = directory.rstrip("/")
+    return bool(directory) and f"{path}/".startswith(f"{directory}/")
+
+
+def command_variables(project: Project) -> Iterator[tuple[str, str]]:
+    """Yield the names and values that the project sets for its own start."""
+    starts = (line for name, line in project.scripts.items() if re.match("start|serve|prod", name))
+    for line in (*starts, project.text("Procfile")):
+        yield from ((name, "".join(value)) for name, *value in _ASSIGNMENT.findall(line))
+    yield from image(project.text("Dockerfile")).env.items()
+
+
+def built_actions_key(project: Project) -> str:
+    """Return the key that Next.js has put into a project's build; empty if there is none."""
+    if not project.uses("next") and not project.has_directory(".next"):
+        return ""
+    manifest = texts(project.settings(f"{nextjs.out.of(project)}/{ACTIONS_MANIFEST}"))
+    key = manifest.get("encryptionKey", "")
+    return key if GENERATED_BASE64.fullmatch(key) else ""

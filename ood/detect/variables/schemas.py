@@ -1,0 +1,60 @@
+"""Finds the variables that an app describes to a library, such as Zod, Joi or convict."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from ood.detect.source.environment import UPPER_CASE
+from ood.detect.source.index import Index
+from ood.detect.source.syntax import CALLS, Node
+
+_KEY = re.compile(r"""\b([A-Z][A-Z0-9_]{0,99})["']?\s{0,9}:""")
+"""Only selects the properties to examine."""
+_REQUIRE_BY_DEFAULT = ("z.", "zod.", "Env.schema.")
+_REQUIRE_ON_REQUEST = ("Joi.", "joi.", "yup.")
+_LIBRARIES = (*_REQUIRE_BY_DEFAULT, *_REQUIRE_ON_REQUEST, "zod", "cleanEnv", "default:")
+_OPTIONAL = frozenset({"optional", "optionalWhen", "nullish", "catch"})
+
+
+class Rule(NamedTuple):
+    """:ivar required: whether the library refuses to start the app without the variable."""
+
+    name: str
+    node: Node
+    required: bool = False
+    default: Node | None = None
+
+
+def schema_rules(index: Index) -> Iterator[Rule]:
+    for file in index.files(*_LIBRARIES):
+        if file.mentions("env", "Env", "onfig") or re.search("env|config", file.path):
+            for node in file.properties(*{*_KEY.findall(file.text)}):
+                yield from _of_validator(node.keys[-1], node) if node.keys else ()
+    for file in index.files("convict"):
+        for option in file.objects("env"):
+            yield Rule(option.entries["env"].name, option, default=option.get("default"))
+    yield from _of_node_config(index)
+
+
+def _of_validator(name: str, node: Node) -> Iterator[Rule]:
+    calls = {call.name: call for call in node.find(*CALLS, nested=False)}
+    options = node.argument(0) or node
+    default = calls["default"].argument(0) if "default" in calls else options.get("default")
+    owner = node.parent and node.parent.parent and node.parent.parent.passed_to
+    if default:
+        yield Rule(name, node, default=default)
+    elif node.dotted.startswith(_REQUIRE_BY_DEFAULT) or (owner and owner.name == "cleanEnv"):
+        yield Rule(name, node, required=_OPTIONAL.isdisjoint(calls))
+    elif node.dotted.startswith(_REQUIRE_ON_REQUEST):
+        yield Rule(name, node, required="required" in node.dotted.split("."))
+
+
+def _of_node_config(index: Index) -> Iterator[Rule]:
+    """The package ``config`` has names and defaults in files of the same structure."""
+    files = [index.file(f"config/{stem}.json") for stem in ("production", "default")]
+    for name in index.file("config/custom-environment-variables.json").strings(UPPER_CASE):
+        values = (value for file in files for value in file.properties(*name.keys[-1:]))
+        default = next((value for value in values if value.keys == name.keys), None)
+        yield Rule(name.name, name, required=not default or default.string == "", default=default)

@@ -1,0 +1,123 @@
+"""Finds the variables with which an app signs its tokens and sessions."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+
+from ood.detect.source.index import Index
+from ood.detect.source.tracing import Flow
+from ood.detect.source.values import (
+    Imported,
+    Joined,
+    Record,
+    Text,
+    Values,
+    Variable,
+    records,
+    texts,
+    variables,
+)
+
+_POSITIONS: Mapping[Imported, int] = {
+    Imported("jsonwebtoken", "sign"): 1,
+    Imported("jwt-simple", "encode"): 1,
+    Imported("hono/jwt", "sign"): 1,
+    Imported("@hapi/jwt", "generate"): 1,
+    Imported("jose", "sign"): 0,
+    Imported("cookie-parser"): 0,
+    Imported("cookie-signature", "sign"): 1,
+}
+"""Functions that sign, with the position of the secret among their arguments.
+
+A secret that only verifies may be another service's, and so may one for a plain HMAC.
+"""
+_WITH_OPTIONS = frozenset(
+    {"express-session", "cookie-session", "client-sessions", "iron-session", "csrf-csrf"}
+    | {"@fastify/jwt", "@fastify/cookie", "@fastify/session", "@fastify/secure-session"}
+    | {"fastify-jwt", "fast-jwt", "@nestjs/jwt", "next-auth", "next-auth/next", "better-auth"}
+    | {"@auth/sveltekit", "@auth/express", "@remix-run/node", "react-router"}
+)
+"""Packages that take the secret as an option."""
+_OPTIONS = ("secret", "secrets", "keys", "getSecret")
+_NESTED = ((), ("cookie",), ("useFactory",))
+_COMPANIONS = frozenset({"expiresIn", "signOptions", "resave", "saveUninitialized"})
+"""Keys that identify options for signing, where the call can't be traced to its package."""
+_KEY_PAIR = re.compile(r"(?:RS|ES|PS)\d{3}|EdDSA")
+_PACKAGES = sorted({*_WITH_OPTIONS, *(function.package for function in _POSITIONS)})
+_ONE_DAY = {"": "1d", "d": "1", "h": "24", "m": "1440", "s": "86400"}
+"""By the unit that the code appends."""
+_IN_PRODUCTION = re.compile(r"true|.*(?:NODE_ENV|[pP]rod).*")
+_OF_COOKIES = frozenset({"httpOnly", "sameSite", "maxAge"})
+"""Keys that identify a cookie's options, unlike those of a mail server."""
+
+
+@dataclass
+class Signing:
+    """:ivar secrets: variables that can be any random string, with the place that reads each.
+    :ivar lifetimes: values for the variables without which signing a token throws.
+    :ivar written: secrets in the code, with the variables that take their place.
+    """
+
+    secrets: dict[str, str] = field(default_factory=dict)
+    lifetimes: dict[str, str] = field(default_factory=dict)
+    written: dict[Text, list[str]] = field(default_factory=dict)
+
+
+def find_signing(index: Index) -> Signing:
+    flow, found = Flow(index), Signing()
+    for secret in _secrets(flow):
+        parts = (part for value in secret if isinstance(value, Joined) for part in value.parts)
+        read = [variable for values in (secret, *parts) for variable in variables(values)]
+        found.secrets |= {each.name: each.node.place if each.node else "" for each in read}
+        if read or texts(secret) == secret:
+            names = [variable.name for variable in read]
+            found.written |= {text: names for text in texts(secret)[:1] if text.text}
+    for lifetime in index.properties("expiresIn"):
+        match flow.values(lifetime):
+            case (Variable(name, is_converted=False),):
+                found.lifetimes[name] = _ONE_DAY[""]
+            case (Joined(((Variable(name),), (Text(unit),))),) if unit in _ONE_DAY:
+                found.lifetimes[name] = _ONE_DAY[unit]
+    return found
+
+
+def secure_cookie(index: Index) -> str:
+    """Return the place where an app restricts a cookie to HTTPS in production; may be empty."""
+    for options in index.objects("secure"):
+        secure = options.entries["secure"]
+        is_cookie = options.keys[-1:] == ("cookie",) or options.entries.keys() & _OF_COOKIES
+        if is_cookie and _IN_PRODUCTION.fullmatch(secure.text):
+            return secure.place
+    return ""
+
+
+def _secrets(flow: Flow) -> Iterator[Values]:
+    for callee, _, nodes in flow.package_calls(*_PACKAGES):
+        if callee not in _POSITIONS and callee.package not in _WITH_OPTIONS:
+            continue
+        arguments = [*map(flow.values, nodes)]
+        options = tuple(value for values in arguments for value in records(values))
+        if callee not in _POSITIONS:
+            yield from _of_options(flow, options)
+            yield flow.member(options, "password") if callee.package == "iron-session" else ()
+        elif len(arguments) > _POSITIONS[callee] and not _has_key_pair(flow, options):
+            yield arguments[_POSITIONS[callee]]
+    for literal in flow.index.objects(*_COMPANIONS):
+        yield from _of_options(flow, (Record(literal),))
+    for file in flow.index.files("app.keys"):  # Koa
+        for keys in file.references("app.keys"):
+            yield flow.values(keys.parent and keys.parent.field("right"))
+
+
+def _of_options(flow: Flow, options: Values) -> Iterator[Values]:
+    for path in _NESTED:
+        nested = records(flow.member(options, *path))
+        if not _has_key_pair(flow, nested):
+            yield from (flow.member(nested, key) for key in _OPTIONS)
+
+
+def _has_key_pair(flow: Flow, options: Values) -> bool:
+    named = (*flow.member(options, "algorithm"), *flow.member(options, "signOptions", "algorithm"))
+    return any(isinstance(value, Text) and _KEY_PAIR.fullmatch(value.text) for value in named)

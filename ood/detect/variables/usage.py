@@ -1,0 +1,230 @@
+"""Decides from an app's code whether it can work without a variable.
+
+It can if the variable has a fallback anywhere, or if the code tests it and carries on.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from functools import cached_property
+
+from ood.detect.source.environment import Read, env_reads, is_test
+from ood.detect.source.index import Index
+from ood.detect.source.scopes import binding_of, uses_of
+from ood.detect.source.syntax import CALLS, FUNCTIONS, MEMBERS, STRINGS, Node
+from ood.detect.source.tracing import Flow
+from ood.detect.source.values import Text, Values, Variable, texts, variables
+from ood.detect.variables.schemas import Rule, schema_rules
+from ood.model.variables import is_credential
+
+USES_MAX = 200
+"""Expressions to follow for one variable; settings are used in a few dozen places at most."""
+
+_NOTHING = frozenset({"''", '""', "``", "undefined", "null"})
+_LITERALS = frozenset({*STRINGS, "number", "true", "false", "null", "undefined"})
+_COMPARISONS = frozenset({"==", "===", "!=", "!==", "<", ">", "<=", ">="})
+_ABOUT_SETTINGS = re.compile(r"(?i)missing|env|config|defined|secret|\bset\b")
+_SETTINGS = re.compile(r"(?i)conf|cfg|setting|flag|feature|locals")
+_HOLDERS = frozenset({"variable_declarator", "pair", "assignment_expression"})
+
+
+@dataclass
+class Usage:
+    """The code's use of one variable.
+
+    :ivar is_followed: whether to follow it into other files, which takes parsing them.
+    """
+
+    name: str
+    index: Index
+    reads: list[Read] = field(default_factory=list)
+    rules: list[Rule] = field(default_factory=list)
+    is_followed: bool = False
+
+    @property
+    def place(self) -> str:
+        return (self.rules or self.reads)[0].node.place
+
+    @cached_property
+    def _flow(self) -> Flow:
+        return Flow(self.index)
+
+    def _fallback_values(self, node: Node | None) -> Values:
+        """Return the values of ``b || c`` for the ``b`` of ``a || b || c``; not empty ones."""
+        if node is None or (node.type in CALLS and _fails(node)):
+            return ()
+        found = () if node.text in _NOTHING else self._flow.values(node)
+        chain = node.parent and node.parent.parent
+        if chain and chain.operator in {"||", "??"} and chain.field("left") == node.parent:
+            found += self._fallback_values(chain.field("right"))
+        return found
+
+    @cached_property
+    def _fallbacks(self) -> Values:
+        nodes = [read.fallback for read in self.reads] + [rule.default for rule in self.rules]
+        calls = (call for read in self.reads for call in _whole_chain(read.node).find(*CALLS))
+        nodes += (call.argument(0) for call in calls if call.name == "default")
+        return tuple(value for node in nodes for value in self._fallback_values(node))
+
+    @property
+    def default(self) -> Text | None:
+        return next((text for text in texts(self._fallbacks) if text.text), None)
+
+    @property
+    def has_empty_default(self) -> bool:
+        return any(read.fallback and read.fallback.text in _NOTHING for read in self.reads)
+
+    @property
+    def alternatives(self) -> tuple[str, ...]:
+        """The variables that it falls back to, and those that always come before it."""
+        chains = [self._chain(read.node) for read in self.reads] or [set()]
+        later = {value.name for value in variables(self._fallbacks)}
+        return tuple(sorted((set.intersection(*chains) | later) - {self.name}))
+
+    def _chain(self, node: Node) -> set[str]:
+        parent = node.parent
+        is_chain = parent and parent.operator in {"||", "??"}
+        return {each.name for each in variables(self._flow.values(parent if is_chain else None))}
+
+    @property
+    def is_enforced(self) -> bool:
+        """Whether a schema or a check of the app's own stops it without the variable."""
+        return any(rule.required for rule in self.rules) or any(map(self._rejects, self._tests))
+
+    @property
+    def is_required(self) -> bool:
+        return self.is_enforced or not (self._has_fallback or self.rules or self.is_tested)
+
+    @property
+    def _has_fallback(self) -> bool:
+        return not all(isinstance(value, Variable) for value in self._fallbacks)
+
+    @property
+    def is_tested(self) -> bool:
+        """Whether its value chooses what the app does."""
+        parsers = [rule.node.dotted for rule in self.rules]
+        parsers += (_whole_chain(read.node).dotted for read in self.reads)
+        tests = (use for use in self._tests if not _is_compared_with_data(use))
+        return "bool" in "".join(parsers).lower() or not all(map(self._is_validation, tests))
+
+    @property
+    def is_compared(self) -> bool:
+        """Whether the app compares it with other data, as it would a password."""
+        return any(map(_is_compared_with_data, self._tests))
+
+    def _is_validation(self, use: Node) -> bool:
+        """Whether a test only leads to an error about the app's configuration."""
+        check = next((node for node in use.ancestors() if node.field("condition")), None)
+        branch = check and check.field("consequence")
+        if not branch or branch.contains(use):
+            return False
+        messages = " ".join(node.text for node in branch.find(*STRINGS))
+        is_about_it = self.name in messages or _ABOUT_SETTINGS.search(messages)
+        return _ends_process(branch) or (_fails(branch) and bool(is_about_it or not use.function))
+
+    def _rejects(self, use: Node) -> bool:
+        """Whether a test fails for the value that the app has without the variable."""
+        other, operator = _other_operand(use), use.parent.operator if use.parent else ""
+        if not self._is_validation(use) or _depends_on_feature(use):
+            return False
+        if other and operator in {"==", "==="} and self.default:
+            return any(text.text == self.default.text for text in texts(self._flow.values(other)))
+        is_absence = operator in {"!", "typeof"} or bool(other and other.text in _NOTHING)
+        is_bare = any(use in read.uses and not read.fallback for read in self.reads)
+        return is_absence and (is_bare or not self._has_fallback)
+
+    @cached_property
+    def _tests(self) -> list[Node]:
+        return [use for use in self._uses if is_test(use) or (use.parent or use).operator == "&&"]
+
+    @property
+    def is_looked_up(self) -> bool:
+        return any(use.parent and use.parent.field("index") == use for use in self._uses)
+
+    @cached_property
+    def _uses(self) -> list[Node]:
+        uses = [*dict.fromkeys(use for read in self.reads for use in read.uses)][:USES_MAX]
+        for use in uses:
+            if len(uses) < USES_MAX:
+                uses += [node for node in self._copies(use) if node not in uses]
+        return uses
+
+    def _copies(self, use: Node) -> Iterator[Node]:
+        """Yield the uses of the constant, property or function that an expression is stored in."""
+        holder: Node | None = use
+        if use.type != "shorthand_property_identifier":
+            holder = next((up for up in use.ancestors() if up.type in _HOLDERS | FUNCTIONS), None)
+        if holder is None or is_test(use):
+            return
+        name = (holder.field("left") or holder).name
+        files = self.index.files(name) if self.is_followed else [self.index.file(use.path)]
+        for file in files if name else ():
+            paths = file.strings(rf"\.{re.escape(name)}['\"]")  # as in config.get('auth.mode')
+            for word in (*file.words(name), *paths):
+                yield from filter(self._may_hold_value, _expressions(word))
+
+    def _may_hold_value(self, node: Node) -> bool:
+        """An untraceable setting of the same name counts, except for a name such as ``secret``."""
+        values = self._flow.values(node)
+        if variables(values) or texts(values) or is_credential(self.name):
+            return any(variable.name == self.name for variable in variables(values))
+        return bool(node.receiver and _SETTINGS.search(node.receiver.dotted))
+
+
+def find_usages(index: Index) -> dict[str, Usage]:
+    found: dict[str, Usage] = {}
+    for read in env_reads(index):
+        found.setdefault(read.name, Usage(read.name, index)).reads.append(read)
+    for rule in schema_rules(index):
+        found.setdefault(rule.name, Usage(rule.name, index)).rules.append(rule)
+    return found
+
+
+def _expressions(word: Node) -> list[Node]:
+    """Return the expressions that a name stands in: ``a.word``, ``word()`` or an alias's uses."""
+    parent = word.parent or word
+    if parent.type in {"import_specifier", "pair_pattern"}:
+        alias = parent.children[-1]
+        return uses_of(alias) if binding_of(alias) else []
+    node = parent if parent.type in MEMBERS and parent.receiver != word else word
+    if word.type in STRINGS and word.passed_to:
+        return [word.passed_to]
+    return [node.parent if node.parent and node.parent.callee == node else node]
+
+
+def _whole_chain(node: Node) -> Node:
+    """Extend ``env.get('A')`` to ``env.get('A').asBool()``."""
+    while (parent := node.parent) and node in {parent.receiver, parent.callee}:
+        node = parent
+    return node
+
+
+def _other_operand(use: Node) -> Node | None:
+    for node in use.ancestors():
+        if node.operator in _COMPARISONS:
+            return next((child for child in node.children if not child.contains(use)), None)
+        if node.type.endswith("statement"):
+            break
+    return None
+
+
+def _is_compared_with_data(use: Node) -> bool:
+    other = _other_operand(use)
+    return other is not None and other.type not in _LITERALS and not other.text[:1].isupper()
+
+
+def _depends_on_feature(use: Node) -> bool:
+    """Whether a check only applies under a condition other than running in production."""
+    tests = (test for test, holds in use.conditions() if holds)
+    return any("prod" not in test.text.lower() and "NODE_ENV" not in test.text for test in tests)
+
+
+def _ends_process(code: Node) -> bool:
+    return any(call.name == "exit" for call in code.find(*CALLS))
+
+
+def _fails(code: Node) -> bool:
+    """Whether code throws, or answers with status 500."""
+    return any(code.find("throw_statement")) or any(n.text == "500" for n in code.find("number"))

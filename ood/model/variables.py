@@ -1,0 +1,54 @@
+"""What the name and value of an environment variable say about it; and generated secrets."""
+
+from __future__ import annotations
+
+import re
+
+SECRET_BYTES = 32
+"""Size of a generated secret, which is that of an AES-256 key."""
+GENERATED = re.compile(f"[0-9a-f]{{{2 * SECRET_BYTES}}}")
+GENERATED_BASE64 = re.compile(r"[A-Za-z0-9+/]{43}=")
+
+QUANTITY = re.compile(
+    r"\d[\d.]* ?(?:[smhdwy]|ms|[kmg]i?b?|(?:sec|second|min|minute|hr|hour|day|week|month|year)s?)?",
+    re.IGNORECASE,
+)
+PLACEHOLDER = re.compile(
+    r"<.*|.*(?:modif|change|replace|your|secret|random|generate|xxx|todo).*|", re.IGNORECASE
+)
+"""A value in an example that stands for a real one."""
+
+_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,99}")
+_OF_SYSTEM = re.compile(
+    r"(?:NODE|npm|OOD|LD)_\w+|PORT|HOST|HOSTNAME|HOME|PATH|PWD|USER|SHELL|TZ|LANG|TERM|CI|DEBUG"
+    r"|TMPDIR|TEMP|NO_COLOR|FORCE_COLOR|APPDATA|(?:\w+_)?(?:TEST|TESTING|SHADOW)(?:_\w+)?"
+)
+_PLAIN = re.compile(
+    r"(?!(?:true|false|on|off|yes|no|0|enabled?|disabled)$)(?!.*(?:localhost|127\.|example))"
+    r"[A-Za-z0-9][\w., -]{0,60}",
+    re.IGNORECASE,
+)
+_CREDENTIAL = re.compile(
+    r"(?:PASS(?:WOR[DT]|WD|CODE|PHRASE)?|PWD?|PIN|SECRETS?|CREDENTIALS?|KEYS?|TOKENS?|SALT)\Z",
+    re.IGNORECASE,
+)
+_OF_INSTALLATION = re.compile(
+    r"(?:USER|USERNAME|LOGIN|ID|PORT|HOST|HOSTNAME|SERVER|DOMAINS?|MAIL|FROM|PHONE|PATH|FILE|DIR"
+    r"|DIRECTORY|LOG_LEVEL)\Z"
+)
+
+
+def is_app_variable(name: str) -> bool:
+    """Whether a variable is an app's own, unlike those of the system, Node, ood and tests."""
+    return bool(_NAME.fullmatch(name)) and not _OF_SYSTEM.fullmatch(name)
+
+
+def is_credential(name: str) -> bool:
+    return _CREDENTIAL.search(name) is not None
+
+
+def is_plain_value(name: str, value: str) -> bool:
+    """Whether an example's value could suit any server, unlike a secret, an address or a path."""
+    if not is_app_variable(name) or is_credential(name) or _OF_INSTALLATION.search(name):
+        return False
+    return bool(_PLAIN.fullmatch(value)) and not PLACEHOLDER.fullmatch(value)
