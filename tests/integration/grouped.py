@@ -121,6 +121,7 @@ def whole() -> dict[str, Any]:
         found["limits"] = limits()
         add(service, "greedy", GREEDY)
         service.run("start", "greedy")
+        wait_until(lambda: service.json("why", "greedy")["deaths"], "it has died")
         found["killed"] = service.json("why", "greedy")["deaths"][0]["cause"] == "oom-kill"
         service.ood("stop", "parent")
         service.ood("stop", "greedy")
