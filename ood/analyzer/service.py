@@ -32,6 +32,7 @@ OFTEN_EDITED = ("", "package.json", ".env")
 
 
 class _Remembered(NamedTuple):
+    place: str
     version: object
     expires: float
     facts: Facts
@@ -89,6 +90,15 @@ class Analyzer:
         last = self._remembered.get(name)
         if last and last.version == _version(app) and self._runner.clock.seconds() < last.expires:
             return last.facts
+        return self._stored(name, app)
+
+    def latest(self, name: str, app: App) -> Facts | None:
+        """Return the facts that are available at once; without a release, they may be outdated."""
+        last = self._remembered.get(name)
+        remembered = last.facts if last and last.place == (app.release or app.cwd) else None
+        return self._stored(name, app) or remembered
+
+    def _stored(self, name: str, app: App) -> Facts | None:
         if app.release is not None:
             with suppress(OSError, msgspec.DecodeError):
                 text = Path(release_directory(self._apps, name, app.release) + FACTS).read_bytes()
@@ -118,9 +128,8 @@ class Analyzer:
         else:
             if app.release is not None and os.path.isdir(root):
                 self.store(name, app.release, _start(app), facts)
-        now = self._runner.clock.seconds()
-        self._remembered = {key: one for key, one in self._remembered.items() if now < one.expires}
-        self._remembered[name] = _Remembered(version, now + OWN_DIRECTORY_SECONDS, facts)
+        expires = self._runner.clock.seconds() + OWN_DIRECTORY_SECONDS
+        self._remembered[name] = _Remembered(app.release or app.cwd, version, expires, facts)
         return facts
 
     def store(self, name: str, release: str, start: Start, facts: Facts) -> None:

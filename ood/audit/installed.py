@@ -15,7 +15,6 @@ from ood.deploy.core.pinning import LOCK_BYTES_MAX, yarn_entries
 from ood.detect.building.workspaces import commands, members, patterns
 from ood.detect.core.project import BrokenPackageError, Project, texts
 from ood.detect.directory import Directory
-from ood.detect.source.imports import loaded_files
 from ood.model import semver
 from ood.model.audit import PACKAGE_NAME
 from ood.system.command import package as manifest_of
@@ -49,8 +48,7 @@ def installed(order: ScanOrder) -> dict[Package, bool]:
     except BrokenPackageError:
         raise ScanError("its package.json is not valid JSON") from None
     tree = _Tree(os.path.realpath(order.top or "/"))
-    loaded = {file.path: file.packages for file in loaded_files(project, words)}
-    imported = {name for names in loaded.values() for name in names}
+    imported, loaded = order.imported, order.package_directories
     started = [name for name in tools if tree.is_started(directory, name, words)]
     used = {*declared, *imported, *started}
     if project.has(".pnp.cjs") or project.has(".pnp.js"):

@@ -21,6 +21,7 @@ from ood.common.background import Background, TaskService
 from ood.common.clock import Periodic, stamp, wall_time
 from ood.common.recordfile import RecordFile
 from ood.deploy.archives.unpack import downloader_environment
+from ood.detect.facts import Facts
 from ood.errors import ConflictError, OodError
 from ood.events import Event, EventBus
 from ood.interfaces import IAudits
@@ -81,6 +82,7 @@ class Audits(TaskService):
 
     :param directory: holds a record for each app.
     :param apps: the directory with all apps' files.
+    :param facts: returns the result of an app's source analysis.
     :param runs_here: whether this machine runs an app.
     :param leads: whether this machine is the one of a cluster that notifies for and updates an app.
     :param checked: called after each check that no command has asked for.
@@ -95,6 +97,7 @@ class Audits(TaskService):
         *,
         runtime: NodeRuntime,
         events: EventBus,
+        facts: Callable[[str, App], Awaitable[Facts]],
         runs_here: Callable[[App], bool],
         leads: Callable[[str], bool],
         checked: Callable[[str], Awaitable[None]],
@@ -104,6 +107,7 @@ class Audits(TaskService):
         self._runner, self._directory, self._apps = runner, directory, str(apps)
         self._runtime, self._events, self._inherited = runtime, events, inherited
         self._runs_here, self._leads, self._checked = runs_here, leads, checked
+        self._facts = facts
         self._document = Document()
         self._records: dict[str, RecordFile[_Record]] = {}
         self._findings: dict[str, tuple[object, tuple[Finding, ...]]] = {}
@@ -269,7 +273,7 @@ class Audits(TaskService):
             if app.confine and app.release:  # what the site leaves in its own isn't installed with
                 home = build_home(cache_directory(str(self._apps), name, account.uid))
             env = environment.defaults(self._inherited, account.name, home, instance=0, port=0)
-            order = self._order(name, app, {**env, **app.env})
+            order = await self._order(name, app, {**env, **app.env})
             with TemporaryFile() as result:
                 done = await self._runner.run(
                     separate(PROGRAM, account),
@@ -286,8 +290,8 @@ class Audits(TaskService):
             return Scan(fault=f"the check {done.fault or 'found too many advisories'}")
         return msgspec.json.decode(data, type=Scan)  # noqa: TID251 - our program's answer
 
-    def _order(self, name: str, app: App, env: Mapping[str, str]) -> ScanOrder:
-        node = ""
+    async def _order(self, name: str, app: App, env: Mapping[str, str]) -> ScanOrder:
+        node, runtime = "", (await self._facts(name, app)).runtime
         with suppress(OodError):
             node = self._runtime.for_app(app).node()
         return ScanOrder(
@@ -295,6 +299,8 @@ class Audits(TaskService):
             directory=placed(self._apps, name, app).cwd,
             script=app.script or "",
             arguments=(app.interpreter, *app.node_args, *app.args),
+            imported=runtime.packages,
+            package_directories=runtime.package_directories,
             env=env,
             node=node,
         )

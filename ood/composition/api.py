@@ -125,7 +125,7 @@ def _make_founder(parts: Parts) -> IClusterFounder:
         base.clock,
         base.home,
         base.file,
-        placed=parts.releases.placed,
+        facts=parts.analyzer.of,
         data=parts.data,
         renew=parts.upgrade,
     )

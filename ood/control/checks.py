@@ -8,18 +8,14 @@ import os
 import pwd
 import shlex
 from collections.abc import Mapping
-from contextlib import suppress
-from pathlib import Path
 from shlex import quote
 from typing import Any
 
 import msgspec
 
 from ood.common import userfiles
-from ood.detect.core.project import BrokenPackageError, Project
-from ood.detect.directory import Directory
-from ood.detect.runtime.scaling import Sharing, nextjs_fault, sharing
-from ood.detect.source.imports import loaded_files
+from ood.detect.runtime.facts import RuntimeFacts
+from ood.detect.runtime.scaling import nextjs_fault, sharing
 from ood.errors import ConflictError, Fault, InvalidError
 from ood.model.apptypes import JOB, PROXY, STATIC
 from ood.model.document import App, Document
@@ -167,54 +163,26 @@ def check_files(app: App) -> None:
         raise InvalidError(faults)
 
 
-def check_scalable(
-    name: str, before: App, after: App, *, several_machines: bool = False
+def scaling_advice(
+    name: str, after: App, facts: RuntimeFacts, *, several_machines: bool = False
 ) -> tuple[Advice, ...]:
-    """Return advice if an app goes from one worker to several.
-
-    :param after: with its real working directory.
-    :raises ConflictError: several workers would corrupt its data.
-    """
-    if before.worker_count() > 1 or after.worker_count() < 2:
-        return ()
-    found = _sharing(after)
-    if found.single_worker:
-        command = f"ood config -a {quote(name)} -s instances {quote(str(after.instances))}"
-        hint = f"to start more anyway: {command}"
-        raise ConflictError(f"{name} stays at one worker: {found.single_worker}", hint)
+    """Return advice for an app that goes from one worker to several."""
+    found = sharing(facts.packages)
+    losses = [f"it may lose data: {found.single_worker}"] if found.single_worker else []
     advice = [Advice(text=found.remark)] if found.remark else []
     advice += (
         Advice(text=f"{fault}; one worker avoids that: ood scale {quote(name)} 1")
-        for fault in found.faults
+        for fault in (*losses, *found.faults)
     )
-    with suppress(BrokenPackageError):
-        if fault := nextjs_fault(_project(after), several_machines=several_machines):
-            advice.append(Advice(text=fault))
+    if fault := nextjs_fault(facts.nextjs, several_machines=several_machines):
+        advice.append(Advice(text=fault))
     if found.sticky and after.is_site and after.sticky == "off":
         advice.append(Advice(text=found.sticky, key="sticky", value="cookie"))
     return tuple(advice)
 
 
-def single_machine_reason(app: App) -> str:
-    """Return why an app can run on one machine only; empty if it can run on several.
-
-    :param app: with its real working directory.
-    """
+def single_machine_reason(app: App, facts: RuntimeFacts) -> str:
+    """Return why an app can run on one machine only; empty if it can run on several."""
     if app.type == JOB:
         return "a job would run on each of them"
-    return _sharing(app).local if app.is_program else ""
-
-
-def _project(app: App) -> Project:
-    return Project(Directory(Path(app.cwd), confined=True))
-
-
-def _sharing(app: App) -> Sharing:
-    project = _project(app)
-    try:
-        packages = {*project.table("dependencies")}
-        for _, _, imported in loaded_files(project, [app.script or ""]):
-            packages |= imported
-    except BrokenPackageError:
-        return Sharing()
-    return sharing(packages)
+    return sharing(facts.packages).local if app.is_program else ""

@@ -27,7 +27,7 @@ from zope.interface import implementer
 
 from ood.common.background import InThread, deferred
 from ood.common.home import Home
-from ood.control.checks import check_has_workers, check_no_routes_to, check_scalable
+from ood.control.checks import check_has_workers, check_no_routes_to, scaling_advice
 from ood.control.configuration import Configuration
 from ood.control.creation import Creation
 from ood.control.datacopies import DataCopies
@@ -59,7 +59,7 @@ from ood.model.release import OnStep, Order, Release
 from ood.model.remarks import NOT_READY
 from ood.model.rules import Maintenance
 from ood.model.schema import scaled
-from ood.model.status import ACCESS_STREAM, AppStatus, LogLine
+from ood.model.status import ACCESS_STREAM, Advice, AppStatus, LogLine
 from ood.system.runner import Runner
 
 
@@ -224,8 +224,10 @@ class Controller:
             return changed(document, name, instances=scaled(app, instances))
 
         before, after = self._app(name), change(self._store.document).apps[name]
-        placed, spread = self._parts.releases.placed(name, after), self.machines.spreads(after)
-        advice = check_scalable(name, before, placed, several_machines=spread)
+        advice: tuple[Advice, ...] = ()
+        if before.worker_count() < 2 <= after.worker_count():
+            facts, spread = await self._parts.facts(name, after), self.machines.spreads(after)
+            advice = scaling_advice(name, after, facts.runtime, several_machines=spread)
         warnings: list[str] = []
         guard = self._deployments.restarting(name, before, warnings.append)
         async with guard if before.running and self.machines.runs_here(before) else nullcontext():

@@ -86,6 +86,7 @@ class FirstStart:
     :param logs: the apps' logs.
     :param note_status: called with an app's name and the status of its home page.
     :param logins: returns the values for placeholders of an app's databases.
+    :param latest_facts: returns the result of an app's last source analysis, if there is one.
     """
 
     def __init__(
@@ -97,6 +98,7 @@ class FirstStart:
         note_status: Callable[[str, int], None] = lambda *_: None,
         *,
         logins: Callable[[str], Mapping[str, str]] = lambda _: {},
+        latest_facts: Callable[[str, App], Facts | None] = lambda *_: None,
     ) -> None:
         self._clock = clock
         self._events = events
@@ -104,6 +106,7 @@ class FirstStart:
         self._ask_page = ask_page
         self._note_status = note_status
         self._logins = logins
+        self._latest_facts = latest_facts
 
     async def watch(self, name: str, app: IApp, placed: App) -> Page:
         """Return the app's home page once the app has stayed up for a while and is ready.
@@ -176,8 +179,9 @@ class FirstStart:
         """Return the error of a database that an app has logged, and survived."""
         cause = explain_page(name, log)
         if cause is None or cause.kind in (NO_TABLE, NO_COLUMN):
-            return cause  # the facts take a search of the sources
-        facts = site_facts(placed, log, logins=self._logins(name))
+            return cause
+        source = self._latest_facts(name, placed) or Facts()
+        facts = site_facts(placed, log, source, logins=self._logins(name))
         return explain_page(name, log, facts, placed.cwd)
 
     async def _missing_files(self, host: str, app: IApp, home: Page) -> list[str]:

@@ -19,6 +19,7 @@ from ood.control.origins import notes, on_release, with_written
 from ood.control.parts import Parts
 from ood.control.progress import DeploymentProgress
 from ood.data.core.copies import before_failures
+from ood.detect.runtime.facts import RuntimeFacts
 from ood.errors import (
     OodError,
 )
@@ -48,7 +49,7 @@ class NewApp:
     ) -> None:
         self.name, self.app, self.order = name, app, order
         self._store, self._releases, self._data = parts.store, parts.releases, parts.data
-        self._databases, self._sites = parts.databases, parts.sites
+        self._databases, self._sites, self._facts = parts.databases, parts.sites, parts.facts
         self._machines, self._configuration = machines, configuration
         self._progress, self._free_port = progress, free_port
         self._moved: list[str] = []  # a deleted app's paths, shared for the release command
@@ -107,9 +108,9 @@ class NewApp:
         for note in notes(name, release, overruled):
             progress.note(note)
         final = msgspec.structs.replace(final, node_choice=release.node)
-        placed = self._releases.placed(name, final)
+        runtime = (await self._facts(name, final)).runtime if final.is_program else RuntimeFacts()
         has_database = self._databases is not None and self._databases.of(name)
-        why = "its database is here" if has_database else single_machine_reason(placed)
+        why = "its database is here" if has_database else single_machine_reason(final, runtime)
         earlier = self._machines.of_deleted(name)
         if earlier and not why:
             why = f"the deleted {name} ran here"

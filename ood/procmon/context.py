@@ -12,7 +12,9 @@ from typing import Any
 from twisted.internet.defer import succeed
 from twisted.internet.interfaces import IReactorTime
 
+from ood.analyzer.service import Analyzer
 from ood.common.background import Background
+from ood.detect.facts import Facts
 from ood.events import EventBus
 from ood.interfaces import IEdge
 from ood.model.document import App
@@ -38,6 +40,7 @@ class MonitorContext:
     :ivar confiner: decides what confined apps may do.
     :ivar inherited_workers: workers that the previous service left running.
     :ivar logins: returns the values for placeholders of an app's databases.
+    :ivar analyzer: has the facts about apps' source code.
     :ivar found_exclusive: called with an app whose workers can't run side by side.
     :ivar has_other_owner: whether an app's files have yet to go to the user in these settings.
     :ivar between_workers: called with an app, the settings of a worker that has ended and of the
@@ -62,6 +65,7 @@ class MonitorContext:
     confiner: Confiner = field(default_factory=lambda: Confiner(Path(os.devnull)))
     inherited_workers: InheritedWorkers = field(default_factory=InheritedWorkers)
     logins: Callable[[str], Mapping[str, str]] = lambda _: {}
+    analyzer: Analyzer | None = None
     found_exclusive: Callable[[str], None] = lambda _: None
     has_other_owner: Callable[[str, App], bool] = lambda *_: False
     between_workers: Callable[[str, App, App, bool], Awaitable[None]] = lambda *_: succeed(None)
@@ -80,3 +84,12 @@ class MonitorContext:
         self.versions = Versions()
         self.stacks = Stacks(self.reactor, self.clock)
         self.oom = OomKills()
+
+    def facts(self, name: str, app: App) -> Facts:
+        """Return an app's facts without delaying a restart; find missing ones for the next time."""
+        if self.analyzer is None:
+            return Facts()
+        facts = self.analyzer.latest(name, app)
+        if facts is None:
+            self.background.run(f"analysing {name}", self.analyzer.of(name, app))
+        return facts or Facts()

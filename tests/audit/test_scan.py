@@ -9,6 +9,7 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
+from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.audit import registries
@@ -17,6 +18,8 @@ from ood.audit.core.npmrc import of_file, registry_of
 from ood.audit.core.scan import Scan, ScanError, ScanOrder
 from ood.audit.installed import installed
 from ood.audit.program import scan
+from ood.model.document import App
+from tests.support.facts import facts_of
 from tests.support.holes import REACT2SHELL, publish
 from tests.support.registry import Registry
 
@@ -56,7 +59,11 @@ class SiteTestCase(SynchronousTestCase):
 
 class InstalledTests(SiteTestCase):
     def used(self, script: str = "server.js", directory: str = "") -> set[str]:
-        found = installed(self.order(script, directory))
+        order = self.order(script, directory)
+        interpreter = {"": "npm", ".sh": "sh"}.get(Path(script).suffix, "node")
+        facts = facts_of(App(cwd=order.directory, script=script, interpreter=interpreter)).runtime
+        directories = facts.package_directories
+        found = installed(replace(order, imported=facts.packages, package_directories=directories))
         return {"@".join(package) for package, development in found.items() if not development}
 
     def test_development_tools_do_not_count_but_undeclared_packages_do(self) -> None:

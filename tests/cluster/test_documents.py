@@ -86,7 +86,7 @@ class OwnAppsTests(SynchronousTestCase):
             writes=App(cwd=here, port=3003, release="r1"),
             stays=App(cwd=here, port=3004, release="r1", machines=("gone",)),
         )
-        found = machines(founding_document(own, ONE, lambda _, app: app, ["writes"]))
+        found = machines(founding_document(own, ONE, {}, ["writes"]))
         everywhere = {name for name, machines in found.items() if not machines}
         self.assertEqual(everywhere, {"released", "away"})
         self.assertEqual({*found.values()}, {(), ("one",)})
@@ -122,7 +122,7 @@ class SurvivorTests(SynchronousTestCase):
             lost=App(port=3004, machines=("three",), running=True),
         )
         own, former = surviving_document(self.before, ONE)
-        self.founded = founding_document(own, ONE, lambda _, app: app, former=former)
+        self.founded = founding_document(own, ONE, {}, former=former)
         self.own, self.former = surviving_document(self.before, TWO)
 
     def test_apps_of_other_machines_are_kept_stopped_and_stay_theirs(self) -> None:

@@ -35,6 +35,7 @@ from ood.testing.appdata import OLD_USER, MemoryAppData
 from ood.testing.monitor import MemoryMonitor
 from ood.testing.nodes import MemoryNodeVersions
 from ood.testing.releases import MemoryReleases
+from tests.support.facts import facts_of
 
 
 class ControllerCase(SynchronousTestCase):
@@ -286,19 +287,17 @@ class Verbs(ControllerCase):
             self.failureResultOf(self.controller.scale("example.com", wanted), InvalidError)
         self.assertEqual(self.app().instances, "max")
 
-    def test_app_with_data_in_one_process_is_not_scaled_up(self):
-        """An app that keeps its data in one process isn't scaled up unless overridden."""
-        (self.site / "package.json").write_text('{"dependencies": {"lowdb": "7"}}')
+    def test_scaling_warns_of_data_in_one_process_but_obeys(self):
         self.successResultOf(self.init())
-        error = self.failureResultOf(self.controller.scale("example.com", "+1"), ConflictError)
-        self.assertIn("stays at one worker", error.value.message)
-        key, value = error.value.hint.split()[-2:]
-        self.successResultOf(self.controller.configure("example.com", {key: value}))
-        self.successResultOf(self.controller.scale("example.com", "3"))
-        self.assertEqual(self.app().instances, 3)
+        self.assertRegex(self.warnings("lowdb"), "may lose data: lowdb .*ood scale example.com 1$")
+        self.assertEqual(self.app().worker_count(), 2)
+
+    def use_analysis(self):
+        self.controller = self.make_controller(facts=lambda _, app: succeed(facts_of(app)))
 
     def warnings(self, *packages):
         """Return the warnings for the second worker of an app with ``packages``."""
+        self.use_analysis()
         dependencies = dict.fromkeys(packages, "*")
         (self.site / "package.json").write_text(json.dumps({"dependencies": dependencies}))
         self.successResultOf(self.controller.scale("example.com", "1"))
@@ -329,6 +328,7 @@ class Verbs(ControllerCase):
     def test_sticky_sessions_are_advised_once_with_the_second_worker(self):
         """Sticky sessions are advised once, when the second worker is added."""
         (self.site / "package.json").write_text('{"dependencies": {"sockjs": "0"}}')
+        self.use_analysis()
         self.successResultOf(self.init())
         for wanted, keys in (("2", ["sticky"]), ("3", []), ("1", [])):
             status = self.successResultOf(self.controller.scale("example.com", wanted))

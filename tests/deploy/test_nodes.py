@@ -20,6 +20,7 @@ from ood.deploy.nodes import requirements, versions
 from ood.deploy.nodes.releases import MIRROR_VARIABLE
 from ood.deploy.nodes.versions import NodeVersions
 from ood.deploy.nodes.wheel import unpack
+from ood.detect.facts import Facts
 from ood.errors import InvalidError, UnavailableError
 from ood.model.document import App, Document
 from ood.model.nodeversions import NodeChoice, supported_lts
@@ -158,7 +159,7 @@ class AdviceTests(unittest.SynchronousTestCase):
         for asked, wanted in (("^16", min(lines)), (f"^16 || ^{max(lines)}.1", max(lines))):
             choice = NodeChoice(version="system", lacking=f"engines.node: {asked} is not available")
             app = App(port=3001, cwd=self.mktemp(), script="server.js", node_choice=choice)
-            self.assertEqual(site_facts(app, []).other_node, str(wanted))
+            self.assertEqual(site_facts(app, [], Facts()).other_node, str(wanted))
 
     def test_not_the_same(self) -> None:
         """The running version is never suggested, and ``newer_node`` is always newer."""
@@ -170,7 +171,7 @@ class AdviceTests(unittest.SynchronousTestCase):
             ((oldest, 11, 0), newer[0], str(newer[0])),
             ((newer[-1], 1, 0), oldest, str(newer[-1] + 1)),
         ):
-            facts = site_facts(app, [], node=node)
+            facts = site_facts(app, [], Facts(), node=node)
             self.assertEqual((facts.other_node, facts.newer_node), (str(other), next_one), node)
 
 

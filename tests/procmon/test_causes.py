@@ -19,6 +19,7 @@ from ood.procmon.core.nodeerrors import ERRORS, STATUSES
 from ood.procmon.crashes.evidence import Growth
 from ood.procmon.crashes.record import describe_exit
 from ood.procmon.crashes.site import site_facts
+from tests.support.facts import facts_of
 from tests.support.sources import write_sources
 
 UNCAUGHT = """/srv/shop/server.js:3
@@ -71,7 +72,7 @@ class CauseTests(SynchronousTestCase):
         app = App(cwd=str(directory), script="db.js", env={"DB_HOST": "{mariadb.host}"})
         err = ("Error: connect ECONNREFUSED 127.0.0.1:3306",)
         for port, kind in (("3307", "fixed-login"), ("3306", "refused")):
-            site = site_facts(app, err, logins={"{mariadb.port}": port})
+            site = site_facts(app, err, facts_of(app), logins={"{mariadb.port}": port})
             self.assertEqual(cause(code=1, err=err, site=site).kind, kind)
 
     def test_sealed_code_is_not_to_be_given_to_the_site(self) -> None:
@@ -80,7 +81,9 @@ class CauseTests(SynchronousTestCase):
         err = (f"Error: EACCES: permission denied, open '{directory}/config.js'",)
         for confine, advice in ((False, "chown -R"), (True, "the setting shared")):
             app = App(cwd=str(directory), script="a.js", release="1", confine=confine)
-            self.assertIn(advice, cause(code=1, err=err, site=site_facts(app, err)).advice)
+            self.assertIn(
+                advice, cause(code=1, err=err, site=site_facts(app, err, facts_of(app))).advice
+            )
 
     def test_marked_as_error(self) -> None:
         """A line logged at error level is taken as the reason for the exit, in any log format."""

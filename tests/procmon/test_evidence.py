@@ -11,6 +11,7 @@ from shutil import rmtree
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.detect.facts import Facts
 from ood.model.document import App
 from ood.procmon.core.causes import ExitFacts, explain
 from ood.procmon.core.crashreport import NOTHING
@@ -90,14 +91,14 @@ class EvidenceTests(CrashEvidenceTestCase):
     def test_report_counts_only_if_its_worker_dies_soon_afterwards(self) -> None:
         self.leave(7)
         self.evidence.gone(Member(7))
-        self.assertEqual(len(self.evidence.evidence(self.app, [], {}).requests), 1)
+        self.assertEqual(len(self.evidence.evidence(self.app, [], {}, Facts()).requests), 1)
         self.clock.advance(6)
-        self.assertEqual(self.evidence.evidence(self.app, [], {}).requests, ())
+        self.assertEqual(self.evidence.evidence(self.app, [], {}, Facts()).requests, ())
 
     def test_slow_requests_from_the_last_stats_replace_a_missing_report(self) -> None:
         """Without a report, the slow requests from the last stats are used, with updated ages."""
         endpoint = Member(7, slow=(("GET", "/slow?x", 1500),))
-        (request,) = self.evidence.evidence(self.app, [endpoint], {}).requests
+        (request,) = self.evidence.evidence(self.app, [endpoint], {}, Facts()).requests
         self.assertEqual((request.path, request.age_ms), ("/slow", 3500))
 
     def test_evidence_includes_memory_release_and_last_log_lines(self) -> None:
@@ -107,7 +108,7 @@ class EvidenceTests(CrashEvidenceTestCase):
             self.evidence.sample_memory(1000 * second)
         self.tail.add("out", [str(number) for number in range(1000)])
         self.tail.add("err", ["Error: x" + "y" * 9999])
-        found = self.evidence.evidence(self.app, [Member(7, rss=50_000)], {})
+        found = self.evidence.evidence(self.app, [Member(7, rss=50_000)], {}, Facts())
         self.assertEqual((found.release, found.memory_bytes), ("r1", 55_000))
         self.assertAlmostEqual(found.memory_growth or 0, 60_000)
         self.assertEqual(len(found.log), TAIL_LINES)

@@ -16,6 +16,8 @@ class ScanOrder(msgspec.Struct, frozen=True, kw_only=True):
     :ivar directory: the app's working directory.
     :ivar script: its file, or its script in package.json.
     :ivar arguments: the other words of its command.
+    :ivar imported: the packages that its code loads.
+    :ivar package_directories: those with its code that have their own package.json.
     :ivar env: the variables with which its packages are installed.
     :ivar node: the path of its Node, beside which are npm's global settings.
     """
@@ -24,6 +26,8 @@ class ScanOrder(msgspec.Struct, frozen=True, kw_only=True):
     directory: str
     script: str = ""
     arguments: tuple[str, ...] = ()
+    imported: tuple[str, ...] = ()
+    package_directories: tuple[str, ...] = ()
     env: Mapping[str, str] = {}
     node: str = ""
 

@@ -33,12 +33,13 @@ def analyse_runtime(project: Project, request: Request) -> RuntimeFacts:
         str(path) for file in index.loaded(*starts) for path in PurePosixPath(file.path).parents
     }
     nested = sorted(path for path in above - {"."} if project.has(f"{path}/{PACKAGE}"))
+    packages = {*project.table("dependencies"), *imported_packages(project, *starts)}
     return RuntimeFacts(
         worker=background_work(project, start.script) if is_node else "",
         is_server=bool(server_framework(project) or detector_of(project, detectors())),
         saves_state=saving.evidence,
         saved_files=saving.files[:NAMES_MAX],
-        packages=tuple(sorted(imported_packages(project, *starts))[:NAMES_MAX]),
+        packages=tuple(sorted(packages)[:NAMES_MAX]),
         package_directories=tuple(nested[:NAMES_MAX]),
         sqlite_directories=sqlite_directories(index)[:NAMES_MAX],
         aliases=aliases(project)[:NAMES_MAX],

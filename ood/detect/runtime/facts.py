@@ -16,7 +16,7 @@ class RuntimeFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar is_server: whether it depends on a framework that answers requests.
     :ivar saves_state: evidence that it loads data at its start and saves all of it from memory.
     :ivar saved_files: the files that it writes as it exits, relative to its directory.
-    :ivar packages: those that its start file loads, directly or through its other files.
+    :ivar packages: its dependencies, and whatever else the files that it loads import.
     :ivar package_directories: the directories of such files that have their own package.json.
     :ivar sqlite_directories: those in which its code names a SQLite file.
     :ivar aliases: the prefixes of the import aliases in tsconfig.json.

@@ -6,8 +6,6 @@ import re
 from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass
 
-from ood.detect.core.project import Project
-
 SINGLE_WORKER: Mapping[str, str] = {
     "node-red": "Node-RED keeps its flows in memory, and would run each of them twice",
     "verdaccio": "Verdaccio keeps its list of packages in memory",
@@ -108,16 +106,11 @@ def _faults(packages: Collection[str]) -> Iterator[str]:
         )
 
 
-def nextjs_fault(project: Project, *, several_machines: bool) -> str:
+def nextjs_fault(major: int, *, several_machines: bool) -> str:
     """Return why a Next.js app's invalidations miss some workers; empty if they reach all."""
-    manifest = project.installed("next/package.json") if project.uses("next") else None
-    configuration = project.configuration("next.config")
-    if manifest is None or re.search(
-        r"\b(?:cacheHandler|incrementalCacheHandlerPath)\b", configuration
-    ):
+    if not major:
         return ""
-    major = str(project.settings(manifest).get("version")).partition(".")[0]
-    if major.isdecimal() and int(major) < NEXT_SHARES_SINCE:
+    if major < NEXT_SHARES_SINCE:
         return (
             f"Next.js {major} revalidates pages in one worker, and the others go on serving old "
             f"ones; ood corrects that from version {NEXT_SHARES_SINCE} on"

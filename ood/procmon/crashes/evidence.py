@@ -12,6 +12,7 @@ from pathlib import Path
 
 from twisted.internet.interfaces import IReactorTime
 
+from ood.detect.facts import Facts
 from ood.model.death import RequestInFlight
 from ood.model.document import App
 from ood.procmon.core.crashreport import FILE_BYTES_MAX, NOTHING, CrashReport, parse, requests_of
@@ -125,6 +126,7 @@ class CrashEvidence:
         app: App,
         joined: Iterable[JoinedEndpoint],
         logins: Mapping[str, str],
+        facts: Facts,
         *,
         running: bool = False,
     ) -> CrashFacts:
@@ -159,6 +161,7 @@ class CrashEvidence:
                     *self._tail.last(),
                     report.thrown.message if report.thrown else "",
                 ),
+                facts,
                 node=self._runtime.version(app),
                 running=running,
                 logins=logins,

@@ -11,17 +11,11 @@ from pathlib import Path
 
 from ood.common import userfiles
 from ood.common.clock import wall_time
-from ood.detect.core.project import BrokenPackageError, Project
-from ood.detect.databases.loginadvice import fixed_login, refused_login
-from ood.detect.databases.needs import SiteDatabases
-from ood.detect.directory import Directory
-from ood.detect.inplace import is_server, is_worker
-from ood.detect.orms.tools import Sources
-from ood.detect.runtime.aliases import aliases, resolving_script
-from ood.detect.schema.pitfalls import sqlite_directory
-from ood.detect.variables.names import needed_variables
+from ood.detect.databases.diagnosis import fixed_login, refused_login
+from ood.detect.databases.facts import Access, DatabaseFacts
+from ood.detect.facts import Facts
 from ood.errors import OodError
-from ood.model.document import App, to_plain
+from ood.model.document import App
 from ood.model.nodeversions import Version, supported_lts
 from ood.model.placeholders import DATABASE, database_port
 from ood.model.written import CODE
@@ -44,10 +38,6 @@ _NO_LOGIN = re.compile(
     r"|`uri` parameter to `openUri\(\)` must be a string"
 )
 """Errors of drivers that were given no login."""
-_OF_DATABASE = re.compile(
-    rf"DB|DATABASE|SQL|PG|POSTGRES|REDIS|(?i:mongo)|_UR[IL]|{_NO_LOGIN.pattern}"
-)
-"""Text that makes it worth searching the sources for the need of a database."""
 _SQL_URL = re.compile(
     r"(?:postgres(?:ql)?|mysql|mariadb)://(?P<user>[^:@/]*)[^/]*@[^/]*/(?P<name>[^?]*)"
 )
@@ -71,12 +61,14 @@ _DENIED = re.compile(r"(?:EACCES|EPERM)[^'\n]*'(/[^'\n]+)'")
 def site_facts(
     app: App,
     output: Iterable[str],
+    facts: Facts,
     *,
     node: Version | None = None,
     running: bool = False,
     logins: Mapping[str, str] | None = None,
 ) -> SiteFacts:
     """:param output: the worker's last output.
+    :param facts: those of its source code.
     :param node: its version of Node, if known.
     :param running: whether it was alive, and ood ended it.
     :param logins: the values of its databases' placeholders.
@@ -86,9 +78,9 @@ def site_facts(
     scripts = plain.get("scripts")
     scripts = scripts if isinstance(scripts, dict) else {}
     programs = Path(app.cwd, OWN_PROGRAMS)
-    files = Directory(Path(app.cwd), confined=True)
-    unset = _unset(app, files)
-    engine, variables = _missing_database(app, files, () if running else (*unset, *output))
+    unset = tuple(variable.name for variable in facts.variables.missing(app.env))
+    unset = (*_unset_logins(app, facts), *unset)
+    engine, variables = _missing_database(app, facts, () if running else (*unset, *output))
     unavailable = app.node_choice.lacking if app.node_choice is not None else ""
     return SiteFacts(
         handed=app.handoff != "never",
@@ -103,9 +95,9 @@ def site_facts(
         windows_file=next(_windows_files(app, scripts), ""),
         denied_path=_denied_path("\n".join(output), app),
         shared=app.shared,
-        missing_directory=_missing_directory("\n".join(output), app),
-        silent=running and is_worker(files, to_plain(app)),
-        serves=running and is_server(files),
+        missing_directory=_missing_directory("\n".join(output), app, facts),
+        silent=running and bool(facts.runtime.worker),
+        serves=running and facts.runtime.is_server,
         unset=() if running else unset,
         missing_database=engine,
         database_variables=variables,
@@ -116,17 +108,17 @@ def site_facts(
         newer_node=_newer_node(node),
         released=app.release is not None,
         sealed=app.release is not None and app.confine,
-        fixed_login=_login_in_code(app, output, logins or {}),
+        fixed_login=_login_in_code(app, facts.databases, output, logins or {}),
         extra_packages=app.extra_packages,
         database_user=_database_part(app, "user", _DATABASE_USER),
         database_name=_database_part(app, "name", _DATABASE_NAME),
-        aliases=aliases(Project(files)),
-        resolving_script=resolving_script(scripts),
+        aliases=facts.runtime.aliases,
+        resolving_script=facts.runtime.alias_script,
     )
 
 
 def _login_in_code(
-    app: App, output: Iterable[str], logins: Mapping[str, str]
+    app: App, facts: DatabaseFacts, output: Iterable[str], logins: Mapping[str, str]
 ) -> tuple[str, str] | None:
     """Explain the refusal of a database in ``output``, if the code ignores the app's own login."""
     text = "\n".join(output)
@@ -136,9 +128,8 @@ def _login_in_code(
     elsewhere = {*_REFUSED_PORT.findall(text)} - {*ports.values()}  # else the server is down
     if not elsewhere and not _REFUSED_LOGIN.search(text):
         return None
-    site = SiteDatabases(Project(Directory(Path(app.cwd))))
     found = (
-        fixed_login(site, engine, port) or refused_login(site, engine, text)
+        fixed_login(facts, engine, port) or refused_login(facts, engine, text)
         for engine, port in ports.items()
     )
     return next(filter(None, found), None)
@@ -151,15 +142,23 @@ def _database_part(app: App, part: str, variable: re.Pattern[str]) -> str:
     return next(filter(_SQL_NAME.fullmatch, (*(url[part] for url in urls), *values)), "")
 
 
-def _unset(app: App, files: Directory) -> tuple[str, ...]:
-    try:
-        return needed_variables(Project(files), app.script or "", app.env)
-    except BrokenPackageError:
-        return ()
+def _lacking(app: App, facts: Facts) -> Iterator[tuple[str, Access]]:
+    """Yield the engines that the app needs, and to which none of its variables leads."""
+    known = {*app.env, *(name for name, value in facts.variables.files.items() if value)}
+    for need in facts.databases.needs:
+        access = facts.databases.access(need.engine)
+        if not (need.is_optional or access.at_default_address or known & access.locating):
+            yield need.engine, access
+
+
+def _unset_logins(app: App, facts: Facts) -> Iterator[str]:
+    for _, access in _lacking(app, facts):
+        read = (variable for variable in access.variables if variable.evidence and variable.part)
+        yield from (variable.name for variable in read if variable.name not in app.env)
 
 
 def _missing_database(
-    app: App, files: Directory, evidence: Iterable[str]
+    app: App, facts: Facts, evidence: Iterable[str]
 ) -> tuple[str, frozenset[str]]:
     """Return the engine of a database that the app lacks, with its variables.
 
@@ -167,13 +166,9 @@ def _missing_database(
         database that a file of its own names.
     """
     text = "\n".join(evidence)
-    if _OF_DATABASE.search(text):
-        with suppress(BrokenPackageError):
-            site = SiteDatabases(Project(files))
-            for engine in site.needs(app.env).engines:
-                variables = frozenset(site.variables(engine))
-                if _NO_LOGIN.search(text) or any(name in text for name in variables):
-                    return engine, variables
+    for engine, access in _lacking(app, facts):
+        if _NO_LOGIN.search(text) or any(name in text for name in access.env):
+            return engine, frozenset(access.env)
     return "", frozenset()
 
 
@@ -222,14 +217,16 @@ def _denied_path(output: str, app: App) -> str:
     return ""
 
 
-def _missing_directory(output: str, app: App) -> str:
+def _missing_directory(output: str, app: App, facts: Facts) -> str:
     """Return the missing directory of a file that an app wanted to write, relative to its own."""
     if created := _CREATES.search(output):
         directory = created[1]
     elif (written := _WRITES.search(output)) and not written[1].endswith(CODE):
         directory = os.path.dirname(written[1])
     elif re.search(SQLITE_UNOPENED, output):
-        return sqlite_directory(Sources(Project(Directory(Path(app.cwd), confined=True))))
+        named = facts.runtime.sqlite_directories
+        with _rights(app):
+            return next((path for path in named if not os.path.isdir(Path(app.cwd, path))), "")
     else:
         return ""
     cwd = Path(app.cwd)

@@ -18,6 +18,7 @@ from twisted.internet.interfaces import IDelayedCall
 
 from ood.common.cgroups import WorkerGroup
 from ood.common.clock import wall_time
+from ood.detect.facts import Facts
 from ood.interfaces import Backend
 from ood.net.fdchannel import FdChannel
 from ood.net.handoff import Entry
@@ -355,7 +356,8 @@ class Worker:
         owner, self.owner = self.owner, None
         if owner is not None:
             self._reported = True
-            owner.failed(self, self._death(reason))
+            facts = self.app.context.facts(self.app.name, self.settings)
+            owner.failed(self, self._death(reason, facts))
         self.app.changed()
         self._end()
 
@@ -407,18 +409,19 @@ class Worker:
                 f"after {settings.stop_signal} and was killed"
             )
             return
-        death = self._death(f"{describe_exit(root.code, root.signal)} while it was being stopped")
+        reason = f"{describe_exit(root.code, root.signal)} while it was being stopped"
+        death = self._death(reason, Facts())
         if not is_clean_stop(
             root.code, root.signal, sent, thrown=death.evidence.thrown is not None
         ):
             self.app.record_death(death)
             self.log(f"{name} {death.reason}")
 
-    def _death(self, reason: str) -> Death:
+    def _death(self, reason: str, facts: Facts) -> Death:
         root = self.root
-        logins = self.app.context.logins(self.app.name)
+        context, name = self.app.context, self.app.name
         evidence = self.evidence.evidence(
-            self.settings, self.joined(), logins, running=not root.exited
+            self.settings, self.joined(), context.logins(name), facts, running=not root.exited
         )
         return Death(
             time=wall_time(),

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from shlex import join
 
 import msgspec
 
 from ood.cluster.features.lifecycle.former import NO_FORMER, Former
 from ood.control.checks import single_machine_reason
+from ood.detect.runtime.facts import RuntimeFacts
 from ood.errors import Choice, ConflictError, Fault, InvalidError, QuestionError
 from ood.model.apptypes import PROXY, SITES
 from ood.model.cluster import Machine, runs_on
@@ -153,16 +154,16 @@ def pinned_to(document: Document, machine: Machine) -> Document:
 def founding_document(
     document: Document,
     machine: Machine,
-    placed: Callable[[str, App], App],
+    facts: Mapping[str, RuntimeFacts],
     writing: Collection[str] = (),
     former: Former = NO_FORMER,
 ) -> Document:
-    """Return the document of a cluster that begins with this machine; reads apps' files.
+    """Return the document of a cluster that begins with this machine.
 
     Apps remain restricted to this machine if others can't run them: they have no release to copy,
     or several instances would do harm.
 
-    :param placed: returns an app with its real working directory.
+    :param facts: those of the apps that have releases.
     :param writing: the apps that have written to their own directories.
     :param former: the cluster that the machine has left; apps of other machines remain theirs.
     """
@@ -170,9 +171,8 @@ def founding_document(
     def stays(name: str, app: App) -> bool:
         if app.type == PROXY:
             return False
-        return (
-            app.release is None or name in writing or bool(single_machine_reason(placed(name, app)))
-        )
+        reason = single_machine_reason(app, facts.get(name, RuntimeFacts()))
+        return app.release is None or name in writing or bool(reason)
 
     absent = _absent(document, former)
     document = pinned_to(without(document, absent), machine)

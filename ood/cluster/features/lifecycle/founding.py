@@ -66,6 +66,7 @@ from ood.common.clock import stamp
 from ood.common.daemons import running_in
 from ood.common.home import Home
 from ood.common.paths import CLUSTER_DIRECTORY
+from ood.detect.facts import Facts
 from ood.errors import ConflictError, InvalidError, OodError, StoreError, UnavailableError
 from ood.interfaces import IAppData, IClusterFounder, IStore
 from ood.model.addresses import ADDRESSES
@@ -99,7 +100,7 @@ class Founder:
     """See :class:`~ood.interfaces.IClusterFounder`.
 
     :param store: the document of this machine.
-    :param placed: returns an app with its real working directory.
+    :param facts: returns the result of an app's source analysis.
     :param data: reports which files apps have written.
     :param renew: restarts this ood in place.
     """
@@ -113,14 +114,14 @@ class Founder:
         home: Home,
         store: IStore,
         *,
-        placed: Callable[[str, App], App],
+        facts: Callable[[str, App], Awaitable[Facts]],
         data: IAppData,
         renew: Renew,
     ) -> None:
         self._reactor = reactor
         self._clock = clock
         self._store = store
-        self._placed = placed
+        self._facts = facts
         self._data = data
         self._home = home
         self._directory = home.path / CLUSTER_DIRECTORY
@@ -177,9 +178,12 @@ class Founder:
         :param writing: as in :func:`.founding_document`, like ``former``.
         """
         await self._check(runs_etcd=not order.etcd)
-        document = await deferToThread(
-            founding_document, document, machine, self._placed, writing, former
-        )
+        facts = {
+            name: (await self._facts(name, app)).runtime
+            for name, app in document.apps.items()
+            if app.release is not None and app.is_program
+        }
+        document = founding_document(document, machine, facts, writing, former)
         membership = Membership(
             machine=machine,
             etcd=endpoints(order.etcd) or (url(machine.address, ETCD_CLIENTS_PORT),),
