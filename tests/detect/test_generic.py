@@ -752,7 +752,7 @@ class SavingTests(SynchronousTestCase):
             ("function load() {\n  const rows = read('F')\n}", None),
         ):
             for path in ("FILE", file):
-                code = f"{read};\n  fs.writeFile({path}, x)".replace(
+                code = f"{read};\nconst save = () => fs.writeFile({path}, x)".replace(
                     "read('F'", f"readFileSync({path}"
                 )
                 found = saving_of(Project(Tree({"index.js": code})), "index.js")

@@ -150,17 +150,24 @@ class Index:
     def role(self, path: str) -> Role:
         """Return a file's role; files in directories that aren't listed count as vendored."""
         if path not in self._roles:
-            role = self._listed.get(path, Role.VENDORED)
-            if role is Role.SCRIPT or (role is Role.APP and path in self._run_by_scripts):
-                self._roles[path] = Role.SCRIPT  # ends cycles of imports
-                role = Role.APP if self._is_loaded(path) else Role.SCRIPT
-            self._roles[path] = role
+            role = self._apparent_role(path)
+            self._roles[path] = Role.APP if role is Role.SCRIPT and self._is_loaded(path) else role
         return self._roles[path]
 
-    def _is_loaded(self, path: str) -> bool:
-        if path in self._started or any(self.file(path).calls("listen")):
-            return True
-        return any(self.role(file.path) is Role.APP for file in self.importers(path))
+    def _apparent_role(self, path: str) -> Role:
+        role = self._listed.get(path, Role.VENDORED)
+        return Role.SCRIPT if role is Role.APP and path in self._run_by_scripts else role
+
+    def _is_loaded(self, script: str) -> bool:
+        """Whether the app starts or imports a script, directly or through other scripts."""
+        waiting = [script]
+        for path in waiting:
+            role = self._roles.get(path) or self._apparent_role(path)
+            if role is Role.APP or path in self._started or any(self.file(path).calls("listen")):
+                return True
+            if role is Role.SCRIPT and path not in self._roles:
+                waiting += [file.path for file in self.importers(path) if file.path not in waiting]
+        return False
 
     @cached_property
     def _run_by_scripts(self) -> set[str]:

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
+from itertools import islice
 
 from ood.detect.source.environment import ENVIRONMENT_MODULES, ENVIRONMENTS, UPPER_CASE
 from ood.detect.source.exports import DEFAULT, EVERYTHING, exports_of
@@ -14,7 +15,15 @@ from ood.detect.source.file import SourceFile, specifier_of
 from ood.detect.source.index import Index
 from ood.detect.source.packagecalls import PASSING_ON, PackageCall, package_calls
 from ood.detect.source.roles import Role
-from ood.detect.source.scopes import Binding, assigned, assignments, binding_of, file_of, uses_of
+from ood.detect.source.scopes import (
+    Binding,
+    assigned,
+    assignments,
+    binding_of,
+    declared_in,
+    file_of,
+    uses_of,
+)
 from ood.detect.source.syntax import CALLS, FUNCTIONS, MEMBERS, STRINGS, Node
 from ood.detect.source.values import (
     UNKNOWN,
@@ -314,11 +323,21 @@ def _values_of(record: Node, entries: list[Node], key: str) -> Iterator[Node | N
     for entry in entries:
         if entry.name == key:
             yield entry.field("value") or (None if "field" in entry.type else entry)
-    holder = record.parent
-    name = holder and (holder.field("name") or holder.field("left"))
+        elif entry.name == "constructor":  # TypeScript makes members of parameters with modifiers
+            parameter = declared_in(entry).get(key)
+            if parameter and (whole := parameter.name.parent) and not whole.text.startswith(key):
+                yield parameter.name
+    for name in _names_of(record):
+        yield from assignments(name, key)
+
+
+def _names_of(record: Node) -> Iterator[Node]:
     if record.type == "class_body":
-        name = next(record.find("this"), None)
-    yield from assignments(name, key) if name else ()
+        yield from islice(record.find("this"), 1)
+    for holder in record.ancestors():
+        if (name := holder.field("name") or holder.field("left")) is None:
+            return
+        yield name
 
 
 def _or_variable(found: Values, owner: Node, key: str, node: Node) -> Values:
