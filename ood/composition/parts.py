@@ -294,6 +294,7 @@ class Parts:
             traffic=self.traffic,
             confiner=self.confiner,
             logins=self.databases.placeholders,
+            analyzer=self.analyzer,
             found_exclusive=lambda app: self.controller.found_exclusive(app),  # noqa: PLW0108 - made later
             has_other_owner=self.data.has_other_owner,
             between_workers=Handover(self.store, self.data).between_workers,
@@ -416,6 +417,7 @@ class Parts:
             base.home.apps,
             runtime=self.runtime,
             events=self.events,
+            facts=self.analyzer.of,
             runs_here=lambda app: self.controller.machines.runs_here(app),  # noqa: PLW0108 - made later
             leads=lambda app: self.controller.machines.updates_here(app),  # noqa: PLW0108 - made later
             checked=lambda name: self.controller.security.follow_check(name),  # noqa: PLW0108 - made later
@@ -446,6 +448,7 @@ class Parts:
                     partial(ask_page, self.reactor, self.clock),
                     self.home_pages.note,
                     logins=self.databases.placeholders,
+                    latest_facts=self.analyzer.latest,
                 ),
                 builds=self.builds,
                 databases=self.databases,

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from ood.common import userfiles
 from ood.common.clock import wall_time
+from ood.detect.databases.advice import is_required, unmet
 from ood.detect.databases.diagnosis import fixed_login, refused_login
 from ood.detect.databases.facts import Access, DatabaseFacts
 from ood.detect.facts import Facts
@@ -144,11 +145,9 @@ def _database_part(app: App, part: str, variable: re.Pattern[str]) -> str:
 
 def _lacking(app: App, facts: Facts) -> Iterator[tuple[str, Access]]:
     """Yield the engines that the app needs, and to which none of its variables leads."""
-    known = {*app.env, *(name for name, value in facts.variables.files.items() if value)}
-    for need in facts.databases.needs:
-        access = facts.databases.access(need.engine)
-        if not (need.is_optional or access.at_default_address or known & access.locating):
-            yield need.engine, access
+    for need in unmet(facts, app.env, ()):
+        if is_required(facts.databases, need, ()):
+            yield need.engine, facts.databases.access(need.engine)
 
 
 def _unset_logins(app: App, facts: Facts) -> Iterator[str]:
