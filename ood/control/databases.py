@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import AbstractAsyncContextManager, nullcontext, suppress
 from pathlib import Path
 from pwd import getpwnam
@@ -13,7 +13,6 @@ import msgspec
 from twisted.internet.defer import Deferred
 from zope.interface import implementer
 
-from ood.common.background import InThread
 from ood.common.clock import wall_time
 from ood.control.machines import Machines
 from ood.data.appdata.users import home_of
@@ -23,27 +22,18 @@ from ood.data.databases import Databases, RemoteDatabase
 from ood.data.engines.alterations import undisturbed
 from ood.data.logins import parse_url
 from ood.data.unpacking import DumpUnpacker
-from ood.detect.core.project import BrokenPackageError, Project
-from ood.detect.databases.connections import MONGODB
-from ood.detect.databases.loginadvice import bypasses, login_warnings, other_mongodb, redirections
-from ood.detect.databases.needs import SQL, SiteDatabases
-from ood.detect.directory import Directory
-from ood.detect.orms.tools import Sources
-from ood.detect.schema.migrations import (
-    Effect,
-    find_step,
-    lacks_schema,
-    release_commands,
-    start_migrates,
-)
-from ood.detect.schema.pitfalls import no_schema
-from ood.detect.variables.passwords import file_variables
+from ood.deploy.planning.databases import is_skipped
+from ood.detect.databases.advice import as_note, env_file_wins, login_suggestions, redirection
+from ood.detect.databases.diagnosis import add_command, bypasses, other_mongodb
+from ood.detect.facts import Facts
+from ood.detect.schema.facts import SETS_UP
 from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, OodError, UnsafeError
-from ood.interfaces import IReleases, IStore
+from ood.interfaces import IStore
 from ood.interfaces.data import IDatabaseAdmin, ILimitingEngine, IMeasuringEngine, ISiteCopies
 from ood.model.apptypes import PROXY
 from ood.model.copies import Replaced, split_remarks
 from ood.model.document import FOUND, App
+from ood.model.engines import MONGODB, SQL
 from ood.model.logins import ClientProgram, Connections, Database, DumpFile, Login
 from ood.model.placeholders import DATABASE
 
@@ -55,7 +45,7 @@ Configure = Callable[[str, Mapping[str, Any]], "Deferred[dict[str, Any]]"]
 @implementer(IDatabaseAdmin)
 class DatabaseAdmin:
     """:param machines: the machines that run apps.
-    :param releases: finds an app's files.
+    :param facts: returns the result of an app's source analysis.
     :param configure: changes keys of an app.
     :param locked: excludes deployments of an app during a block.
     """
@@ -66,15 +56,13 @@ class DatabaseAdmin:
         machines: Machines,
         databases: Databases,
         *,
-        releases: IReleases,
+        facts: Callable[[str, App], Awaitable[Facts]],
         configure: Configure,
         locked: Callable[[str], AbstractAsyncContextManager[None]],
         copies: ISiteCopies,
         clients: Clients,
         unpacker: DumpUnpacker,
-        in_thread: InThread,
     ) -> None:
-        self._in_thread = in_thread
         self._clients = clients
         self._locked = locked
         self._copies = copies
@@ -82,7 +70,7 @@ class DatabaseAdmin:
         self._store = store
         self._machines = machines
         self._databases = databases
-        self._releases = releases
+        self._facts = facts
         self._configure = configure
 
     def databases(self) -> list[Database]:
@@ -144,39 +132,15 @@ class DatabaseAdmin:
             login = await self._databases.provide(app, engine)
         else:
             raise InvalidError([Fault("engine", "is missing", ", ".join(self._databases.kinds()))])
-        variables, warnings = await self._variables(app, login)
-        new = {f"env.{name}": value for name, value in variables.items() if name not in site.env}
-        if new:
+        facts = await self._facts(app, site)
+        warnings = tuple(self._warnings(app, facts, login))
+        wanted = facts.databases.access(login.engine).env
+        names = (name for name in wanted if not is_skipped(site.skip_detected, login.engine, name))
+        if new := {f"env.{name}": wanted[name] for name in names if name not in site.env}:
             await self._configure(app, new)
         notes = (*self._databases.remarks(app, login), *warnings)
         added = msgspec.structs.replace(self._describe(app, login), notes=notes)
-        return self._with_tables_step(added) if login.engine in {*SQL, MONGODB} else added
-
-    def _with_tables_step(self, added: Database) -> Database:
-        """Say how a new database gets its tables."""
-        site = self._store.document.app(added.app)
-        cwd = Path(self._releases.placed(added.app, site).cwd)
-        depth = len(Path(site.directory).parts) if site.release else 0
-        files = Directory(cwd.parents[depth - 1] if depth else cwd)
-        project = Project(files, site.directory if depth else "")
-        engine = added.engine if added.engine in SQL else ""
-        commands, (_, step) = release_commands(project), find_step(project, "", engine)
-        if not commands and start_migrates(project, site.interpreter, site.script or ""):
-            return added
-        is_judged = engine and not (commands or step or added.external)
-        is_lacking = bool(is_judged) and lacks_schema(project)
-        # A build records that the tables are missing, which is no reason to replace a running site.
-        if is_lacking and (site.running or site.release is None):
-            warning = no_schema(Sources(project), added.app)
-            return msgspec.structs.replace(added, notes=(*added.notes, warning))
-        if site.release is not None:
-            is_needed = bool(commands or step or is_lacking)
-            return msgspec.structs.replace(added, needs_release=is_needed)
-        if step is None or step.title or step.effect is Effect.UNKNOWN:
-            return added
-        command = step.command
-        note = f"to create its tables: ood run {quote(added.app)} -- {command}"
-        return msgspec.structs.replace(added, notes=(*added.notes, note))
+        return _with_tables_step(added, site, facts) if login.engine in {*SQL, MONGODB} else added
 
     def _login(self, url: str) -> Login:
         scheme = url.partition(":")[0].lower()
@@ -192,36 +156,29 @@ class DatabaseAdmin:
             )
             raise InvalidError([Fault("url", str(error), allowed)]) from None
 
-    async def _variables(self, name: str, login: Login) -> tuple[Mapping[str, str], list[str]]:
-        """Return the variables for a database, and warnings about their effect."""
-        placed = self._releases.placed(name, self._store.document.app(name))
-        try:
-            project = Project(Directory(Path(placed.cwd)))
-            site: SiteDatabases = await self._in_thread(SiteDatabases.examined, project)
-            warnings = login_warnings(
-                site, name, login.engine, str(login.port), placed.env.values()
+    def _warnings(self, name: str, facts: Facts, login: Login) -> Iterator[str]:
+        """Say why an app may miss a new database, and which other one it is led away from."""
+        app, databases, engine = self._store.document.app(name), facts.databases, login.engine
+        if other := other_mongodb(databases, login):
+            yield f"warning: {'; '.join(other)}"
+        elif not login.external or bypasses(databases, login):
+            doubts = [*login_suggestions(databases, name, engine, str(login.port), app.env)]
+            yield from map(as_note, doubts)
+            for part in self._store.document.parts(name) if doubts else ():
+                yield f"if it is its part {part} that needs a database: {add_command(part, engine)}"
+        if login.external:
+            return
+        new = [one for one in databases.access(engine).variables if one.name not in app.env]
+        hidden = [one.name for one in new if facts.variables.files.get(one.name)]
+        if hidden and app.running:
+            yield (
+                f"warning: ood's variables now take the place of {', '.join(hidden)} in its "
+                "own file. The database that it has used keeps its data; to bring a dump of "
+                f"that over: ood database load {quote(name)} FILE"
             )
-            for part in self._store.document.parts(name) if warnings else ():
-                command = f"ood database add {quote(part)} {quote(login.engine)}"
-                warnings.append(f"if it is its part {part} that needs a database: {command}")
-            variables = site.variables(login.engine)
-            if other := other_mongodb(site, login):
-                return variables, [f"warning: {'; '.join(other)}"]
-            if login.external:
-                return variables, warnings if bypasses(site, login) else []
-            in_files = (key for key, text in file_variables(project).items() if text)
-            hidden = [key for key in in_files if key in variables and key not in placed.env]
-            if hidden and placed.running:
-                warnings.append(
-                    f"warning: ood's variables now take the place of {', '.join(hidden)} in its "
-                    "own file. The database that it has used keeps its data; to bring a dump of "
-                    f"that over: ood database load {quote(name)} FILE"
-                )
-            else:
-                warnings += redirections(site, name, login.engine, variables.keys() - placed.env)
-            return variables, warnings
-        except BrokenPackageError as error:
-            raise ConflictError(str(error)) from None
+        elif not env_file_wins(facts):
+            remote = (one for one in new if one.remote_host)
+            yield from (as_note(redirection(name, one.name, one.remote_host)) for one in remote)
 
     async def remove(self, app: str, engine: str, *, overwrite: bool = False) -> Replaced:
         """Remove a site's database, after keeping a copy; an external one is only forgotten."""
@@ -342,6 +299,26 @@ class DatabaseAdmin:
             hint = f"to create one: ood database add {quote(app)} {quote(engine)}"
             raise NotFoundError(f"{app} has no database in {engine}", hint)
         return found
+
+
+def _with_tables_step(added: Database, app: App, facts: Facts) -> Database:
+    """Say how a new database gets its tables."""
+    schema, name = facts.schema, quote(added.app)
+    step = next(iter(schema.release), None) or schema.step_for(added.engine)
+    if facts.startup.migrates and not schema.release:
+        return added
+    if step and app.release is not None:
+        return msgspec.structs.replace(added, needs_release=True)
+    if step and not step.title and step.kind != SETS_UP:
+        note = f"to create its tables: ood run {name} -- {step.command}"
+    elif not step and schema.needs_tables and added.engine in SQL and not added.external:
+        note = (
+            "it seems to need tables, and ood found nothing in its sources that creates them. Get "
+            f"their SQL from its developer, and apply it: ood database shell {name} < FILE"
+        )
+    else:
+        return added
+    return msgspec.structs.replace(added, notes=(*added.notes, note))
 
 
 def _login_variables(app: App, engine: str) -> Iterator[str]:

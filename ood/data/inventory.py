@@ -29,18 +29,19 @@ from ood.data.core.gaps import (
 from ood.data.logins import includes
 from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.core.scripts import start_command
-from ood.detect.databases.connections import MONGODB
-from ood.detect.databases.loginadvice import other_mongodb
-from ood.detect.databases.needs import SQL, TITLES, SiteDatabases
+from ood.detect.databases.diagnosis import other_mongodb
+from ood.detect.databases.drivers import DRIVERS
+from ood.detect.databases.facts import DatabaseFacts
 from ood.detect.directory import Directory
-from ood.detect.orms.tools import Sources
-from ood.detect.variables.names import ENV_FILES, own_variables
+from ood.detect.variables.facts import ENV_FILES
 from ood.model.copies import Gap
 from ood.model.document import App, Settings
+from ood.model.engines import MONGODB, SQL, TITLES
 from ood.model.logins import Login
 from ood.model.release import data_directory, placed, release_directory
 from ood.model.written import PACKAGES, UNWATCHED
 from ood.system.mounts import unmounted_in
+from ood.text.dotenv import parse_dotenv
 
 RELEASE, CWD, DATA = "release", "cwd", "data"
 """Names of a site's directory trees. A deployment moves files from the first to the last, so they
@@ -59,7 +60,6 @@ _NOT_FOR_PRODUCTION = re.compile(r"test|dev|example|sample|staging")
 _LISTED_PATH = re.compile(r"""(?:^|[,;="'] ?)(/[^,;&"']+)""")
 """A path in a list, in JSON or in a connection string."""
 _WORD = re.compile(r"""[^\s=;&|<>"'()]+""")
-_LOADS_FROM_ABOVE = r"""\.\.(?:/|["'], *["'])\.env["'`]"""
 STARTED_BY_SHELL = ("npm", "sh", "bash", "dash")
 """Interpreters whose script is a shell command."""
 
@@ -100,6 +100,7 @@ def take_inventory(
     databases: Sequence[Login],
     known: Sequence[Login],
     *,
+    facts: DatabaseFacts,
     others: Sequence[tuple[str, Login]] = (),
 ) -> Inventory:
     """Return a site's inventory; blocks on the disk.
@@ -129,8 +130,11 @@ def take_inventory(
         for point in unmounted_in(tree)
     ]
     if app.is_program:
-        env = variables(apps, name, app)
-        gaps += _database_gaps(name, running.cwd, env, known, [login for _, login in others])
+        loaded = _loaded_env_files(_project(running), facts)
+        env = _variables(running, loaded)
+        gaps += _database_gaps(
+            name, running.cwd, facts, env, known, others=[login for _, login in others]
+        )
         for other, login in others:
             if uses(env, login) and not any(includes(login, own) for own in databases):
                 title = f"{login.database} in {TITLES.get(login.engine, login.engine)}"
@@ -138,7 +142,7 @@ def take_inventory(
                 lenders += [other] if has_login(env, login) else []
         gaps += [
             path_gap(name, f"{where} names", path, trees[DATA])
-            for path, where in reversed(_named_paths(running, env).items())
+            for path, where in reversed(_named_paths(running, env, loaded).items())
             if path not in files and is_outside(path) and _may_be_data(path)
         ]
     return Inventory(
@@ -151,7 +155,9 @@ def take_inventory(
     )
 
 
-def _named_paths(running: App, env: Mapping[str, str]) -> dict[str, str]:
+def _named_paths(
+    running: App, env: Mapping[str, str], loaded: Sequence[str] = ()
+) -> dict[str, str]:
     """Return the paths in a program's variables, settings and command, with where they are."""
     words = [(f"the variable {variable}", value) for variable, value in env.items()]
     words += [(where, path) for where, value in words for path in _LISTED_PATH.findall(value)]
@@ -164,7 +170,7 @@ def _named_paths(running: App, env: Mapping[str, str]) -> dict[str, str]:
     words += (("the variable NODE_OPTIONS", word) for word in _WORD.findall(options))
     command = _WORD.findall(_start(project, running))
     words += (("its start command", word) for word in command if "/bin/" not in word)
-    words += (("its code", file) for file in _outer_env_file(project))
+    words += (("its code", file) for file in loaded)
     cwd = os.path.realpath(running.cwd)
     return {path: where for where, word in reversed(words) if (path := path_in(word, cwd))}
 
@@ -182,11 +188,17 @@ def _start(project: Project, running: App) -> str:
 
 
 def _outer_env_file(project: Project) -> list[str]:
-    """Return the ``.env`` above a project that has none, if its code loads one from above."""
-    if project.has(".env"):
-        return []
-    above = [path for path in ("../.env", "../../.env") if project.text(path)][:1]
-    return above if above and any(Sources(project).containing(_LOADS_FROM_ABOVE)) else []
+    """Return the ``.env`` above a project that has none."""
+    above = () if project.has(".env") else ("../.env", "../../.env")
+    return [path for path in above if project.text(path)][:1]
+
+
+def _loaded_env_files(project: Project, facts: DatabaseFacts) -> list[str]:
+    """Return the env files that an app's code loads, in its directory or above it."""
+    named = [path for path in facts.env_files if _ENV_FILE.fullmatch(path)]
+    inside = (path for path in named if not path.startswith("/") and ".." not in path)
+    outer = _outer_env_file(project) if any(path.endswith("../.env") for path in named) else []
+    return [*outer, *(path for path in inside if not _NOT_FOR_PRODUCTION.search(path))]
 
 
 def used_paths(apps: Path, name: str, app: App) -> set[str]:
@@ -228,20 +240,23 @@ def has_login(env: Mapping[str, str], login: Login) -> bool:
 
 
 def variables(apps: Path, name: str, app: App) -> dict[str, str]:
-    """Return the variables in a program's settings and ``.env`` files; blocks on the disk."""
+    """Return the variables in a program's settings and any env file that it may load; blocks."""
     running = placed(str(apps), name, app)
     project = _project(running)
-    commands = [*running.node_args, *running.args, *_outer_env_file(project)]
+    paths = (*project.names(), *(f"config/{file}" for file in project.names("config")))
+    own = (path for path in paths if not _NOT_FOR_PRODUCTION.search(path))
+    return _variables(running, [*_outer_env_file(project), *filter(_ENV_FILE.fullmatch, own)])
+
+
+def _variables(running: App, loaded: Sequence[str]) -> dict[str, str]:
+    """:param loaded: env files besides the usual ones, and those that its command names."""
+    project, commands = _project(running), [*running.node_args, *running.args]
     with suppress(BrokenPackageError):
         commands += (project.scripts.get(key, "") for key in ("start", *running.args))
-    in_code = _ENV_FILE.findall(project.text(running.script or ""))
-    commands += (file for file in in_code if not _NOT_FOR_PRODUCTION.search(file))
-    in_files = {
-        variable: value.partition(" #")[0].strip().strip("\"'")
-        for file in (*ENV_FILES, *_ENV_FILE.findall(" ".join(commands)))
-        for variable, value in own_variables(project, file).items()
-    }
-    return {**in_files, **running.env}
+    found: dict[str, str] = {}
+    for file in (*loaded, *ENV_FILES, *_ENV_FILE.findall(" ".join(commands))):
+        found |= parse_dotenv(project.text(file))
+    return {**found, **running.env}
 
 
 def borrowed_gaps(
@@ -303,15 +318,17 @@ def _may_be_data(path: str) -> bool:
 def _database_gaps(
     name: str,
     cwd: str,
+    facts: DatabaseFacts,
     env: Mapping[str, str],
     known: Iterable[Login],
+    *,
     others: Sequence[Login],
 ) -> list[Gap]:
     """Describe the databases that a site uses and ood doesn't know.
 
     :param others: those of other apps, which count only if a variable leads to them.
     """
-    logins, site = list(known), SiteDatabases(Project(Directory(Path(cwd))))
+    logins = list(known)
     found = list(references(with_addresses(env, logins)))
     unknown = {
         reference.name or reference[1:]: reference
@@ -320,36 +337,37 @@ def _database_gaps(
     }
     saved = {login.database for login in (*logins, *others)}
     for login in logins:
-        with suppress(BrokenPackageError):
-            unknown |= {
-                reference.name: reference
-                for reference in diverted(env, site.variables(login.engine), login, saved)
-            }
+        given = facts.access(login.engine).possible_env
+        unknown |= {reference.name: reference for reference in diverted(env, given, login, saved)}
     taken = {login.engine for login in logins}
     gaps = [
         _database_gap(name, reference.engine, f"the variable {reference.variable} leads to", taken)
         for reference in reversed(unknown.values())
     ]
-    with suppress(BrokenPackageError):
-        named = filter(None, (other_mongodb(site, login) for login in logins))
-        gaps += [Gap(app=name, text=cause, hint=remedy) for cause, remedy in named]
+    named = filter(None, (other_mongodb(facts, login) for login in logins))
+    gaps += [Gap(app=name, text=cause, hint=remedy) for cause, remedy in named]
     engines = {*taken, *(reference.engine for reference in found)}
     if engines.isdisjoint({*SQL, MONGODB, ""}):
         gaps += [
             _database_gap(name, engine, "its packages show that it uses")
-            for engine in dict.fromkeys(_engines_of_packages(cwd))
+            for engine in [need.engine for need in facts.needs]
+            or dict.fromkeys(_linked_engines(cwd))
             if engine in {*SQL, MONGODB}
         ]
     return gaps
 
 
-def _engines_of_packages(cwd: str) -> Iterator[str]:
-    """Yield the databases of a project, and of the packages of its workspace that it depends on."""
+def _linked_engines(cwd: str) -> Iterator[str]:
+    """Yield the engines whose drivers are in packages that are linked into a project.
+
+    The analysis doesn't see these if the app runs in a directory of a workspace.
+    """
     directories = [Path(os.path.realpath(cwd))]
     for directory in islice(directories, WORKSPACE_PACKAGES_MAX):  # it grows meanwhile
         project = Project(Directory(directory))
         with suppress(BrokenPackageError):
-            yield from SiteDatabases(project).wanted()
+            linked = project.dependencies if directory != directories[0] else ()
+            yield from (engine for engine in DRIVERS if not DRIVERS[engine].isdisjoint(linked))
             for package in (*project.dependencies, *project.development):
                 links = (top / PACKAGES / package for top in (directory, *directory.parents))
                 real = next((os.path.realpath(link) for link in links if os.path.islink(link)), "")

@@ -12,6 +12,11 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.data.core import gaps as gaps_module
 from ood.data.inventory import take_inventory
 from ood.deploy.releases.deploykeys import key_path
+from ood.detect.core.project import Project
+from ood.detect.databases.analysis import analyse_databases
+from ood.detect.databases.facts import DatabaseFacts
+from ood.detect.directory import Directory
+from ood.detect.request import RUNNING, Request
 from ood.errors import UnsafeError
 from ood.model.document import Settings
 from ood.model.logins import Login
@@ -49,7 +54,10 @@ class UrlTests(SynchronousTestCase):
 class GapTests(SiteDataCase):
     def gaps(self, *known: Login, **values: object) -> list[str]:
         app = replace(self.machine.store.document.app("shop"), **values)
-        gaps = take_inventory(self.machine.apps, "shop", app, (), known).gaps
+        root = self.machine.apps / "shop/releases" / app.release if app.release else Path(app.cwd)
+        request = Request(stage=RUNNING, root=str(root), app="shop")
+        facts = analyse_databases(Project(Directory(root), app.directory), request)
+        gaps = take_inventory(self.machine.apps, "shop", app, (), known, facts=facts).gaps
         return [f"{gap.text}: {gap.hint}" for gap in gaps]
 
     def write(self, name: str, text: str) -> None:
@@ -117,7 +125,13 @@ class GapTests(SiteDataCase):
             ({"DB_HOST": "localhost", "DB_NAME": "legacy"}, 0),
         ):
             found = take_inventory(
-                self.machine.apps, "shop", replace(app, env=env), (), [redis], others=[("a", LOGIN)]
+                self.machine.apps,
+                "shop",
+                replace(app, env=env),
+                (),
+                [redis],
+                facts=DatabaseFacts(),
+                others=[("a", LOGIN)],
             )
             self.assertEqual(len(found.gaps), count, env)
 

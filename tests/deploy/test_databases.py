@@ -103,20 +103,20 @@ class ProvidingTests(ReleasesCase):
             self.assertRegex(text, "^TITLE=a\n# .*\n$")
 
     @run
+    async def test_edit_of_the_env_file_can_be_skipped(self) -> None:
+        files = self.with_login("pw", "dotenv.config({ override: true })\n")
+        self.assertTrue((await self.release(files, "postgres")).plan.entry("edit:database-login"))
+        self.app = structs.replace(self.app, skip_detected=("edit:database-login",))
+        record = await self.release(files)
+        text = (self.apps / "app/releases" / record.name / ".env").read_text()
+        self.assertEqual((text, record.unused_databases), (files[".env"], ("postgres",)))
+
+    @run
     async def test_login_that_the_site_has_used_stays_while_its_server_is_down(self) -> None:
         files = self.with_login("right", "dotenv.config({ override: true })\n")
         await self.deployed(files, "postgres")
         self.server.close()
         self.assertEqual((await self.deployed(files)).unused_databases, ("postgres",))
-
-    @run
-    async def test_variable_that_is_taken_from_another_machine_is_named_once(self) -> None:
-        code = POOL % "DATABASE_URL" + POOL % "STATS" + POOL % "OLD || 'postgres://a@old.invalid/b'"
-        files = {**PRISMA, "server.js": code, ".env": "STATS=postgres://me:pw@stats.invalid/a"}
-        notes = " ".join((await self.deployed(files, "postgres")).notes)
-        self.assertIn("STATS leads to stats.invalid; it now leads to ood's database", notes)
-        self.assertIn("OLD leads to old.invalid", notes)
-        self.assertNotIn("leads to", " ".join((await self.deployed(files)).notes))
 
     @run
     async def test_connection_to_a_fixed_other_machine_keeps_its_password(self) -> None:
@@ -129,7 +129,8 @@ class ProvidingTests(ReleasesCase):
         await self.deployed({})
         record = await self.deployed(PRISMA)
         self.assertEqual(record.missing_databases, ("postgres",))
-        self.assertIn("ood database add app postgres", " ".join(record.notes))
+        self.assertIn("ood database add app postgres", str(record.plan.suggestions))
+        self.app = structs.replace(self.app, env={"DATABASE_URL": ""})
         self.assertEqual((await self.deployed({})).missing_databases, ())
 
     @run

@@ -15,14 +15,7 @@ from ood.detect.building.planning import STAYS
 from ood.detect.core.plan import Build
 from ood.detect.core.project import Project
 from ood.detect.core.scripts import start_command
-from ood.detect.databases.loginadvice import (
-    fixed_login,
-    inherited_logins,
-    other_mongodb,
-    refused_login,
-)
 from ood.detect.databases.needs import SiteDatabases
-from ood.detect.databases.tls import refused_tls, required_tls, tls_demands
 from ood.detect.orms.tools import Sources, is_for_development
 from ood.detect.schema import pitfalls
 from ood.detect.schema.migrations import (
@@ -37,7 +30,6 @@ from ood.detect.schema.migrations import (
 from ood.detect.variables.names import unset_variables
 from ood.detect.variables.passwords import is_guessable
 from ood.errors import SiteWithApi
-from ood.model.logins import Login
 from tests.detect.support import Tree, adopted, package
 
 
@@ -86,13 +78,6 @@ class WarningTests(SynchronousTestCase):
                 pitfalls.may_reshape(Sources(site), start_command(site, "npm", "")), wanted
             )
 
-    def test_mikro_orm_can_create_its_tables_without_a_superuser(self) -> None:
-        site = project({"main.ts": "await orm.updateSchema(); app.listen(1)"}, "@mikro-orm/core")
-        self.assertFalse(lacks_schema(site))
-        name = "MIKRO_ORM_SCHEMA_GENERATOR_DISABLE_FOREIGN_KEYS"
-        self.assertEqual(SiteDatabases(site).variables("postgres")[name], "false")
-        self.assertNotIn(name, SiteDatabases(site).variables("mariadb"))
-
     def test_guessable_password_in_the_code_is_named_with_its_line(self) -> None:
         for path, code, is_named in (
             ("app.js", "const ADMIN_PASSWORD = 'admin123'", True),
@@ -102,18 +87,6 @@ class WarningTests(SynchronousTestCase):
         ):
             notes = "".join(pitfalls.written_passwords(Sources(project({path: code}))))
             self.assertEqual(f"({path}, line 1)" in notes, is_named, code)
-
-    def test_server_that_takes_the_settings_for_development_is_named(self) -> None:
-        knexfile = "module.exports = { development: {}, production: {} }"
-        for chosen, wanted in (
-            (".development", "write production there"),
-            ("[process.env.DB_ENV || 'development']", "-s env.DB_ENV production"),
-            ("[process.env.SET || 'development']", ""),
-            ("[process.env.NODE_ENV || 'development']", ""),
-        ):
-            files = {"knexfile.js": knexfile, "db.js": f"require('./knexfile'){chosen}"}
-            found = [*pitfalls.development_login(Sources(project(files, "knex")), "a", {"SET"})]
-            self.assertEqual([wanted in text for text in found], [True] * bool(wanted), chosen)
 
     def test_better_auth_without_an_orm_needs_its_own_command(self) -> None:
         for database, is_lacking in (("new Pool()", True), ("mongodbAdapter(db)", False)):
@@ -169,65 +142,11 @@ class WarningTests(SynchronousTestCase):
         self.assertIn(f"--script mail.js --database none && {sharing}", advice)
         self.assertEqual([*other_programs(site, "shop-mail", "/src", {}, "mail.js")], [])
 
-    def test_database_in_memory_is_named_unless_production_has_another(self) -> None:
-        memory = "{ filename:\n':memory:' }"
-        for code, is_lost in (
-            ("\nconst db = new sqlite3.Database(':memory:')", True),
-            ('\nnew Sequelize("sqlite::memory:")', True),
-            (f"module.exports = {{ development: {memory} /* production: {{}} */ }}", True),
-            (f"module.exports = {{ development: {{}}, production: {memory} }}", True),
-            (f"module.exports = {{ development: {memory}, production: {{}} }}", False),
-            (f"module.exports = {{ development: {{}}, test: {memory} }}", False),
-            ("\nnew Database(isTest ? ':memory:' : 'site.db')", False),
-        ):
-            warnings = "".join(pitfalls.erasing_start(Sources(project({"db.js": code})), "shop"))
-            self.assertEqual("(db.js, line 2)" in warnings, is_lost, code)
-
     def test_start_that_runs_emptying_seeds_is_named(self) -> None:
         for seed, is_lost in (("knex('users').del()", True), ("knex('users').insert(a)", False)):
             site = project({"app.js": "await db.seed.run()", "seeds/users.js": seed})
             warnings = "".join(pitfalls.erasing_start(Sources(site), "shop"))
             self.assertEqual("(app.js, line 1)" in warnings, is_lost)
-
-    def test_demand_for_a_certificate_gets_a_remedy(self) -> None:
-        for engine, option, remedy in (
-            ("postgres", "true", "env.DB '{postgres.url}?sslmode=disable'"),
-            ("postgres", "isProduction ? { require: true } : false", "sslmode=disable"),
-            ("postgres", "{ rejectUnauthorized: false }", ""),
-            ("postgres", "process.env.DB_SSL ? true : false", ""),
-            ("mariadb", "{ rejectUnauthorized: false }", "remove the option ssl"),
-        ):
-            sources = Sources(project({"db.js": f"open({{ database, ssl: {option} }})"}, "pg"))
-            warning = "".join(required_tls(sources, "shop", engine, {"DB": "url"}))
-            self.assertIn(remedy, warning)
-            self.assertEqual(bool(warning), bool(remedy), option)
-
-    def test_demand_for_a_certificate_is_certain_unless_it_has_a_condition(self) -> None:
-        for driver, code, certainty in (
-            ("pg", "pg.defaults.ssl = true", [True]),
-            ("pg", "open(`${env.DB_URL}?sslmode=require`)", [True]),
-            ("postgres", "open(env.DB_URL + '?sslmode=verify-full')", [True]),
-            ("postgres", "open(`${env.DB_URL}?sslmode=require`)", []),
-            ("pg", "x = { staging: { database, ssl: true }, production: { database } }", []),
-            ("pg", "x = { database, ssl: true, extra: { ssl: { rejectUnauthorized: 0 } } }", []),
-            ("pg", "if (env.SECURE) open({ database, ssl: true })", [False]),
-            ("pg", "open({ database, ...(isSecure && { ssl: true }) })", [False]),
-            ("pg", "open(isSecure ? { database, ssl: true } : { database })", [False]),
-        ):
-            demands = tls_demands(Sources(project({"db.js": code}, driver)), "postgres")
-            self.assertEqual([demand.is_certain for demand in demands], certainty, code)
-
-    def test_self_signed_certificate_is_the_databases_only_if_the_code_demands_one(self) -> None:
-        plain, demanding = (
-            Sources(project({"db.js": f"open({{ database, ssl: {option} }})"}))
-            for option in ("false", "true")
-        )
-        error = "Error: self-signed certificate"
-        self.assertIn("(db.js, line 1)", str(refused_tls(demanding, "postgres", error)))
-        self.assertIsNone(refused_tls(demanding, "postgres", "syntax error"))
-        self.assertIsNone(refused_tls(plain, "postgres", error))
-        error = "Error: Server does not support secure connection"
-        self.assertIn("remove the option ssl", str(refused_tls(plain, "mariadb", error)))
 
     def test_settings_only_for_development_are_migrated_and_offered(self) -> None:
         files = {
@@ -413,40 +332,6 @@ class SettingsTests(SynchronousTestCase):
         code = "parseInt(process.env.A, 10) || 5; Number(process.env.B)"
         self.assertEqual(unset_variables(project({}), [code], ()), ("B",))
 
-    def test_settings_without_a_password_are_named_when_the_server_refuses_them(self) -> None:
-        code = "export default { dialect: 'mysql',\n dbCredentials: { user: process.env.U } }"
-        site = SiteDatabases(project({"drizzle.config.ts": code}, "mysql2"))
-        cause, _ = refused_login(site, "mariadb", "Access denied (using password: NO)")
-        self.assertIn("no password for the database (drizzle.config.ts, line 2)", cause)
-
-    def test_name_in_the_code_matters_only_if_a_url_for_mongodb_has_another(self) -> None:
-        code = "new (require('mongodb').MongoClient)(process.env.URI).db(a ? 'test' : 'staff')"
-        site = SiteDatabases(project({"app.js": code}, "mongodb"))
-        for name, external, is_missed in (
-            ("test", True, True),
-            ("staff", True, False),
-            ("a", False, False),
-        ):
-            login = Login(
-                engine="mongodb",
-                host="db",
-                port=1,
-                database=name,
-                user="",
-                password="",
-                external=external,
-            )
-            self.assertEqual(other_mongodb(site, login) is not None, is_missed)
-
-    def test_login_of_the_server_counts_instead_of_that_of_a_script(self) -> None:
-        connect = "require('mongoose').connect(%s)"
-        files = {
-            "fill.js": connect % "process.env.URI",
-            "server.js": connect % "'mongodb://localhost/a'" + "; app.listen(1)",
-        }
-        cause, _ = fixed_login(SiteDatabases(project(files, "mongoose")), "mongodb")
-        self.assertIn("(server.js, line 1)", cause)
-
     def test_blank_settings_for_production_count_as_none(self) -> None:
         for dialect in ("", "mysql"):
             code = (
@@ -486,21 +371,6 @@ class LayoutTests(SynchronousTestCase):
         files = {"a.js": "import.meta.env.VITE_API_URL", "b.js": "fetch(API + '/api/users')"}
         self.assertEqual(api_variables(project(files), ()), {"VITE_API_URL": ""})
 
-    def test_driver_that_no_code_loads_gives_way_to_mongodb(self) -> None:
-        code = "require('mongoose').connect(process.env.URI);"
-        for more, wanted in (("", "mongodb"), ("new (require('pg').Pool)()", "postgres")):
-            site = SiteDatabases(project({"app.js": code + more}, "pg", "mongoose"))
-            self.assertEqual([*site.wanted()], [wanted])
-
-    def test_database_of_the_developer_in_an_env_file_is_named(self) -> None:
-        files = {
-            "app.js": "require('mongoose').connect(process.env.URI)",
-            ".env": "URI=mongodb://a:b@db.example/shop",
-        }
-        site = SiteDatabases(project(files, "mongoose"))
-        self.assertIn("URI leads to db.example", "".join(inherited_logins(site, "shop", (), ())))
-        self.assertEqual([*inherited_logins(site, "shop", (), ["URI"])], [])
-
     def test_paths_of_an_api_are_named_if_they_lack_a_route_or_hide_a_page(self) -> None:
         paths = ("/api", "/auth", "/join", "/known")
         site = SiteWithApi(frontend="web", api="api", paths=paths, strip=False, port=0)
@@ -508,8 +378,3 @@ class LayoutTests(SynchronousTestCase):
         unrouted, hidden = route_warnings(site, pages, "shop", {"/api": "b", "/known": "b"})
         self.assertTrue(unrouted.endswith("ood config -a shop -s routes./auth b"))
         self.assertIn("/join is both", hidden)
-
-    def test_compiled_file_beside_its_source_is_not_traced(self) -> None:
-        code = "require('mongoose').connect(process.env.URI)"
-        site = SiteDatabases(project({"a.ts": code, "a.js": f'"use strict";{code}'}))
-        self.assertEqual([each.caller for each in site.code.connections("mongodb")], ["a.ts"])

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Sequence
 from contextlib import ExitStack, asynccontextmanager, suppress
 from functools import wraps
 from pathlib import Path
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.atomic import remedy
@@ -27,6 +27,7 @@ from ood.data.contents.restoring import Restoration, Target, Tools
 from ood.data.contents.saved import SavedDirectory
 from ood.data.contents.saving import Saver
 from ood.data.secrets import SiteSecrets
+from ood.detect.facts import Facts
 from ood.errors import OodError, UnavailableError
 from ood.interfaces import (
     IAppData,
@@ -39,6 +40,7 @@ from ood.interfaces import (
 )
 from ood.interfaces.data import IDatabases
 from ood.model.copies import REPLACED, Occasion, Replaced
+from ood.model.document import App
 
 T = TypeVar("T")
 
@@ -95,6 +97,7 @@ class DataService(TaskService):
         adopted: Adopted = lambda app, _: app,
         workers: Callable[[str], tuple[int, ...]],
         commands: ICommands | None = None,
+        facts: Callable[[str, App], Awaitable[Facts]] = lambda *_: succeed(Facts()),
         alert: Callable[[str, str], object],
         clock: IReactorTime,
         in_thread: InThread,
@@ -105,7 +108,7 @@ class DataService(TaskService):
         interrupt = self._interrupt = Interruption()
         copies = self._copies = Copies(directory, interrupt)
         self._saver = Saver(
-            files, store, databases, certificates, secrets, workers, clock, in_thread
+            files, store, databases, certificates, secrets, workers, clock, in_thread, facts
         )
         self._planner = Planner(
             files, store, data, releases, nodes, merged, in_thread, interrupt, adopted

@@ -6,7 +6,7 @@ import grp
 import os
 import pwd
 import shutil
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -39,6 +39,7 @@ from ood.data.core.gaps import uses
 from ood.data.inventory import CWD, RELEASE, Inventory, path_gap, take_inventory, variables
 from ood.data.secrets import SiteSecrets
 from ood.deploy.releases.archive import has_programs, platform
+from ood.detect.facts import Facts
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.interfaces import ICertificateCopies, IStore
 from ood.interfaces.data import IDatabaseEngine, IDatabases, IStagingEngine
@@ -91,6 +92,7 @@ class Saver:
     workers: Callable[[str], tuple[int, ...]]
     clock: IReactorTime
     in_thread: InThread
+    facts: Callable[[str, App], Awaitable[Facts]]
 
     async def inventory(self, name: str, app: App) -> Inventory:
         databases, apps = self.databases, self.store.document.apps
@@ -101,8 +103,14 @@ class Saver:
         saved = [*own, *(login for other, login in others if site in {other, apps[other].part_of})]
         elsewhere = {*databases.engines(name)} - {login.engine for login in own}
         saved += [_login_in(databases.placeholders(name), engine) for engine in elsewhere]
+        facts = await self.facts(name, app) if app.is_program else Facts()
         found: Inventory = await self.in_thread(
-            partial(take_inventory, others=others), self.apps, name, app, own, saved
+            partial(take_inventory, facts=facts.databases, others=others),
+            self.apps,
+            name,
+            app,
+            own,
+            saved,
         )
         return found
 

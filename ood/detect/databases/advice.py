@@ -35,7 +35,8 @@ def local_logins(facts: Facts) -> Iterator[Login]:
     needed = {need.engine for need in facts.databases.needs}
     for engine in (engine for engine in PORTS if engine in needed):
         access = facts.databases.access(engine)
-        parts = {variable.name: variable.part for variable in access.variables}
+        spare = (one for one in access.alternatives if not one.remote_host)
+        parts = {variable.name: variable.part for variable in (*spare, *access.variables)}
         if access.at_default_address and engine == MONGODB:
             yield usual_login(engine)
         elif login := local_login(engine, parts, facts.variables.files):

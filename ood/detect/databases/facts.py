@@ -57,7 +57,7 @@ class Access(msgspec.Struct, frozen=True, kw_only=True):
     :ivar literals: what all of its server's connections hard-code.
     :ivar users: the users that any connection hard-codes, also a tool's.
     :ivar portless: the place of a login that can't take a port.
-    :ivar passwordless: likewise, a password.
+    :ivar passwordless: likewise, a password from a variable.
     :ivar tls: the place that demands a trusted certificate.
     :ivar url_overrides_tls: whether a parameter in the URL can turn that off.
     :ivar remedy: the change to its code that replaces the literals.

@@ -28,7 +28,7 @@ def hard_coded(index: Index, engine: str, connections: Sequence[Connection]) -> 
     tls = next((each.tls for each in own if _demands_tls(index, engine, each.tls)), None)
     needs_port = engine == MARIADB or (engine == POSTGRES and index.project.uses(*_WITHOUT_PGPORT))
     takes_port = any("port" in each.parts or each.variables("url", SERVER) for each in every)
-    passwordless = [each for each in every if not each.parts.keys() & {"password", "url"}]
+    passwordless = [each for each in every if not each.variables("password", "url")]
     return Access(
         literals=literals,
         users=tuple(_literal("user", user) for each in every if (user := each.fixed("user"))),
