@@ -97,6 +97,10 @@ def is_skipped(skipped: Collection[str], engine: str, variable: str) -> bool:
     return any(key in skipped for key in keys)
 
 
+def _leading_to(engine: str, env: Mapping[str, str]) -> dict[str, str]:
+    return {name: value for name, value in env.items() if f"{{{engine}." in value}
+
+
 class DatabaseDecision:
     """Only the administrator has a database created; the facts say how the app reaches it."""
 
@@ -195,13 +199,12 @@ class DatabaseDecision:
 
     def _of_server(self, engine: str) -> dict[str, str]:
         access, before = self._facts.access(engine), self._before
-        kept = {name: value for name, value in before.items() if f"{{{engine}." in value}
-        if not kept or engine in (*self._new, *self._was_unused):
+        kept = _leading_to(engine, before)
+        is_reached = kept or _leading_to(engine, self._given)
+        if not is_reached or engine in (*self._new, *self._was_unused):
             return kept | access.env
-        dialects = DIALECTS.get(engine, {}).items()
-        kept |= {
-            key: text for key, text in before.items() if (key.rpartition("_")[2], text) in dialects
-        }
+        dialects = DIALECTS.get(engine, {}).values()
+        kept |= {name: value for name, value in before.items() if value in dialects}
         had = {*before, *self._given}
         served = {one.part for one in access.variables if one.evidence and one.name in had}
         wanted = (
@@ -275,7 +278,7 @@ class DatabaseDecision:
 
     def _leads_elsewhere(self, engine: str) -> bool:
         env, given = self._variables[engine], self._given
-        if not env and not any(f"{{{engine}." in value for value in given.values()):
+        if not env and not _leading_to(engine, given):
             return True
         access = self._facts.access(engine)
         plain = {
@@ -312,12 +315,12 @@ class DatabaseDecision:
 
     def _entries(self) -> Iterator[Entry]:
         for engine, env in self._variables.items():
-            own = {key: text for key, text in self._given.items() if f"{{{engine}." in text}
+            own = _leading_to(engine, self._given)
             names = sorted(
                 {*own, *(key for key in env if self._given.get(key, env[key]) == env[key])}
             )
             if names or engine in self._new:
-                yield self._entry(engine, [name for name in names if name not in LIBPQ] or names)
+                yield self._entry(engine, [name for name in names if name not in LIBPQ])
             if standard := [name for name in LIBPQ if name in names]:
                 yield Entry(
                     kind=DATABASE,
@@ -343,7 +346,7 @@ class DatabaseDecision:
         return Entry(
             kind=DATABASE,
             name=engine,
-            value=", ".join(names) or "no variable",
+            value=", ".join(names) or "no variable of its own",
             basis=first.basis if first else DECLARED,
             evidence=first.evidence if first else "the app's database",
             setting=SKIP,
