@@ -399,6 +399,7 @@ class Parts:
             databases=self.databases,
             certificates=self.certificates,
             secrets=self.secrets,
+            facts=self.analyzer.of,
             alert=lambda name, text: self.events.publish("backup", text, name, outcome="failed"),
             merged=lambda name, app, release: on_release(name, app, release)[0],
             adopted=lambda *site: self.controller.machines.adopted(*site),  # noqa: PLW0108 - made later
