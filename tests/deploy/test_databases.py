@@ -20,7 +20,7 @@ from tests.support.sources import write_sources
 
 POOL = "new (require('pg').Pool)({ connectionString: process.env.%s })\n"
 SIGN = "require('jsonwebtoken').sign({}, %s)"
-PRISMA = {"schema.prisma": 'datasource db {\n provider = "postgresql"\n}'}
+DRIVER = {"backend/package.json": {"dependencies": {"pg": "8"}}}
 """Makes a site need PostgreSQL, without a package to install."""
 
 
@@ -82,7 +82,7 @@ class ProvidingTests(ReleasesCase):
     def with_login(self, password: str, code: str = "") -> dict[str, str]:
         url = f"postgres://postgres:{password}@localhost:{self.port}/app"
         server = code + POOL % "DATABASE_URL"
-        return {**PRISMA, "server.js": server, ".env": f"TITLE=a\nDATABASE_URL={url}\n"}
+        return {**DRIVER, "server.js": server, ".env": f"TITLE=a\nDATABASE_URL={url}\n"}
 
     @run
     async def test_login_for_localhost_is_a_database_only_if_it_works(self) -> None:
@@ -127,7 +127,7 @@ class ProvidingTests(ReleasesCase):
     @run
     async def test_update_that_is_the_first_to_need_a_database_says_so(self) -> None:
         await self.deployed({})
-        record = await self.deployed(PRISMA)
+        record = await self.deployed(DRIVER)
         self.assertEqual(record.missing_databases, ("postgres",))
         self.assertIn("ood database add app postgres", str(record.plan.suggestions))
         self.app = structs.replace(self.app, env={"DATABASE_URL": ""})
@@ -178,13 +178,13 @@ class ProvidingTests(ReleasesCase):
 
     @run
     async def test_placeholder_for_a_database_that_does_not_exist_is_no_address(self) -> None:
-        files = {**PRISMA, "ood.json": {"env": {"DATABASE_URL": "{postgres.url}"}}}
+        files = {**DRIVER, "ood.json": {"env": {"DATABASE_URL": "{postgres.url}"}}}
         self.assertEqual((await self.release(files)).missing_databases, ("postgres",))
 
     @run
     async def test_own_file_that_leads_past_a_new_database_is_named(self) -> None:
         own = {"env": {"DATABASE_URL": "postgres://dev@localhost/dev"}}
-        write_sources(self.site, {**PRISMA, "ood.json": own, "Procfile": "release: false"})
+        write_sources(self.site, {**DRIVER, "ood.json": own, "Procfile": "release: false"})
         self.app = structs.replace(self.app, cwd="")
         order = {"source": str(self.site), "answers": {"database": "postgres"}}
         error = await self.refused(ReleaseError, **order)

@@ -11,11 +11,17 @@ from tests.support.http import get
 from tests.support.ood import wait_until
 
 RENAME = "ALTER TABLE users RENAME name TO nick"
-DECLARES = {"schema.prisma": 'datasource db {\n  provider = "postgresql"\n}'}
+
+
+def declaring_site():
+    files = plain_site(**{"db:setup": CREATE})
+    files["package.json"]["dependencies"]["knex"] = "file:vendor/pg"
+    settings = "module.exports = { client: 'pg', connection: process.env.DATABASE_URL }"
+    return files | {"knexfile.js": settings}
 
 
 def site_with_part():
-    api = plain_site(**{"db:setup": CREATE}) | DECLARES
+    api = declaring_site()
     api["package.json"]["dependencies"]["express"] = "file:vendor/pg"
     pages = {
         "package.json": {
@@ -43,7 +49,7 @@ class ReadinessTests(SiteCase):
         return self.service.run("status", HOST).returncode == 0
 
     def test_missing_database_is_a_problem_until_it_is_added(self) -> None:
-        self.init(plain_site(**{"db:setup": CREATE}) | DECLARES)
+        self.init(declaring_site())
         self.assertNotIn("online", self.ood("start", HOST, status=3))
         self.assertIn("is not ready: it needs PostgreSQL", self.ood("status", status=3))
         self.service.stop()

@@ -114,21 +114,21 @@ class SiteVariableTests(SynchronousTestCase):
         require_registry()
         if NO_POSTGRES or (os.geteuid() == 0 and SYSTEMD.is_dir()):
             raise SkipTest(NO_POSTGRES or THIS_MACHINES)
-        cause = "fixes the database's name 'postgres' (server.js, line 4)"
+        cause = "fixes the database's name 'postgres' (server.js:4)"
         files = {"package.json": {"dependencies": {"pg": "8.13.1"}}, "server.js": ROOMS}
         files["Procfile"] = "web: node server.js\n"
         self.assertIn(cause, self.init(files, "--database", "postgres"))
-        self.assertIn("it is not ready", self.said("start", NAME, status=1))
+        self.assertIn(cause, self.said("start", NAME, status=1))
         why = self.said("why", NAME)
         self.assertIn(cause, why)
-        self.assertIn("write process.env.DB_NAME there", why)
-        self.assertIn("nothing new", self.said("update", NAME, status=3))
+        self.assertIn("pass process.env.DB_NAME as database", why)
+        self.assertIn("nothing new", self.said("update", NAME))
         self.write({"server.js": ROOMS.replace("'postgres'", "process.env.DB_NAME")})
         self.said("update", NAME)
         self.said("start", NAME)
         self.assertEqual(self.page(), "rooms")
 
-    def test_site_is_not_ready_until_it_can_reach_its_postgres(self) -> None:
+    def test_code_that_may_miss_its_postgres_is_only_warned_of(self) -> None:
         require_registry()
         if NO_POSTGRES or (os.geteuid() == 0 and SYSTEMD.is_dir()):
             raise SkipTest(NO_POSTGRES or THIS_MACHINES)
@@ -138,10 +138,10 @@ class SiteVariableTests(SynchronousTestCase):
 
         package = {"package.json": {"dependencies": {"pg": "8.13.1"}}}
         said = self.init({**package, **server("port: 1")}, "--database", "postgres")
-        self.assertIn("is not ready", said)
-        self.assertIn("port '1' (server.js, line 1)", self.said("start", NAME, status=3))
+        self.assertIn("port '1' (server.js:1)", said)
+        self.said("start", NAME)
         self.write(server("database: process.env.DB_NAME, ssl: true"))
-        self.assertIn("demands a certificate", self.said("update", NAME, status=3))
+        self.assertIn("demands a certificate", self.said("update", NAME))
         self.write(server("database: process.env.DB_NAME, ssl: { rejectUnauthorized: false }"))
         self.said("update", NAME)
         self.assertEqual(self.page("/encrypted"), "true")
@@ -156,19 +156,6 @@ class SiteVariableTests(SynchronousTestCase):
         said = self.said("init", NAME, str(self.source), *AS, status=1)
         self.assertIn("add --env ADMIN_EMAIL=VALUE, then repeat", said)
         self.init(files, "--env", "ADMIN_EMAIL=VALUE")
-
-    def test_site_that_ignores_its_mongodb_is_not_ready_until_it_is_changed(self) -> None:
-        if NO_MONGODB:
-            raise SkipTest(NO_MONGODB)
-        server = (
-            "const connect = () => require('mongoose').connect('YOUR_URL')\n"
-            + LISTEN % "(_, out) => out.end()"
-        )
-        self.assertIn("is not ready", self.init({"server.js": server}, "--database", "mongodb"))
-        self.assertIn("whole URL (server.js, line 1)", self.said("start", NAME, status=3))
-        self.write({"server.js": server.replace("'YOUR_URL'", "process.env.MONGODB_URI")})
-        self.said("update", NAME)
-        self.assertNotIn("not ready", self.said("start", NAME))
 
     def test_added_mongodb_is_migrated_and_later_deletions_are_named(self) -> None:
         require_registry()
