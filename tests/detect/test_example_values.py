@@ -110,7 +110,7 @@ class SwitchTests(SynchronousTestCase):
             "wait(process.env.XY * 1000)",
             "const a = parseInt(process.env.XY, 10); if (rows.length >= a) stop()",
             "const a = +process.env.XY; if (isNaN(a) || a < 1) throw new Error('bad XY')",
-            "z.object({ XY: z.coerce.number() })",
+            "z.object({ XY: z.coerce.number() }).parse(process.env)",
         ]
         self.assertEqual(adopting("5", *programs), programs)
         self.assertEqual(adopting("1", *programs), [])

@@ -39,7 +39,7 @@ class ExampleValueTests(SynchronousTestCase):
         (site / "server.js").write_text(SERVER)
         created = self.service.run("init", HOST, str(site))
         self.addCleanup(self.service.run, "delete", HOST, "--purge", "--yes")
-        self.assertIn("-s env.NO_AUTH VALUE", created.stdout + created.stderr)
+        self.assertIn("stay unset: NO_AUTH", created.stdout + created.stderr)
 
         (site / "server.js").write_text(f"{SERVER}if (config.mode === 'demo') console.log('demo');")
         ood("update", HOST)

@@ -54,8 +54,7 @@ def plan_variables(situation: Situation) -> Supply:
                 values[variable.name] = value
     # A secret that has been replaced must not return, and the app's data may depend on the new one.
     secrets = {variable.name for variable in variables if variable.secret}
-    secrets |= {name for name, entry in entries.items() if entry.kind == SECRET}
-    values |= {name: value for name, value in app.env.items() if name in secrets}
+    values |= {name: value for name, value in app.env.items() if name in secrets or name in entries}
     used = [name for name in entries if name not in given and not app.is_removed(f"env.{name}")]
     plan = Plan(
         entries=tuple(entries[name] for name in used),
@@ -161,7 +160,13 @@ def _suggestions(
         if not variable.is_set(known) and not variable.is_set(dict(facts.of_commands))
         if not _is_declined(situation, variable.name)
     ]
-    yield from _required(app, [variable for variable in unset if variable.required])
+    switches = sorted(dict(facts.switches).keys() & {each.name for each in unset if each.required})
+    yield from _required(
+        app, [each for each in unset if each.required and each.name not in switches]
+    )
+    if switches:
+        text = f"ood takes no switches from examples, so these stay unset: {_listed(switches)}."
+        yield Suggestion(text=text, command=_set(app, switches[0]))
     exposed = {name for secret in facts.exposed for name in secret.variables}
     for variable in unset:
         if not variable.required and variable.name not in exposed:
@@ -180,6 +185,11 @@ def _suggestions(
         )
 
 
+def _listed(names: list[str]) -> str:
+    more = f" and {len(names) - NAMES_SHOWN} more" if names[NAMES_SHOWN:] else ""
+    return ", ".join(names[:NAMES_SHOWN]) + more
+
+
 def _set(app: str, name: str, value: str = "") -> str:
     return join(("ood", "env", app, f"{name}={value or 'VALUE'}"))
 
@@ -196,9 +206,9 @@ def _exposed(app: str, secret: ExposedSecret, *, is_settable: bool) -> Suggestio
     if is_settable:
         advice, command = "Set your own", _set_random(app, secret.variables[0])
     else:
-        advice, command = "Move it to an environment variable", join(("ood", "update", app))
+        advice, command = "Replace it with an environment variable", join(("ood", "update", app))
     return Suggestion(
-        text=f"{who} {what} in {file}. {advice}, and change any account that was created with it.",
+        text=f"{who} {what} in {file}. {advice} before the app is public.",
         command=command,
         evidence=secret.evidence,
         warning=True,
@@ -225,10 +235,9 @@ def _required(app: str, variables: list[Variable]) -> Iterator[Suggestion]:
             others.append(variable)
     if others:
         others.sort(key=lambda variable: variable.name)
-        names = ", ".join(variable.name for variable in others[:NAMES_SHOWN])
-        more = f" and {len(others) - NAMES_SHOWN} more" if others[NAMES_SHOWN:] else ""
+        names = _listed([variable.name for variable in others])
         yield Suggestion(
-            text=f"The app reads variables that are not set: {names}{more}.",
+            text=f"The app reads variables that are not set: {names}.",
             command=_set(app, others[0].name),
             evidence=others[0].evidence,
         )

@@ -137,7 +137,7 @@ class Usage:
 
     @cached_property
     def _tests(self) -> list[Node]:
-        return [use for use in self._uses if is_test(use) or (use.parent or use).operator == "&&"]
+        return [*filter(_decides, self._uses)]
 
     @property
     def is_looked_up(self) -> bool:
@@ -192,6 +192,12 @@ def _expressions(word: Node) -> list[Node]:
     if word.type in STRINGS and word.passed_to:
         return [word.passed_to]
     return [node.parent if node.parent and node.parent.callee == node else node]
+
+
+def _decides(use: Node) -> bool:
+    call = _whole_chain(use)
+    searches = call.name == "includes" and any(argument.string for argument in call.arguments)
+    return searches or is_test(use) or (use.parent or use).operator == "&&"
 
 
 def _whole_chain(node: Node) -> Node:

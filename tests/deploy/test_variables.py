@@ -1,0 +1,54 @@
+"""The values that an app's variables have from one release to the next."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from ood.deploy.planning.situation import Situation
+from ood.deploy.planning.variables import Supply, plan_variables
+from ood.detect.facts import Facts
+from ood.model.document import BY_HAND, App
+from ood.model.engines import FILE
+from ood.model.release import Order, Release
+from tests.detect.test_variables import analysed
+
+SECRET = "ab" * 32
+OWN = {"JWT_SECRET": SECRET, "SIZE": "20", "APP_URL": "{url}", "UPLOADS": "{data}/up"}
+OTHERS = {"DB": "{postgres.url}", "SQLITE": FILE, "HOST": "127.0.0.1", "API": "{url}/api"}
+WITHOUT_PLAN = Release(name="1", time="", source="", found={"env": OWN | OTHERS})
+
+
+def supply(code: str = "", release: str | None = "1", **settings: Any) -> Supply:
+    situation = Situation(
+        name="shop",
+        app=App(source="/shop", release=release, **settings),
+        order=Order(),
+        facts=Facts(variables=analysed(code)),
+        current=WITHOUT_PLAN if release else None,
+        records=(WITHOUT_PLAN,),
+    )
+    return plan_variables(situation)
+
+
+class KeptVariableTests(SynchronousTestCase):
+    def test_app_of_an_older_version_keeps_its_variables_without_source_analysis(self) -> None:
+        kept = supply(source_analysis=False)
+        self.assertEqual((kept.values, kept.generated), (OWN, ()))
+        self.assertEqual({entry.name for entry in kept.plan.entries}, {*OWN})
+        self.assertNotIn(SECRET, repr(kept.plan))
+
+    def test_secret_that_has_replaced_a_fallback_stays_without_a_warning(self) -> None:
+        kept = supply("use(process.env.JWT_SECRET || 'secret')")
+        self.assertEqual((kept.values, kept.plan.suggestions), (OWN, ()))
+
+    def test_new_app_inherits_only_the_secrets_of_a_deleted_one(self) -> None:
+        self.assertEqual(supply(release=None).values, {"JWT_SECRET": SECRET})
+
+    def test_secret_that_the_administrator_has_replaced_is_forgotten(self) -> None:
+        self.assertEqual(supply(env={"JWT_SECRET": "own"}).values["JWT_SECRET"], "own")
+
+    def test_removed_variable_is_neither_planned_nor_suggested(self) -> None:
+        plan = supply("use(process.env.SIZE)", origins={"env.SIZE": BY_HAND}).plan
+        self.assertNotIn("SIZE", repr(plan))

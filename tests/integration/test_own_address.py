@@ -1,0 +1,45 @@
+"""``{url}`` under the real service."""
+
+from __future__ import annotations
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from ood.common.clock import wall_time
+from tests.certs.pki import write_pair
+from tests.support.apps import nodes
+from tests.support.http import get
+from tests.support.ood import RunningOod, wait_until
+from tests.support.sources import write_sources
+
+OLD, NEW = "old.ood-test.com", "new.ood-test.com"
+SERVER = "require('http').createServer((_, r) => r.end(process.env.URL)).listen(process.env.PORT)"
+
+
+class OwnAddressTests(SynchronousTestCase):
+    if not nodes():
+        skip = "there is no node"
+
+    def assert_address(self, service: RunningOod, url: str) -> None:
+        answer = get(service.http_port, "shop.localhost").body.decode()
+        status = service.json("status", "shop")
+        self.assertEqual((answer, status["urls"][0], status["pendingRestart"]), (url, url, False))
+
+    def test_url_follows_certificates_and_redirects(self) -> None:
+        with RunningOod() as service:
+            site = service.directory / "site"
+            write_sources(site, {"server.js": SERVER})
+            service.add("shop", site, "--domain", OLD, "--domain", NEW, "--env", "URL={url}")
+            self.assert_address(service, f"http://{OLD}:{service.http_port}")
+
+            service.ood(
+                "cert", "add", *write_pair(service.directory / "tls", [OLD, NEW], wall_time())
+            )
+            self.assertTrue(service.json("status", "shop")["pendingRestart"])
+            service.ood("restart", "shop")
+            self.assert_address(service, f"https://{OLD}:{service.https_port}")
+
+            service.ood("config", "-a", "shop", "-s", f"redirects.{OLD}", f"308 {NEW}")
+            service.stop()
+            service.start()
+            wait_until(lambda: get(service.http_port, "shop.localhost").status == 200, "it answers")
+            self.assert_address(service, f"https://{NEW}:{service.https_port}")
