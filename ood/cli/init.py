@@ -16,12 +16,13 @@ from ood.cli.config import show_unverified
 from ood.cli.names import NEW_APP
 from ood.cli.output import Output
 from ood.cli.root import command
+from ood.cli.runtimefacts import runtime_facts
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.sourceoptions import given_variables, source_options
 from ood.detect.core.plan import Server
 from ood.detect.directory import Directory
-from ood.detect.inplace import Found, detect, is_worker, saving
-from ood.detect.runtime.saving import NO_OVERLAP_NOTE
+from ood.detect.inplace import Found, detect
+from ood.detect.runtime.facts import NO_OVERLAP_NOTE
 from ood.errors import NotFoundError
 from ood.model.apptypes import NODE, PROGRAMS
 from ood.model.sitefile import OWN_FILE
@@ -134,10 +135,11 @@ def add(invocation: Invocation, app: str, options: Mapping[str, Any]) -> None:
         env = {**found.server.env, **values.get("env", {})}
         values = {**found.values(), **values, **({"env": env} if env else {})}
     decided = "type" in values or any(options[one] for one in SITE_OPTIONS)
-    portless = not decided and is_worker(Directory(directory), values)
+    facts = runtime_facts(app, values)
+    portless = not decided and bool(facts.worker)
     if portless:
         values["type"] = "worker"
-    saves = "overlap" not in values and saving(Directory(directory), values) is not None
+    saves = "overlap" not in values and not portless and bool(facts.saves_state)
     if saves:
         values["overlap"] = False
     _confirm_user(invocation.output, values, confirmed=options["yes"])

@@ -26,8 +26,8 @@ from ood.control.parts import Parts
 from ood.control.pipeline import Pipeline, dry_run
 from ood.control.progress import DeploymentProgress
 from ood.control.users import NEW
-from ood.deploy.releases.ownapi import API, ApiAddress
-from ood.detect.building.planning import DIRECTORY
+from ood.deploy.planning.ownapi import ApiAddress
+from ood.detect.building.facts import API, DIRECTORY
 from ood.errors import (
     ConflictError,
     Fault,

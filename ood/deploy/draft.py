@@ -29,12 +29,12 @@ from ood.deploy.releases.steps import Steps
 from ood.deploy.releases.successor import Successor, build_settings
 from ood.deploy.releases.tables import with_outcome
 from ood.deploy.releases.tools import Tools
-from ood.deploy.stages.build import Build, request_for
+from ood.deploy.stages.build import Build, sources_request
 from ood.deploy.stages.databases import Databases
 from ood.deploy.stages.migration import Migration
 from ood.deploy.stages.node import Node
 from ood.deploy.stages.variables import Variables
-from ood.detect.building.planning import STAYS
+from ood.detect.building.facts import STAYS
 from ood.detect.directory import Directory
 from ood.detect.facts import Facts
 from ood.detect.request import Start
@@ -112,7 +112,9 @@ class Draft:
     async def plan(self) -> Plan:
         tools, steps = self._tools, self._steps
         steps.begin(PLANNING)
-        request = structs.replace(request_for(self._situation, steps), hidden=tuple(self._added))
+        request = structs.replace(
+            sources_request(self._situation, steps), hidden=tuple(self._added)
+        )
         facts = await tools.analyzer.analyse(request, steps.context.account)
         situation = replace(self._situation, facts=facts, current_facts=await self._current_facts())
         self._situation = situation
@@ -123,6 +125,7 @@ class Draft:
         await self._node.decide(facts.build.directory)
         await self._databases.decide()
         await self._migration.decide(self._databases.provided)
+        self._build.decide(self._databases.provided.urls, needs_tools=self._migration.needs_tools)
         return self._plan()
 
     async def _current_facts(self) -> Facts | None:

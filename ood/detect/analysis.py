@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from ood.detect.building.analysis import analyse_build, analyse_serving
+from ood.detect.building.analysis import analyse_build
+from ood.detect.building.start import analyse_serving
 from ood.detect.core.project import Files, Project
 from ood.detect.databases.analysis import analyse_databases
 from ood.detect.facts import Facts
@@ -28,9 +29,12 @@ def _analyse(files: Files, request: Request) -> Facts:
         files, build = analyse_build(files, request)
         request = replace(request, directory=build.directory, base=build.base)
         facts = Facts(build=build)
+        if build.question is not None:
+            return facts
     project = Project(files, request.directory)
     if request.stage == BUILT:
-        facts = Facts(serving=analyse_serving(project, request))
+        project, serving = analyse_serving(project, request)
+        facts = Facts(serving=serving)
         request = replace(request, start=facts.serving.start)
     else:
         facts = replace(facts, orms=find_orms(project))

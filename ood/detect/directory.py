@@ -28,11 +28,6 @@ class Directory:
         self._path = path
         self._within = os.path.realpath(path) if confined else None
 
-    def without(self, name: str) -> Directory:
-        """Return the same tree without one file."""
-        confined = self._within is not None
-        return Directory(self._path, confined=confined, hidden={*self._hidden, name})
-
     def text(self, name: str) -> str | None:
         """Return the content of a file; None if there is none."""
         path = self._resolve(name)

@@ -1,21 +1,15 @@
-"""Detects how to run an app in its own directory, without releases."""
+"""Detects how to run an app in its own directory, from its manifest and file names."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from ood.detect.building.commands import node_call
-from ood.detect.building.serving import detector_of, server_framework
+from ood.detect.building.nodecall import node_call
 from ood.detect.core.plan import Server
 from ood.detect.core.project import ENDINGS, PACKAGE, BrokenPackageError, Files, Project
-from ood.detect.detection import detectors
-from ood.detect.runtime.listening import opens_no_port
-from ood.detect.runtime.saving import Saving, saving_of
 from ood.errors import NotFoundError
-from ood.model.apptypes import NODE
 
 USUAL_NAMES = ("server", "app", "index")
 """Usual names of the start file, in order of preference."""
@@ -63,35 +57,6 @@ def detect(files: Files) -> Found:
         )
     server, why = found
     return Found(server, why, missing and not project.has_directory("node_modules"))
-
-
-def is_worker(files: Files, values: Mapping[str, Any], directory: str = "") -> bool:
-    """Whether an app certainly works without a port, as a queue worker or a bot does.
-
-    :param values: its configuration.
-    :param directory: its working directory, relative to the root of ``files``.
-    """
-    node = values.get("interpreter", "node") == "node"
-    return node and opens_no_port(Project(files, directory), str(values.get("script", "")))
-
-
-def is_server(files: Files) -> bool:
-    """Whether an app depends on a framework that answers requests."""
-    project = Project(files)
-    try:
-        return bool(server_framework(project) or detector_of(project, detectors()))
-    except BrokenPackageError:
-        return False
-
-
-def saving(files: Files, values: Mapping[str, Any], directory: str = "") -> Saving | None:
-    """Return the data that an app saves for its next start; None if there is none.
-
-    The parameters are those of :func:`is_worker`.
-    """
-    if values.get("interpreter", "node") != "node" or values.get("type", NODE) != NODE:
-        return None
-    return saving_of(Project(files, directory), str(values.get("script", "")))
 
 
 def _from_start(project: Project) -> tuple[Server, str] | None:

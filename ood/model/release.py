@@ -247,6 +247,8 @@ def placed(apps: str, name: str, app: App, url: PublicUrl = public_url) -> App:
 
     An app with a source has its data directory as its home.
     """
+    if app.release is not None and len(words := app.deployed_start) > 1:
+        app = msgspec.structs.replace(app, interpreter=words[0], script=words[1], args=words[2:])
     changes: dict[str, Any] = {}
     if app.release is not None:
         changes["cwd"] = "/".join(

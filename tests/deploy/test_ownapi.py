@@ -10,10 +10,9 @@ from pathlib import Path
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from ood.deploy.releases.ownapi import REWRITE, ApiAddress
-from ood.detect.core.project import Project
+from ood.deploy.planning.ownapi import ApiAddress
+from ood.deploy.releases.ownapi import REWRITE
 from ood.errors import SiteWithApi
-from tests.detect.support import Tree, package
 
 SITE = SiteWithApi("client", "server", ("/api",), strip=True, port=5000)
 CODE = 'fetch("http://localhost:5000/x"); fetch("http://localhost:50001/y")'
@@ -24,26 +23,6 @@ class ApiAddressTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.address = ApiAddress.read(str(ApiAddress.of(SITE, 3001)))
-
-    def test_variables_for_browsers_get_the_address_of_the_site(self) -> None:
-        files = {
-            ".env.example": "API=http://localhost:5000/v1\nPUBLIC_API=http://localhost:5000\n",
-            "nuxt.config.ts": "runtimeConfig: { public: { apiBase: 'http://localhost:5000/v1' } }",
-        }
-        project = Project(Tree(files))
-        build = {"API": "http://127.0.0.1:3001/v1", "PUBLIC_API": "http://127.0.0.1:3001"}
-        self.assertEqual(self.address.variables(project, ()), build)
-        self.assertEqual(
-            self.address.variables_of_workers(project, ()),
-            {**build, "PUBLIC_API": "{url}/api", "NUXT_PUBLIC_API_BASE": "{url}/api/v1"},
-        )
-        nuxt = Project(Tree({**files, "package.json": package("nuxt")}))
-        self.assertEqual(
-            self.address.variables_of_workers(nuxt, ()),
-            {**build, "PUBLIC_API": "/api", "NUXT_PUBLIC_API_BASE": "/api/v1"},
-        )
-        (text,) = self.address.files(nuxt).values()
-        self.assertIn("'http://127.0.0.1:3001' + event.path.slice(\"/api\".length)", text)
 
     def test_built_files_and_their_compressed_copies_are_rewritten(self) -> None:
         """Built files and their compressed copies are rewritten; Nitro's files keep their size."""
@@ -62,7 +41,7 @@ class ApiAddressTests(SynchronousTestCase):
         for name in names:
             (top / name).parent.mkdir(parents=True, exist_ok=True)
             (top / name).write_text(CODE)
-        command = (node, "-e", REWRITE, *self.address.arguments)
+        command = (node, "-e", REWRITE, self.address.pattern, self.address.url, self.address.path)
         subprocess.run(command, cwd=top, check=True)
         self.assertEqual({name: (top / name).read_text() for name in wanted}, wanted)
         packed = (top / "build/client/a.js.gz").read_bytes()

@@ -16,13 +16,12 @@ WHOLE = {
 
 
 class AppJsonTests(SynchronousTestCase):
-    def test_scripts_and_health_path_are_read_and_omissions_noted(self) -> None:
+    def test_scripts_and_health_path_are_read(self) -> None:
         project = Project(Tree({"app.json": WHOLE}), "")
         self.assertEqual("npm run db", appjson.before_release(project))
         self.assertEqual("/ready", appjson.health_path(project))
-        later, job = appjson.left_out(project, "shop", "/srv/shop")
-        self.assertIn("postdeploy isn't run (say)", later)
-        self.assertIn("ood init shop-job /srv/shop --schedule @daily --script FILE", job)
+        self.assertEqual("say", appjson.after_release(project))
+        self.assertEqual(["@daily"], [job.schedule for job in appjson.jobs(project)])
 
     def test_env_list_says_which_variables_to_set_or_generate(self) -> None:
         """Heroku's env list says which variables the user must set and which to generate."""
@@ -47,4 +46,4 @@ class AppJsonTests(SynchronousTestCase):
         ):
             project = Project(Tree({"app.json": content}), "")
             self.assertEqual("", appjson.before_release(project) + appjson.health_path(project))
-            self.assertEqual([], [*appjson.left_out(project, "a", "b")])
+            self.assertEqual([], [*appjson.jobs(project)])

@@ -14,7 +14,7 @@ from tests.detect.support import Tree, package, program
 def found(files: dict[str, Any]) -> Result:
     """Return the detection result for a release with these files."""
     tree = Tree(files)
-    served = result(tree, plan(tree))
+    served = result(tree, plan(tree).directory)
     assert isinstance(served, Result)
     return served
 
@@ -45,7 +45,7 @@ class ApplicationTests(SynchronousTestCase):
         files["package.json"] = {**made, "dependencies": {"flows": "file:src"}}
         self.assertEqual(found(files).serving.command(), "node node_modules/flows/bin/flows")
         tree = Tree({"package.json": made, "node_modules/flows/package.json": {}})
-        self.assertIsInstance(result(tree, plan(tree)), Question)
+        self.assertIsInstance(result(tree, ""), Question)
 
     def test_unpacked_tarball_is_started_by_its_bin(self) -> None:
         """An unpacked npm tarball is started by its bin, even in a subdirectory."""
@@ -63,7 +63,7 @@ class ApplicationTests(SynchronousTestCase):
             )
             made = plan(tree)
             tree.add(dict(made.files))
-            served = result(tree, made)
+            served = result(Tree(tree.files), made.directory)
             assert isinstance(served, Result)
             self.assertEqual(served.settings()["script"], "start.mjs")
 

@@ -7,9 +7,13 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.detect.building.analysis import analyse_build
 from ood.detect.core.plan import Result
 from ood.detect.detection import plan, result
+from ood.detect.request import SOURCES, Request
 from tests.detect.support import Tree, package, program
+
+REQUEST = Request(stage=SOURCES, root="", app="shop")
 
 
 @dataclass(frozen=True)
@@ -145,7 +149,7 @@ class FrameworkTests(SynchronousTestCase):
             made = plan(tree)
             self.assertEqual([" ".join(one.arguments) for one in made.build], [row.build], row)
             tree.add(row.built)
-            found = result(tree, made)
+            found = result(Tree(tree.files), made.directory)
             assert isinstance(found, Result), row
             self.assertEqual((found.title, found.serving.command()), (row.title, row.command))
             self.assertEqual({**found.settings(), **row.settings}, found.settings())
@@ -159,19 +163,22 @@ class FrameworkTests(SynchronousTestCase):
             config = f"import adapter from '{text}'\nexport default {{ adapter: adapter({{}}) }}"
             values = {"devDependencies": {kit: "^2.5.7"}, "scripts": {"build": "x"}}
             sources = {"package.json": values, "package-lock.json": {}, name: config}
-            made = plan(Tree(sources))
+            files, made = analyse_build(Tree(sources), REQUEST)
             wanted = config.replace(text, "./ood-adapter.mjs")
             if kit == "astro":  # it has to trust the host that ood passes on
                 wanted = wanted.replace(
                     "default {", "default { security: { allowedDomains: [{}] },"
                 )
-            self.assertEqual(made.changed[name], wanted)
-            added, built = (" ".join(one.arguments) for one in made.build)
+            self.assertEqual(files.text(name), wanted)
+            added, built = (" ".join(one.arguments) for one in made.recipe.builds)
             self.assertEqual(
                 (added, built), (f"install {text.partition('/')[0]}/{adapter}", "run build")
             )
             own = config + f"\nimport node from '{added.split()[1].rpartition('@')[0]}'"
-            self.assertNotIn("ood-adapter.mjs", plan(Tree({**sources, name: own})).changed)
+            files, _ = analyse_build(Tree({**sources, name: own}), REQUEST)
+            self.assertFalse(files.has("ood-adapter.mjs"))
         nuxt = "export default defineNuxtConfig({ nitro: { preset: 'vercel-edge' } })"
-        made = plan(Tree({**project("nuxt", **BUILD), "nuxt.config.ts": nuxt}))
-        self.assertIn("preset: 'node-server'", made.changed["nuxt.config.ts"])
+        files, _ = analyse_build(
+            Tree({**project("nuxt", **BUILD), "nuxt.config.ts": nuxt}), REQUEST
+        )
+        self.assertIn("preset: 'node-server'", files.text("nuxt.config.ts"))

@@ -6,11 +6,12 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.detect.building.backends import api_variables
 from ood.detect.building.examples import missing_settings, package_elsewhere, required_settings
-from ood.detect.building.frontends import api_variables, missing_static_directory
+from ood.detect.building.frontends import missing_static_directory, unserved_pages
 from ood.detect.core.plan import BuildPlan, Question, Result, Server
 from ood.detect.core.project import Project
-from ood.detect.detection import pages_beside, plan, result
+from ood.detect.detection import detectors, plan, result
 from ood.detect.runtime.saving import Saving, saving_of
 from ood.detect.variables.names import (
     absent_files,
@@ -30,7 +31,7 @@ def served(files: dict[str, Any], built: dict[str, Any] | None = None) -> tuple[
     made = plan(tree)
     assert made.question is None, made
     tree.add(built or {})
-    found = result(tree, made)
+    found = result(Tree(tree.files), made.directory)
     assert isinstance(found, Result), found
     return made, found
 
@@ -385,7 +386,7 @@ class WorkspaceTests(SynchronousTestCase):
             "app/package.json": package("vue", scripts={"build": "webpack"}),
         }
         for place, built in (("'../public/app'", ["app", "app"]), ("'dist'", [])):
-            settings = f"output: {{\n path: path.resolve(__dirname, {place}),\n}}"
+            settings = f"a = {{ output: {{ path: path.resolve(__dirname, {place}) }} }}"
             made = plan(Tree({**files, "app/webpack.config.js": settings}))
             self.assertEqual([one.directory for one in made.build], built)
 
@@ -467,7 +468,7 @@ class WorkspaceTests(SynchronousTestCase):
             ("express.static(path.join(__dirname, '..', 'client', 'dist'))", True),
             ("express.static(`${__dirname}/../client/build`)", True),
             ("// the client is elsewhere", False),
-            ("outDir: '../server/public'", True),
+            ("({ outDir: '../server/public' })", True),
         ):
             config = {"client/vite.config.js": code} if "outDir" in code else {}
             files = {"server/package.json": server, "server/server.js": code, **client, **config}
@@ -563,7 +564,7 @@ class WorkspaceTests(SynchronousTestCase):
             _, found = served(files, {"dist/index.html": ""})
             tree = Tree({**files, "dist/index.html": ""})
             self.assertEqual(found.serving.command(), "node api.js")
-            self.assertEqual(pages_beside(tree, found), pages)
+            self.assertEqual(unserved_pages(Project(tree), found.serving, detectors()), pages)
 
     def test_root_that_starts_all_packages_is_not_offered_as_a_site(self) -> None:
         files = {
@@ -602,21 +603,19 @@ class WorkspaceTests(SynchronousTestCase):
         assert question is not None
         self.assertIsNone(question.site)
 
-    def test_front_end_is_built_with_example_api_urls_unless_set(self) -> None:
-        """A front end is built with the example's API URLs, unless the user has set them."""
+    def test_front_end_is_built_with_example_api_urls(self) -> None:
         example = (
             "# the API\nVITE_API='http://localhost:5000/api' # ours\nVITE_KEY=x\nB=http://a.example"
         )
         project = Project(Tree({"client/.env.example": example}), "client")
-        self.assertEqual(api_variables(project, ()), {"VITE_API": "http://localhost:5000/api"})
-        self.assertEqual(api_variables(project, {"VITE_API": ""}), {})
+        self.assertEqual(api_variables(project), {"VITE_API": "http://localhost:5000/api"})
 
     def test_api_address_without_an_example_is_the_site_itself(self) -> None:
         code = "get(`${import.meta.env.VITE_API_URL}/api/me`, import.meta.env.VITE_MAPS_URL)"
         files = {"src/App.jsx": code}
-        self.assertEqual(api_variables(Project(Tree(files)), ()), {"VITE_API_URL": ""})
+        self.assertEqual(api_variables(Project(Tree(files))), {"VITE_API_URL": ""})
         files[".env.production"] = "VITE_API_URL=https://api.example"
-        self.assertEqual(api_variables(Project(Tree(files)), ()), {})
+        self.assertEqual(api_variables(Project(Tree(files))), {})
 
 
 class VariableTests(SynchronousTestCase):
@@ -793,11 +792,11 @@ class QuestionTests(SynchronousTestCase):
         files = {"package.json": package("x", scripts=scripts), "tool.js": "", **LOCK}
         tree = Tree(files)
         made = plan(tree)
-        question = result(tree, made)
+        question = result(Tree(tree.files), made.directory)
         assert isinstance(question, Question)
         self.assertEqual([one.value for one in question.choices], ["hello", "tool.js"])
         for answer, command in (("tool.js", "node tool.js"), ("hello", "npm run hello")):
-            found = result(tree, made, {"script": answer})
+            found = result(Tree(tree.files), made.directory, {"script": answer})
             assert isinstance(found, Result)
             self.assertEqual(found.serving.command(), command)
 
@@ -807,7 +806,7 @@ class QuestionTests(SynchronousTestCase):
         tree = Tree({"package.json": package(scripts=scripts), ".eslintrc.cjs": "", **LOCK})
         made = plan(tree)
         tree.add({"dist/src/index.js": ""})
-        question = result(tree, made)
+        question = result(Tree(tree.files), made.directory)
         assert isinstance(question, Question)
         self.assertIn("The script dev runs dist/index.js, which doesn't exist", question.text)
         self.assertEqual([one.value for one in question.choices], ["dist/src/index.js"])

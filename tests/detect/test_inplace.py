@@ -10,8 +10,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.detect.inplace import Found, detect, is_worker
+from ood.detect.core.project import Project
+from ood.detect.inplace import Found, detect
+from ood.detect.request import RUNNING, Request, Start
+from ood.detect.runtime.analysis import analyse_runtime
 from ood.errors import NotFoundError
+from tests.detect.support import Tree
 
 
 class FakeFiles:
@@ -166,7 +170,10 @@ class WorkerTests(SynchronousTestCase):
     def check(self, wanted: bool, text: str, other: str = "", **values: Any) -> None:
         files = FakeFiles("worker.js", "lib/queue.js")
         files.files.update({"worker.js": text, "lib/queue.js": other})
-        self.assertIs(is_worker(files, {"script": "worker.js", **values}), wanted, text)
+        request = Request(stage=RUNNING, root="", app="a", start=Start("worker.js", **values))
+        self.assertIs(
+            bool(analyse_runtime(Project(Tree(files.files)), request).worker), wanted, text
+        )
 
     def test_program_with_background_work_and_no_listener_is_a_worker(self) -> None:
         """A program with a timer, queue or bot package and no way to listen is a worker."""

@@ -6,7 +6,7 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.detect.building.managers import manager_of
+from ood.detect.building.managers import install_arguments, manager_of
 from ood.detect.core.project import Project
 from ood.detect.detection import plan
 from tests.detect.support import Tree, package
@@ -165,6 +165,6 @@ class ManagerTests(SynchronousTestCase):
             ),
         ):
             made = plan(Tree({"package.json": package(**BUILD), **files}))
-            self.assertEqual(" ".join(made.everything), everything)
-            self.assertEqual(" ".join(made.production), production)
+            self.assertEqual(" ".join(install_arguments(made.manager, whole=True)), everything)
+            self.assertEqual(" ".join(install_arguments(made.manager, whole=False)), production)
             self.assertEqual([one.arguments for one in made.build], [("run", "build")])

@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
-from pathlib import Path
 from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.core.project import Project
 from ood.detect.databases.needs import SiteDatabases
-from ood.detect.detection import plan, with_migration
+from ood.detect.detection import plan
 from ood.detect.schema.migrations import schema_step
 from tests.detect.support import Tree, package
 from tests.detect.test_generic import served
@@ -52,15 +49,6 @@ class BuildTests(SynchronousTestCase):
         )
         found = builds({"package.json": own, "index.js": "", "Dockerfile": image})
         self.assertEqual(found, [": run install:components", ": run build"])
-
-    def test_prisma_client_is_generated_unless_a_script_does_it(self) -> None:
-        for scripts, wanted in (
-            ({}, [": exec --no -- prisma generate"]),
-            ({"postinstall": "prisma generate"}, []),
-            ({"build": "prisma generate && tsc"}, [": run build"]),
-        ):
-            own = package("@prisma/client", dev=["prisma"], scripts=scripts)
-            self.assertEqual(builds({"package.json": own, "prisma/schema.prisma": ""}), wanted)
 
     def test_create_react_app_does_not_fail_on_warnings(self) -> None:
         """Create React App gets CI=false, even when nested, or it would fail on warnings."""
@@ -110,74 +98,6 @@ class DataTests(SynchronousTestCase):
         found = SiteDatabases(Project(Tree({"Dockerfile": image, "index.js": code}))).data_paths()
         wanted = {"FILES": "/data/up", "STATE": "/srv/state/a.db"}
         self.assertEqual(found, {**wanted, "SQLITE_DB_LOCATION": "/etc/a/a.db"})
-
-    def test_sqlite_migrations_run_before_each_start(self) -> None:
-        """SQLite migrations run before each start, unless the server runs them itself."""
-        migrating = "flock ood-start.sh knex migrate:latest && exec node index.js"
-        for driver, code, wanted in (
-            ("sqlite3", "", migrating),
-            ("sqlite3", "await db.migrate.latest()", "node index.js"),
-            ("pg", "", "node index.js"),
-        ):
-            own = package("knex", driver, scripts={"start": "node index.js"})
-            files = {"package.json": own, "index.js": code, "knexfile.js": ""}
-            files["migrations/1_a.js"] = ""
-            found = with_migration(Tree(files), served(files)[1])
-            self.assertEqual(found.serving.command(), wanted)
-
-    def test_start_passes_a_refusal_only_of_migrations_that_it_has_applied_before(self) -> None:
-        home = Path(self.mktemp()).absolute()
-        home.mkdir()
-        (home / "ood-start.sh").touch()
-
-        def starts(migration: str, knex: str) -> bool:
-            own = package("knex", "sqlite3", scripts={"start": "node index.js"})
-            files = {"package.json": own, "index.js": "", "knexfile.js": "", migration: ""}
-            line = with_migration(Tree(files), served(files)[1]).serving.command_line
-            line = line.replace("knex", knex).replace("exec node", "true")
-            env = {**os.environ, "HOME": str(home)}
-            return (
-                subprocess.run(("sh", "-c", line), cwd=home, env=env, check=False).returncode == 0
-            )
-
-        self.assertFalse(starts("migrations/1_a.js", "false"))
-        self.assertTrue(starts("migrations/1_a.js", "true"))
-        self.assertTrue(starts("migrations/1_a.js", "false"))
-        self.assertFalse(starts("migrations/2_b.js", "false"))
-
-    def test_sqlite_is_migrated_before_a_script_whose_server_only_loads_the_knexfile(self) -> None:
-        migrating = "flock ood-start.sh knex migrate:latest && exec npm run start"
-        for start, wanted in (
-            ("node a.js && node index.js", migrating),
-            ("knex migrate:latest && node index.js", "npm run start"),
-        ):
-            files = {"package.json": package("knex", "sqlite3", scripts={"start": start})}
-            files |= {"index.js": "require('./knexfile')", "knexfile.js": "({ migrations: {} })"}
-            files["migrations/1_a.js"] = ""
-            self.assertEqual(
-                with_migration(Tree(files), served(files)[1]).serving.command(), wanted
-            )
-
-    def test_script_that_may_remove_the_data_does_not_run_at_each_start(self) -> None:
-        def start(scripts, code, *tools):
-            own = package("sqlite3", *tools, scripts={"start": "node index.js", **scripts})
-            files = {"package.json": own, "index.js": "", "m.js": code}
-            files |= {"knexfile.js": "", "migrations/1_a.js": ""} if tools else {}
-            return with_migration(Tree(files), served(files)[1]).serving.command()
-
-        at_start = "flock ood-start.sh {} && exec node index.js".format
-        own = {"migrate": "node m.js"}
-        self.assertEqual(start(own, "open('a.db')"), at_start("npm run migrate"))
-        for scripts, code in (
-            (own, "const file = 'a.db'; if (existsSync(file)) fs.unlinkSync(file)"),
-            (own, "await db.migrate.rollback(null, true); await db.migrate.latest()"),
-            ({**own, "premigrate": "rm -f store/app.db3"}, ""),
-            (own, "if (process.argv[1] === me) fs.rmSync('a.db')"),
-            ({"migrate": "cp empty live && node m.js"}, ""),
-            ({"migrate": "echo > live && node m.js"}, ""),
-        ):
-            self.assertEqual(start(scripts, code), "node index.js", scripts)
-            self.assertEqual(start(scripts, code, "knex"), at_start("knex migrate:latest"), scripts)
 
     def test_old_drizzle_migrates_like_a_server_that_turns_out_not_to(self) -> None:
         own = {

@@ -18,10 +18,9 @@ from ood.cli.asking import ROOT
 from ood.cli.pm2.convert import Imported, translate
 from ood.cli.pm2.files import entries_of, gather, is_dump, load, non_app_notes
 from ood.cli.root import command
+from ood.cli.runtimefacts import runtime_facts
 from ood.cli.session import CommandContext, Invocation
-from ood.detect.directory import Directory
-from ood.detect.inplace import is_worker, saving
-from ood.detect.runtime.saving import NO_OVERLAP_NOTE
+from ood.detect.runtime.facts import NO_OVERLAP_NOTE
 from ood.errors import OodError
 from ood.model.apptypes import JOB, NODE, PROGRAMS, SITES, WORKER
 
@@ -57,19 +56,16 @@ def _deduplicate_names(found: Sequence[Imported]) -> None:
         taken.add(name)
 
 
-def _detect_worker(one: Imported) -> None:
-    """Convert an app that certainly opens no port to a worker."""
-    if "type" not in one.values and is_worker(Directory(Path(one.values["cwd"])), one.values):
+def _detect_runtime(one: Imported) -> None:
+    """Recognize a worker, and an app that saves its data when it stops, as it does in PM2."""
+    facts = runtime_facts(one.name, one.values)
+    if "type" not in one.values and facts.worker:
         one.values["type"] = WORKER
         one.notes.append(
             "type: worker, because it doesn't open a port; if it does: ood config -a "
             f"{quote(one.name)} -s type node"
         )
-
-
-def _detect_saving(one: Imported) -> None:
-    """Disable overlap for an app that saves its data when it stops, as in PM2."""
-    if saving(Directory(Path(one.values["cwd"])), one.values) is not None:
+    elif facts.saves_state:
         one.values["overlap"] = False
         one.notes.append(f"overlap: {NO_OVERLAP_NOTE}")
 
@@ -142,8 +138,7 @@ def import_command(invocation: Invocation, file: str, choice: str | None, dry_ru
     ]
     _deduplicate_names(found)
     for one in found:
-        _detect_worker(one)
-        _detect_saving(one)
+        _detect_runtime(one)
     for note in non_app_notes(plain):
         invocation.output.remark(note)
     if dry_run:

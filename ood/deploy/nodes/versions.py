@@ -22,8 +22,7 @@ from ood.common.clock import Periodic
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.deploy.nodes.installer import NodeInstaller, Progress, UnusableNodeError
 from ood.deploy.nodes.requirements import NODE_PROGRAMS, RequiredVersion, required_by, today
-from ood.detect.building.commands import start_of_command
-from ood.detect.core.plan import Server
+from ood.detect.building.nodecall import node_call
 from ood.detect.core.project import Project
 from ood.detect.directory import Directory
 from ood.errors import Fault, InvalidError, OodError, UnavailableError
@@ -485,7 +484,6 @@ def _launcher_advice(app: App) -> str:
     if app.interpreter == "npm":
         project = Project(Directory(Path(app.cwd)))
         command = project.scripts.get(app.script or "start", "")
-        start = start_of_command(project, command) if command else None
-        if start is not None and isinstance(start.serving, Server):
-            file = start.serving.script
+        call = node_call(command.rpartition("node ")[2].split()) if "node " in command else None
+        file = call[1] if call else file
     return f"other options, or these with -s interpreter node -s script {file}"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -12,17 +12,26 @@ from platform import libc_ver
 
 from ood.common import userfiles
 from ood.deploy.core.reuse import Inputs
+from ood.deploy.planning.advice import attributed
+from ood.deploy.planning.build import Job, Task
+from ood.deploy.planning.serving import OLD_OPENSSL
+from ood.deploy.planning.situation import Situation
 from ood.deploy.releases import ownscripts
 from ood.deploy.releases.archive import platform
-from ood.deploy.releases.managers import command_of, compile_with_python_3
+from ood.deploy.releases.managers import (
+    add_to_path,
+    command_of,
+    compile_with_python_3,
+    use_shrinkwrap,
+)
 from ood.deploy.releases.mirrors import Mirrors
 from ood.deploy.releases.packages import KeptPackages
 from ood.deploy.releases.steps import Steps
-from ood.detect.building.managers import LOCK_FILES, without_lock
-from ood.detect.core.plan import Build, BuildPlan
-from ood.detect.core.project import Project
+from ood.detect.building.managers import without_lock
+from ood.detect.core.plan import Build
 from ood.detect.directory import Directory
-from ood.errors import ReleaseError
+from ood.errors import ReleaseError, WorkerError
+from ood.model.plan import NONE
 from ood.system.command import OWN_PROGRAMS, NodeRuntime, runnable
 from ood.text.encoding import without_colours
 
@@ -47,8 +56,6 @@ _ABSENT = re.compile(r"npm (?:error|ERR!) code E(?:TARGET|404)")
 _TYPES = re.compile(r"error TS\d+:|^Found \d+ error\(s\)\.")  # Nest's excerpts may hide the former
 _PYTHON = re.compile(r"invalid mode: 'rU'|python: (?:not found|Permission denied)")
 _OPENSSL = re.compile(r"ERR_OSSL_EVP_UNSUPPORTED|digital envelope routines::unsupported")
-OLD_OPENSSL = "--openssl-legacy-provider"
-"""Node's option that enables old algorithms of OpenSSL, which webpack 4 needs."""
 TYPE_ERRORS = "its TypeScript has type errors: building without that check"
 UNCHECKED = {"TS_NODE_TRANSPILE_ONLY": "true"}
 """Lets migrations run in spite of those errors."""
@@ -112,93 +119,113 @@ def lacks_old_openssl(error: ReleaseError) -> bool:
 
 
 class Installation:
-    """Installs and builds one project.
+    """Installs and builds one package.
 
-    :param choose: returns the plan for the sources without an outdated lock file.
-    :param builds: returns the build commands of a plan.
-    :ivar files: the sources, without an outdated lock file.
+    :ivar job: its fallback, once a lock file has proved outdated.
     :ivar warnings: for the user.
     :ivar type_errors: the error of a build that may have succeeded despite type errors.
     """
 
-    def __init__(
-        self,
-        steps: Steps,
-        runtime: NodeRuntime,
-        files: Directory,
-        choose: Callable[[Directory], BuildPlan],
-        builds: Callable[[BuildPlan], Sequence[Build]],
-    ) -> None:
-        self._steps = steps
-        self._runtime = runtime
-        self.files = files
-        self._plan = choose
-        self._builds = builds
+    def __init__(self, situation: Situation, steps: Steps, runtime: NodeRuntime, job: Job) -> None:
+        self._situation, self._steps, self._runtime, self.job = situation, steps, runtime, job
+        self._files = Directory(Path(steps.context.target), confined=True)
         self._manager: tuple[str, ...] = ("",)
-        self._prune_command: tuple[str, ...] = ()
         self.warnings: tuple[str, ...] = ()
         self.type_errors: ReleaseError | None = None
 
-    async def run(self, plan: BuildPlan) -> BuildPlan:
-        """Install and build; return the plan that was used."""
-        assert plan.manager is not None
-        build = self._builds(plan)
-        use_node(self._steps, self._runtime)
-        manager = await command_of(plan.manager, plan.base, self._steps, self._runtime)
-        self._manager = manager
-        whole = bool(build) or plan.whole
-        name = plan.manager.name
-        step = f"installing dependencies ({name}, by {plan.manager.because})"
-        command = (*manager, *(plan.everything if whole else plan.production))
-        brought = self.files.has_directory(os.path.join(plan.base, "node_modules"))
-        prune = plan.prune
-        mirrors = Mirrors(self._steps, self._runtime, plan.base, plan.manager)
-        if warning := await mirrors.bypass(manager):
+    async def run(self) -> None:
+        if not self.job.tasks:
+            return
+        while not await self._install() and self.job.fallback is not None:
+            self.job = self.job.fallback
+        if builds := [task for task in self.job.builds if task.entry.value != NONE]:
+            await self._build_all(builds)
+        await self._link_manager()
+
+    async def _install(self) -> bool:
+        """Return False if the job's fallback has to take over."""
+        await self._provide_programs()
+        task = self.job.install
+        if task is None or task.entry.value == NONE:
+            return True
+        with attributed(self._situation, task.entry):
+            if task.command.arguments:
+                return await self._install_by_manager((*self._manager, *task.command.arguments))
+            self._steps.begin("installing dependencies (installCommand)")
+            # In production, managers would leave out the tools that the build needs.
+            env = {} if "NODE_ENV" in self._situation.app.env else {"NODE_ENV": ""}
+            await self._shell(task, env, installing=True)
+        return True
+
+    async def _provide_programs(self) -> None:
+        steps, recipe = self._steps, self.job.recipe
+        if recipe.manager is None:
+            with suppress(WorkerError):  # the commands may not need Node
+                use_node(steps, self._runtime)
+            return
+        use_node(steps, self._runtime)
+        self._manager = await command_of(recipe.manager, recipe.base, steps, self._runtime)
+        await use_shrinkwrap(recipe.manager, recipe.base, steps, self._runtime)
+        if recipe.manager.file and self._situation.commands:
+            await add_to_path(recipe.manager, self._manager[-1], steps)
+
+    async def _shell(self, task: Task, env: Mapping[str, str], *, installing: bool = False) -> None:
+        context, directory = self._steps.context, task.command.directory
+        programs = (
+            os.path.join(context.target, path, OWN_PROGRAMS)
+            for path in (directory, self.job.recipe.base)
+        )
+        env = {**env, "PATH": context.with_program_directories(*programs).env["PATH"]}
+        await self._steps.run(
+            ("sh", "-c", task.entry.value), directory=directory, env=env, installing=installing
+        )
+
+    async def _install_by_manager(self, command: tuple[str, ...]) -> bool:
+        steps, recipe, fallback = self._steps, self.job.recipe, self.job.fallback
+        manager = recipe.manager
+        assert manager is not None
+        step = f"installing dependencies ({manager.name}, by {manager.because})"
+        brought = self._files.has_directory(os.path.join(recipe.base, "node_modules"))
+        mirrors = Mirrors(steps, self._runtime, recipe.base, manager)
+        if warning := await mirrors.bypass(self._manager):
             self._warn(warning)
         try:
             async with mirrors.blamed():
-                await self._provide_packages(plan, command, step)
+                await self._provide_packages(command, step)
         except ReleaseError as error:
             if not is_outdated(error):
                 raise
-            lock = Project(self.files, plan.base).path(plan.manager.because)
-            files = self.files.without(lock)
-            other = self._plan(files)
-            if other.manager is not None and other.manager.because in LOCK_FILES:
-                self.files = files
-                self._warn(f"{lock} doesn't match package.json: using {other.manager.because}")
-                return await self.run(other)
-            self._warn(f"{lock} doesn't match package.json: installing without it")
-            command, prune = without_lock(plan.manager, command), without_lock(plan.manager, prune)
-            await self._run_install(command, step, plan)
-        if brought and name == "npm" and "ci" not in command:
-            self._steps.begin("building native modules for this Node")
-            async with ownscripts.postponed(self._steps, plan, manager):
-                await self._steps.run((*manager, "rebuild"), directory=plan.base, installing=True)
-        if build:
-            await self._build_all(build, plan, manager)
-        if whole and prune and self._steps.reuse.has_tools(plan.base):
-            self._prune_command = (*manager, *prune)
-        return plan
+            outdated = f"{os.path.join(recipe.base, manager.because)} doesn't match package.json"
+            if fallback is not None and fallback.recipe.manager is not None:
+                self._warn(f"{outdated}: using {fallback.recipe.manager.because}")
+                return False
+            self._warn(f"{outdated}: installing without it")
+            command = without_lock(manager, command)
+            await self._run_install(command, step)
+        if brought and manager.name == "npm" and "ci" not in command:
+            steps.begin("building native modules for this Node")
+            async with ownscripts.postponed(steps, recipe, self._manager):
+                await steps.run((*self._manager, "rebuild"), directory=recipe.base, installing=True)
+        return True
 
-    async def _provide_packages(self, plan: BuildPlan, command: tuple[str, ...], step: str) -> None:
+    async def _provide_packages(self, command: tuple[str, ...], step: str) -> None:
         """Reuse the packages of an earlier build, or install them and keep them for later ones."""
-        assert plan.manager is not None
+        recipe = self.job.recipe
         reuse, env = self._steps.reuse, self._steps.context.env
         programs = (self._runtime.node(), *(word for word in command if word.startswith("/")))
         facts = (*command, platform(), *libc_ver(), *map(self._identity, programs))
-        kept = await reuse.packages(plan.base, facts, self._steps.context.install_env)
+        kept = await reuse.packages(recipe.base, facts, self._steps.context.install_env)
         if kept is None or not self._is_separable(kept.inputs):
-            await self._run_install(command, step, plan)
+            await self._run_install(command, step)
             return
         if reuse.fresh or not await self._reuse(kept):
-            async with ownscripts.hidden(self._steps, plan.base):
-                await self._install_packages(command, step, plan.base)
+            async with ownscripts.hidden(self._steps, recipe.base):
+                await self._install_packages(command, step, recipe.base)
             added = dict(self._steps.context.env.items() - env.items())
             await reuse.attempt(partial(kept.keep, added, replaces="ci" in command))
         if kept.inputs.has_scripts:
             self._steps.begin("running the project's install scripts")
-            await ownscripts.run(self._steps, plan, self._manager)
+            await ownscripts.run(self._steps, recipe, self._manager)
 
     def _is_separable(self, inputs: Inputs) -> bool:
         """Whether the packages can be kept before any code of the project has changed them."""
@@ -225,23 +252,29 @@ class Installation:
         steps.context = steps.context.with_variables(record.variables)
         return True
 
-    async def _build_all(
-        self, builds: Sequence[Build], plan: BuildPlan, manager: tuple[str, ...]
-    ) -> None:
+    async def _build_all(self, tasks: Sequence[Task]) -> None:
         """Run the build commands, with the caches that the last ones have left."""
-        assert plan.manager is not None
-        reuse, env = self._steps.reuse, {**self._build_env(plan.manager.name), **plan.env}
-        caches = reuse.caches(plan.base, {plan.directory, *(build.directory for build in builds)})
+        reuse, recipe = self._steps.reuse, self.job.recipe
+        env = {**self._build_env(), **recipe.env}
+        caches = reuse.caches(
+            recipe.base, {recipe.directory, *(task.command.directory for task in tasks)}
+        )
         if caches is not None and not reuse.fresh and await reuse.attempt(caches.lend):
             reuse.is_used = True
-        for build in builds:
-            await self._build(build, plan, manager, env)
+        for task in tasks:
+            with attributed(self._situation, task.entry):
+                if task.command.arguments:
+                    await self._build(task.command, env)
+                else:
+                    self._steps.begin("building (buildCommand)")
+                    await self._shell(task, env)
         if caches is not None:
             await reuse.attempt(caches.take_back)
 
-    async def _run_install(self, command: tuple[str, ...], step: str, plan: BuildPlan) -> None:
-        async with ownscripts.postponed(self._steps, plan, self._manager):
-            await self._install_packages(command, step, plan.base)
+    async def _run_install(self, command: tuple[str, ...], step: str) -> None:
+        recipe = self.job.recipe
+        async with ownscripts.postponed(self._steps, recipe, self._manager):
+            await self._install_packages(command, step, recipe.base)
 
     async def _install_packages(self, command: tuple[str, ...], step: str, directory: str) -> None:
         try:
@@ -258,15 +291,13 @@ class Installation:
                 raise
             await install(self._steps, command, step, directory=directory)
 
-    async def _build(
-        self, build: Build, plan: BuildPlan, manager: tuple[str, ...], env: Mapping[str, str]
-    ) -> None:
+    async def _build(self, build: Build, env: Mapping[str, str]) -> None:
         """Run a build command; type errors alone don't fail it."""
-        assert plan.manager is not None
-        directory = build.directory
-        where = f" in {directory or 'its root'}" if directory != plan.directory else ""
-        self._steps.begin(f"building ({plan.manager.name} {' '.join(build.arguments)}{where})")
-        command = (*manager, *build.arguments)
+        recipe, directory = self.job.recipe, build.directory
+        assert recipe.manager is not None
+        where = f" in {directory or 'its root'}" if directory not in {recipe.directory, "."} else ""
+        self._steps.begin(f"building ({recipe.manager.name} {' '.join(build.arguments)}{where})")
+        command = (*self._manager, *build.arguments)
         try:
             await self._steps.run(command, directory=directory, env=env)
         except ReleaseError as error:
@@ -274,12 +305,12 @@ class Installation:
             if lacks_old_openssl(error) and OLD_OPENSSL not in options:
                 variables = {"NODE_OPTIONS": f"{options} {OLD_OPENSSL}".lstrip()}
                 self._steps.context = self._steps.context.with_variables(variables)
-                await self._build(build, plan, manager, env)
+                await self._build(build, env)
                 return
             if not has_type_errors(error):
                 raise
             if build.unchecked:  # it may check types itself, as Nest does
-                await self._build(Build(build.unchecked, directory), plan, manager, env)
+                await self._build(Build(build.unchecked, directory), env)
             else:
                 self.type_errors = error  # the compiler may have written all files nevertheless
             if TYPE_ERRORS not in self.warnings:
@@ -290,24 +321,16 @@ class Installation:
         self.warnings = (*self.warnings, text)
         self._steps.begin(text)
 
-    def _build_env(self, manager: str) -> Mapping[str, str]:
-        directories = self.files.names("")
-        yarn = manager == "yarn" or any(self.files.has(f"{name}/yarn.lock") for name in directories)
-        return {**BUILD_ENV, **YARN_BUILD_ENV} if yarn else BUILD_ENV
+    def _build_env(self) -> Mapping[str, str]:
+        manager, files = self.job.recipe.manager, self._files
+        has_lock = any(files.has(f"{name}/yarn.lock") for name in files.names(""))
+        uses_yarn = has_lock or (manager is not None and manager.name == "yarn")
+        return {**BUILD_ENV, **YARN_BUILD_ENV} if uses_yarn else BUILD_ENV
 
-    async def prune(self, plan: BuildPlan) -> None:
-        """Remove build dependencies, if there are any."""
-        if self._prune_command:
-            await self._steps.reuse.note_writes()
-            self._steps.begin("removing build dependencies")
-            async with ownscripts.hidden(self._steps, plan.base):
-                await self._steps.run(self._prune_command, directory=plan.base, installing=True)
-            await self.link_manager(plan)  # pnpm removes it from packages of a workspace
-
-    async def link_manager(self, plan: BuildPlan) -> None:
+    async def _link_manager(self) -> None:
         """Let release commands and servers find a package manager that isn't installed."""
-        context, program = self._steps.context, self._manager[-1]
-        if plan.manager and program.startswith((f"{context.cache}/", f"{context.target}/")):
-            await self._steps.run(("mkdir", "-p", OWN_PROGRAMS), directory=plan.directory)
-            link = ("ln", "-sf", "--", program, f"{OWN_PROGRAMS}/{plan.manager.name}")
-            await self._steps.run(link, directory=plan.directory)
+        context, program, recipe = self._steps.context, self._manager[-1], self.job.recipe
+        if recipe.manager and program.startswith((f"{context.cache}/", f"{context.target}/")):
+            await self._steps.run(("mkdir", "-p", OWN_PROGRAMS), directory=recipe.directory)
+            link = ("ln", "-sf", "--", program, f"{OWN_PROGRAMS}/{recipe.manager.name}")
+            await self._steps.run(link, directory=recipe.directory)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 from collections.abc import Collection, Mapping
 from pathlib import Path
@@ -11,6 +12,7 @@ from ood.common import userfiles
 from ood.common.system import SYSTEM_ENVIRONMENT, SYSTEM_PATH
 from ood.deploy.releases.steps import Steps
 from ood.detect.core.plan import PackageManager
+from ood.detect.directory import Directory
 from ood.system.command import NodeRuntime, package
 
 FETCH_SECONDS_MAX = 300.0
@@ -18,8 +20,8 @@ FETCH_SECONDS_MAX = 300.0
 VERSION_SECONDS_MAX = 30.0
 NPM_KNOWS_INCLUDE = 7
 """The first version of npm with ``--include=dev``; older ones need another setting."""
-NPM_SKIPS_SCRIPTS = 12
-"""The first version of npm that doesn't run all install scripts."""
+STRICT_NPM = 12
+"""The first version of npm that skips install scripts, git dependencies and shrinkwrap files."""
 NODE_GYP = PackageManager("node-gyp", "8")
 """The last version that runs on Node 10 to 15."""
 MODERN_YARN = "@yarnpkg/cli-dist"
@@ -44,8 +46,9 @@ async def command_of(
     if manager.all_scripts:
         steps.context = steps.context.with_variables(_allowing_scripts(manager, runtime))
     if manager.name == "npm":
-        if _npm_major(runtime) < NPM_KNOWS_INCLUDE:
+        if npm_major(runtime) < NPM_KNOWS_INCLUDE:
             steps.context = steps.context.with_variables({"npm_config_production": "false"})
+        allow_all_sources(steps, runtime, base)
         return runtime.npm()
     if manager.name == "pnpm":
         store = f"{steps.context.cache}/pnpm"
@@ -62,6 +65,34 @@ async def command_of(
     return (await _fetched(manager, steps, runtime),)
 
 
+def allow_all_sources(steps: Steps, runtime: NodeRuntime, base: str) -> None:
+    """Let npm fetch dependencies from git and from URLs, unless a setting has a policy on that."""
+    files = Directory(Path(steps.context.target), confined=True)
+    settings = files.text(os.path.join(base, ".npmrc")) or ""
+    for kind in ("git", "remote") if npm_major(runtime) >= STRICT_NPM else ():
+        name = f"npm_config_allow_{kind}"
+        is_set = name in map(str.lower, steps.context.env)
+        if not is_set and not re.search(rf"^[ \t]*allow-{kind}\b", settings, re.MULTILINE):
+            steps.context = steps.context.with_variables({name: "all"})
+
+
+async def use_shrinkwrap(
+    manager: PackageManager, base: str, steps: Steps, runtime: NodeRuntime
+) -> None:
+    """Give a shrinkwrap file the only name under which a newer npm reads it."""
+    if manager.because == "npm-shrinkwrap.json" and npm_major(runtime) >= STRICT_NPM:
+        steps.begin(f"using {manager.because} as package-lock.json")
+        await steps.run(("cp", "-f", manager.because, "package-lock.json"), directory=base)
+
+
+async def add_to_path(manager: PackageManager, program: str, steps: Steps) -> None:
+    """Let shell commands find a manager whose program is among the sources."""
+    directory = os.path.join(steps.context.cache, "managers", "own")
+    script = 'mkdir -p "$1" && chmod +x "$2" && ln -sf "$2" "$1/$3"'
+    await steps.run(("sh", "-c", script, "sh", directory, program, manager.name), installing=True)
+    steps.context = steps.context.with_program_directories(directory)
+
+
 def _allowing_scripts(manager: PackageManager, runtime: NodeRuntime) -> Mapping[str, str]:
     """Return variables that let all packages run their install scripts.
 
@@ -69,7 +100,7 @@ def _allowing_scripts(manager: PackageManager, runtime: NodeRuntime) -> Mapping[
     Skipping them wouldn't protect anything: the site runs the same packages as the same user.
     """
     if manager.name == "npm":
-        skips = _npm_major(runtime) >= NPM_SKIPS_SCRIPTS
+        skips = npm_major(runtime) >= STRICT_NPM
         return {"npm_config_dangerously_allow_all_scripts": "true"} if skips else {}
     if manager.name == "yarn":
         return {"YARN_ENABLE_SCRIPTS": "true"} if not manager.version.startswith("1") else {}
@@ -79,7 +110,7 @@ def _allowing_scripts(manager: PackageManager, runtime: NodeRuntime) -> Mapping[
     return {}
 
 
-def _npm_major(runtime: NodeRuntime) -> int:
+def npm_major(runtime: NodeRuntime) -> int:
     """Return npm's major version; if it is unknown, one without special requirements."""
     manifest = package(os.path.dirname(os.path.dirname(runtime.npm()[-1])))
     major = str(manifest.get("version")).partition(".")[0]

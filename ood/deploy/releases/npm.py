@@ -3,20 +3,15 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
 from pathlib import Path
-
-import msgspec
 
 from ood.common import userfiles
 from ood.deploy.archives.unpack import Archive, unpack
 from ood.deploy.core.releases import NpmSource
 from ood.deploy.releases.installing import install
+from ood.deploy.releases.managers import allow_all_sources
 from ood.deploy.releases.steps import Steps
 from ood.detect.building.managers import LOCK_FILES
-from ood.detect.core.project import PACKAGE, BrokenPackageError, Project
-from ood.detect.directory import Directory
-from ood.errors import ReleaseError
 from ood.system.command import NodeRuntime, package
 
 ASK_SECONDS_MAX = 60.0
@@ -52,29 +47,6 @@ async def unpack_project(source: NpmSource, steps: Steps, runtime: NodeRuntime) 
     return True
 
 
-async def add_packages(steps: Steps, directory: str, names: Sequence[str]) -> None:
-    """Make packages dependencies in the release's package.json, unless they are.
-
-    A development dependency keeps its version.
-
-    :raises ReleaseError: package.json is damaged.
-    """
-    if not names:
-        return
-    project = Project(Directory(Path(steps.context.target), confined=True), directory)
-    try:
-        needed, tools = dict(project.table("dependencies")), dict(project.table("devDependencies"))
-    except BrokenPackageError as error:
-        raise ReleaseError(str(error), "correct it") from None
-    added = {name: tools.pop(name, "*") for name in dict.fromkeys(names) if name not in needed}
-    if added:
-        steps.begin(f"adding {', '.join(added)} to its dependencies (extraPackages)")
-        manifest = {**project.package, "dependencies": needed | added}
-        manifest |= {"devDependencies": tools} if "devDependencies" in manifest else {}
-        text = msgspec.json.format(msgspec.json.encode(manifest)).decode()
-        await steps.replace(project.path(PACKAGE), f"{text}\n")
-
-
 def is_open(directory: Path) -> bool:
     """Whether the versions to install are not pinned by a lock file."""
     manifest = package(str(directory))
@@ -89,5 +61,6 @@ async def lock(steps: Steps, runtime: NodeRuntime, directory: str = "") -> None:
     :param directory: path relative to the release.
     :raises ReleaseError: that failed, for example because there is no such package.
     """
+    allow_all_sources(steps, runtime, directory)
     command, step = (*runtime.npm(), *_ARGUMENTS), "resolving dependencies"
     await install(steps, command, step, directory=directory)

@@ -11,8 +11,8 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from ood.deploy.releases.steps import Steps
+from ood.detect.building.facts import Recipe
 from ood.detect.building.managers import LIFECYCLE, run_arguments
-from ood.detect.core.plan import BuildPlan
 from ood.detect.directory import Directory
 from ood.errors import ReleaseError
 from ood.system.command import package
@@ -56,23 +56,23 @@ async def hidden(steps: Steps, directory: str) -> AsyncIterator[None]:
 
 
 @asynccontextmanager
-async def postponed(steps: Steps, plan: BuildPlan, manager: tuple[str, ...]) -> AsyncIterator[None]:
+async def postponed(steps: Steps, recipe: Recipe, manager: tuple[str, ...]) -> AsyncIterator[None]:
     """Run the project's install scripts after the block, instead of within it.
 
-    :param manager: the command of the plan's package manager.
+    :param manager: the command of the recipe's package manager.
     """
-    async with hidden(steps, plan.base):
+    async with hidden(steps, recipe.base):
         yield
-    await run(steps, plan, manager)
+    await run(steps, recipe, manager)
 
 
-async def run(steps: Steps, plan: BuildPlan, manager: tuple[str, ...]) -> None:
+async def run(steps: Steps, recipe: Recipe, manager: tuple[str, ...]) -> None:
     """Run the scripts that :func:`hidden` keeps from an installation."""
-    assert plan.manager is not None
-    prepares = plan.manager.name != "yarn" or plan.manager.version.startswith("1")
-    for name in _own_scripts(steps, plan.base):
+    assert recipe.manager is not None
+    prepares = recipe.manager.name != "yarn" or recipe.manager.version.startswith("1")
+    for name in _own_scripts(steps, recipe.base):
         if prepares or name.endswith("install"):
-            await steps.run((*manager, *run_arguments(name)), directory=plan.base)
+            await steps.run((*manager, *run_arguments(name)), directory=recipe.base)
 
 
 def are_apart(steps: Steps) -> bool:

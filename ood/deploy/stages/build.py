@@ -2,51 +2,58 @@
 
 from __future__ import annotations
 
-from collections.abc import (
-    Collection,
-    Mapping,
-    Sequence,
-)
+import os
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any
 
 from msgspec import structs
 
-from ood.deploy.planning.situation import Situation
-from ood.deploy.releases.managers import on_machine
-from ood.deploy.releases.npm import add_packages
-from ood.deploy.releases.project import (
-    ProjectBuild,
-    _answers,
-    _is_settled,
-    copy_example_modules,
-    copy_package_file,
-    correct_imports,
-    site_directories,
+from ood.deploy.planning.advice import how_to_set
+from ood.deploy.planning.build import (
+    Job,
+    check_buildable,
+    check_inside,
+    job_for,
+    sources_plan,
+    unknown_manager,
 )
+from ood.deploy.planning.ownapi import connection_for
+from ood.deploy.planning.processes import other_commands
+from ood.deploy.planning.request import is_settled, request_for
+from ood.deploy.planning.serving import OLD_OPENSSL, Serving, built, can_wrap
+from ood.deploy.planning.situation import Situation
+from ood.deploy.releases import ownapi, pruning
+from ood.deploy.releases.installing import Installation
+from ood.deploy.releases.managers import npm_major, on_machine
 from ood.deploy.releases.steps import Steps
 from ood.deploy.releases.tools import Tools
 from ood.deploy.stages.migration import Migration
-from ood.detect.core.plugins import plugin_settings
-from ood.detect.core.project import Project
+from ood.detect.building.facts import (
+    BUILD_COMMAND,
+    Recipe,
+    ServingFacts,
+)
+from ood.detect.building.managers import LOCK_FILES
+from ood.detect.core.plan import Copy
+from ood.detect.core.project import PACKAGE
 from ood.detect.directory import Directory
-from ood.detect.request import BUILT, SOURCES, Request, Start
-from ood.model.plan import Plan
+from ood.detect.request import BUILT, Request, Start
+from ood.errors import ReleaseError
+from ood.model.plan import (
+    Plan,
+    merged,
+)
 from ood.system.command import NodeRuntime
 
+FILES_SECONDS_MAX = 300.0
+"""Timeout for copying or removing a build's files."""
+FRONTEND = "frontend"
+"""The name of a front end's entries."""
 
-def request_for(situation: Situation, steps: Steps) -> Request:
-    """Return the request to analyse the fetched sources."""
-    return Request(
-        stage=SOURCES,
-        root=steps.context.target,
-        app=situation.name,
-        reads_code=situation.infers,
-        answers=_answers(situation.app, situation.order),
-        programs=tuple(on_machine(steps.context.env.get("PATH"))),
-        commands=situation.commands,
-        skipped=situation.skipped,
-    )
+
+def sources_request(situation: Situation, steps: Steps) -> Request:
+    return request_for(situation, steps.context.target, on_machine(steps.context.env.get("PATH")))
 
 
 class Build:
@@ -55,61 +62,162 @@ class Build:
     """
 
     def __init__(self, tools: Tools, situation: Situation, steps: Steps) -> None:
+        check_buildable(situation)
         self._tools, self._situation, self._steps = tools, situation, steps
-        self.notes: Sequence[str] = ()
+        self._connection = connection_for(situation)
+        self._serving = Serving(situation, situation.facts.build.expected)
+        self._type_errors: ReleaseError | None = None
+        self.notes: list[str] = []
         self.found: Mapping[str, Any] = {}
         self.facts = situation.facts
-        site_directories(
-            Directory(Path(steps.context.target), confined=True), situation.app, situation.order
+
+    def decide(self, urls: Mapping[str, str], *, needs_tools: bool) -> None:
+        """:param urls: the app's variables for its databases' URLs, by engine.
+        :param needs_tools: whether the release command needs development dependencies.
+        """
+        situation, facts = self._situation, self.facts.build
+        self._job = job_for(situation, facts.recipe, needs_tools=needs_tools)
+        self._frontend = facts.frontend and job_for(situation, facts.frontend.recipe, name=FRONTEND)
+        self._advice = (
+            []
+            if is_settled(situation)
+            else [Plan(suggestions=tuple(other_commands(situation, urls)))]
         )
+        if (manager := facts.recipe.manager) and manager.name != "npm":  # that comes with Node
+            self._advice.append(unknown_manager(situation, manager.name, manager.version))
 
     @property
     def plan(self) -> Plan:
-        return Plan()
+        parts = (self._frontend, self._job, self._serving, self._connection)
+        return merged(
+            sources_plan(self._situation), *(part.plan for part in parts if part), *self._advice
+        )
 
     async def edit(self) -> None:
         """Make the planned changes to the sources."""
-        steps, directory = self._steps, self.facts.build.directory
-        files = Directory(Path(steps.context.target), confined=True)
-        copy_package_file(files, steps)
-        await add_packages(steps, directory, self._situation.app.extra_packages)
-        copied = copy_example_modules(Project(files, directory), steps)
-        self.notes = copied + await correct_imports(Project(files), steps, self._tools.in_thread)
+        for edit in self.facts.build.edits:
+            await self._write(edit.files)
+        for path, text in self._connection.files.items():
+            self._steps.write(path, text)
+
+    async def _write(self, files: Mapping[str, str]) -> None:
+        check_inside(*files)
+        present = Directory(Path(self._steps.context.target), confined=True)
+        for path, text in files.items():
+            if present.has(path):
+                await self._steps.replace(path, text)
+            else:
+                self._steps.write(path, text)
 
     async def run(
         self, runtime: NodeRuntime, hidden: Collection[str], migration: Migration
     ) -> None:
         """:param hidden: the files that ood has added."""
-        situation, steps, place = self._situation, self._steps, self.facts.build
-        app, order = situation.app, situation.order
-        files = Directory(Path(steps.context.target), confined=True, hidden=hidden)
-        paths = situation.current.found.get("shared", ()) if situation.current else ()
-        self._project = ProjectBuild(
-            steps,
-            runtime,
-            structs.replace(app, shared=(*app.shared, *paths)),
-            order,
-            files,
-            config=situation.site.config,
-            commands=migration.commands,
+        situation, steps, connection = self._situation, self._steps, self._connection
+        context, steps.context = steps.context, steps.context.with_variables(connection.build_env)
+        if self._frontend is not None:
+            self._frontend = await self._carry_out(self._frontend, runtime)
+            await self._remove_packages(self._frontend.recipe)  # the server may install there, too
+            steps.context = context
+        self._job = await self._carry_out(self._job, runtime)
+        if connection.address is not None:
+            await ownapi.connect_server(steps, self.facts.build.directory, connection.address)
+
+        facts = await self._examine(hidden)
+        before_start = (
+            migration.before_start(self.facts) if can_wrap(situation, facts.server) else ""
         )
-        found = await self._project.make_ready()
-        self.found = {**plugin_settings(Project(files, place.directory)), **found.settings}
-        self.notes = (*found.notes, *self.notes)
-        start = Start(self.found.get("script", ""), self.found.get("interpreter", "node"))
-        if _is_settled(app, order):
-            start = Start(order.script or app.script or "", app.interpreter)
+        self._serving = Serving(situation, facts, self.facts.runtime, before_start)
+        await self._arrange(facts)
+        self.found = found = self._serving.settings
+        if connection.env and facts.server:
+            self.found = {**found, "env": {**connection.env, **found.get("env", {})}}
+        if before_start:
+            facts = structs.replace(facts, start=Start(found["script"], found["interpreter"]))
+        build = structs.replace(self.facts.build, edits=())  # whole files, which nobody needs later
+        self.facts = structs.replace(self.facts, build=build, serving=facts)
+
+    async def _carry_out(self, job: Job, runtime: NodeRuntime) -> Job:
+        """Return the job that has succeeded."""
+        if job.recipe.manager is not None and job.recipe.manager.name == "npm":
+            self._advice.append(unknown_manager(self._situation, "npm", str(npm_major(runtime))))
+        installation = Installation(self._situation, self._steps, runtime, job)
+        await installation.run()
+        self.notes += installation.warnings
+        self._type_errors = installation.type_errors or self._type_errors
+        return installation.job
+
+    async def _examine(self, hidden: Collection[str]) -> ServingFacts:
+        """Analyse the build's output."""
+        situation, steps, frontend = self._situation, self._steps, self._frontend
         request = structs.replace(
-            request_for(situation, steps),
+            sources_request(situation, steps),
             stage=BUILT,
-            directory=place.directory,
-            base=place.base,
+            directory=self.facts.build.directory,
+            base=self.facts.build.base,
             hidden=tuple(hidden),
-            start=start,
+            frontend=frontend.recipe.directory if frontend else None,
         )
-        built = await self._tools.analyzer.analyse(request, steps.context.account)
-        self.facts = self.facts.with_built(built)
+        self.facts = self.facts.with_built(
+            await self._tools.analyzer.analyse(request, steps.context.account)
+        )
+        facts = self.facts.serving
+        lacks_pages = frontend and facts.server and not (facts.pages or facts.handed_pages)
+        if self._type_errors is not None and (lacks_pages or not (facts.server or facts.site)):
+            raise self._type_errors
+        if frontend and lacks_pages:
+            raise ReleaseError(
+                f"the front end in {frontend.recipe.directory or '.'} has built no index.html",
+                f"to build the app another way: {how_to_set(situation, BUILD_COMMAND, 'COMMAND')}",
+            )
+        if facts.needs_md4:
+            try:  # Node 16 and older still have that hash, and reject the option
+                await steps.run(("node", OLD_OPENSSL, "--version"))
+            except ReleaseError:
+                facts = structs.replace(facts, needs_md4=False)
+        return built(situation, facts)
+
+    async def _arrange(self, facts: ServingFacts) -> None:
+        """Put the built files where they are served from."""
+        serving = self._serving
+        if self._frontend is not None and serving.pages:
+            await self._remove_manifests(self._frontend.recipe, serving.pages)
+        if facts.site is not None:
+            recipe = self._job.recipe
+            await self._remove_packages(recipe)
+            await self._remove_manifests(
+                recipe, os.path.join(recipe.directory, facts.site.directory)
+            )
+        if serving.ports and serving.pages:
+            await ownapi.connect_pages(self._steps, serving.pages, serving.ports)
+        for copy in serving.copies:
+            await self._copy(copy)
+        await self._write(serving.files)
+
+    async def _copy(self, copy: Copy) -> None:
+        steps = self._steps
+        files = Directory(Path(steps.context.target), confined=True)
+        if files.has(copy.source) or files.has_directory(copy.source):
+            steps.begin(f"copying {copy.source} to the server")
+            await steps.run(("mkdir", "-p", "--", os.path.dirname(copy.target) or "."))
+            await steps.run(("cp", "-aT", "--", copy.source, copy.target), FILES_SECONDS_MAX)
+
+    async def _remove_packages(self, recipe: Recipe) -> None:
+        if recipe.manager is not None:
+            await self._steps.reuse.note_writes()
+            paths = {os.path.join(path, "node_modules") for path in (recipe.base, recipe.directory)}
+            await self._steps.run(("rm", "-rf", "--", *sorted(paths)), FILES_SECONDS_MAX)
+
+    async def _remove_manifests(self, recipe: Recipe, published: str) -> None:
+        """Keep a package that is published as a whole from showing them."""
+        if recipe.manager and os.path.normpath(published) == os.path.normpath(recipe.directory):
+            await self._steps.run(("rm", "-f", PACKAGE, *LOCK_FILES), directory=recipe.directory)
 
     async def prune(self) -> None:
-        """Remove the packages that only the build needs."""
-        await self._project.prune()
+        """Remove the packages that only the build needs. After a migration, this mustn't fail."""
+        recipe = self._job.recipe
+        if self._job.prunes and self._serving.prunes and self._steps.reuse.has_tools(recipe.base):
+            try:
+                await pruning.prune(self._steps, recipe)
+            except ReleaseError as error:
+                self.notes.append(f"warning: {error.message}; the release keeps them")

@@ -11,11 +11,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from ood.deploy.planning.request import _answers
 from ood.deploy.planning.situation import Situation
 from ood.deploy.releases.databases import FILE, Provided
-from ood.deploy.releases.project import (
-    _answers,
-)
 from ood.deploy.releases.releasecommands import ReleaseCommands
 from ood.deploy.releases.steps import Steps
 from ood.deploy.releases.tables import SiteTables
@@ -55,7 +53,7 @@ class Migration:
     @property
     def needs_tools(self) -> bool:
         """Whether development dependencies must be installed."""
-        return self.commands.need_tools(self._files, self._build)
+        return self._situation.facts.databases.sql_engine != ""
 
     def before_start(self, facts: Facts) -> str:
         """Return shell code that migrates the app's SQLite file, for ``CODE && exec SERVER``."""
@@ -98,7 +96,10 @@ class Migration:
             steps, provided, self._tables, tools.resolved(name, app, own), current
         )
         self._files = Directory(Path(steps.context.target), confined=True)
-        self._build = plan = detection.plan(self._files, _answers(app, situation.order))
+        self._build = plan = detection.plan(
+            self._files,
+            {**_answers(situation), "directory": situation.facts.build.directory or "."},
+        )
         scripts = [
             (plan.base, LIFECYCLE),
             *(

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
-from ood.detect.core.plan import Build, PackageManager
-from ood.detect.core.project import CONFIGURATION_ENDINGS, Project
+from ood.detect.core.project import Project
+from ood.detect.source.index import index_of
+from ood.detect.source.scopes import definition_of, file_of
+from ood.detect.source.syntax import Node
 
 ADD = {"npm": ("install",), "pnpm": ("add", "--ignore-workspace-root-check", "--prod=false")}
 """Arguments that add a package, for managers that don't use a plain ``add``.
@@ -16,14 +18,10 @@ In production, pnpm would remove the development dependencies that the build nee
 """
 FILE = "ood-adapter.mjs"
 """Module that a framework's configuration imports instead of the original adapter."""
-_PRESET = re.compile(
-    r"""(\bpreset["']?\s*:\s*["'])(?:vercel|netlify|cloudflare|firebase|aws|azure|deno)[\w-]*(?=["'])"""
-)
+_PRESET = re.compile(r"vercel|netlify|cloudflare|firebase|aws|azure|deno")
 """Nitro's target, in the settings of Nuxt and other frameworks."""
 ANY_HOST = "allowedDomains: [{}]"
 """Lets Astro accept the hosts that ood routes to it, which may change after the build."""
-_SECURITY = re.compile(r"\bsecurity\s*:\s*\{")
-_CONFIGURATION = re.compile(r"(?:\bdefineConfig\(|\bexport default)\s*\{")
 _PRESET_FILES = ("nuxt.config", "app.config", "nitro.config")
 
 
@@ -48,7 +46,7 @@ class Adapter:
 ADAPTERS = (
     Adapter(
         "svelte.config",
-        re.compile(r"@sveltejs/adapter-(?:vercel|netlify|cloudflare(?:-workers)?)(?=[\"'])"),
+        re.compile(r"@sveltejs/adapter-(?:vercel|netlify|cloudflare(?:-workers)?)"),
         "@sveltejs/adapter-node",
         "adapter()",
         "@sveltejs/kit",
@@ -56,7 +54,7 @@ ADAPTERS = (
     ),
     Adapter(  # before 3.2, it can't be told to build for Node
         "svelte.config",
-        re.compile(r"@sveltejs/adapter-auto(?=[\"'])"),
+        re.compile(r"@sveltejs/adapter-auto"),
         "@sveltejs/adapter-node",
         "adapter()",
         "@sveltejs/adapter-auto",
@@ -64,7 +62,7 @@ ADAPTERS = (
     ),
     Adapter(
         "astro.config",
-        re.compile(r"@astrojs/(?:vercel|netlify|cloudflare)(?:/\w+)?(?=[\"'])"),
+        re.compile(r"@astrojs/(?:vercel|netlify|cloudflare)(?:/\w+)?"),
         "@astrojs/node",
         "adapter({ mode: 'standalone' })",
         "astro",
@@ -73,52 +71,44 @@ ADAPTERS = (
 )
 
 
-@dataclass(frozen=True)
-class Adapted:
-    """:ivar files: new content of files, by name.
-    :ivar builds: commands before the build.
-    """
-
-    files: Mapping[str, str] = field(default_factory=dict)
-    builds: tuple[Build, ...] = ()
-
-
-def adapted(project: Project, manager: PackageManager) -> Adapted:
-    """Return the changes that make a site build for Node behind ood."""
-    found = _for_node(project, manager)
-    name, text = _settings(project, "astro.config")
-    text = found.files.get(name, text)
-    if "allowedDomains" in text or not ("@astrojs/node" in text or name in found.files):
-        return found
-    # Astro takes every other host for localhost, and then refuses the site's own forms.
-    trusting, count = _SECURITY.subn(rf"\g<0> {ANY_HOST},", text, count=1)
-    if not count:
-        trusting = _CONFIGURATION.sub(rf"\g<0> security: {{ {ANY_HOST} }},", text, count=1)
-    return Adapted({**found.files, name: trusting}, found.builds)
-
-
-def _for_node(project: Project, manager: PackageManager) -> Adapted:
-    """Return the changes that make a site build for Node instead of a cloud platform."""
+def for_node(project: Project) -> tuple[dict[str, str], str]:
+    """Return the files that make a site build for Node, and the package that they need, if any."""
+    index = index_of(project)
     for adapter in ADAPTERS:
-        name, text = _settings(project, adapter.file)
+        file = index.configuration(adapter.file)
         wanted = {**project.development, **project.dependencies}.get(adapter.framework, "")
         major = re.search(r"\d+", wanted)
         version = adapter.versions.get(major[0]) if major else None
-        if version and adapter.others.search(text) and adapter.package not in text:
+        others = [*file.strings(adapter.others)]
+        if version and others and not any(file.words(adapter.package)):
             code = f"import adapter from '{adapter.package}'\nexport default () => {adapter.call}\n"
-            files = {name: adapter.others.sub(f"./{FILE}", text), FILE: code}
-            add = ADD.get(manager.name, ("add",))
-            command = (*add, f"{adapter.package}@{version}")
-            return Adapted(files, (Build(command, project.directory),))
-    for stem in _PRESET_FILES:
-        name, text = _settings(project, stem)
-        if _PRESET.search(text):
-            return Adapted({name: _PRESET.sub(r"\1node-server", text)})
-    return Adapted()
+            files = {file.place: _replaced(others, f"'./{FILE}'"), project.path(FILE): code}
+            return files, f"{adapter.package}@{version}"
+    for file in map(index.configuration, _PRESET_FILES):
+        if presets := [
+            node for node in file.properties("preset") if _PRESET.match(node.string or "")
+        ]:
+            return {file.place: _replaced(presets, "'node-server'")}, ""
+    return {}, ""
 
 
-def _settings(project: Project, stem: str) -> tuple[str, str]:
-    """Return the name and text of a configuration file; empty if there is none."""
-    names = (stem + end for end in CONFIGURATION_ENDINGS)
-    found = next((name for name in names if project.has(name)), "")
-    return found, project.text(found) if found else ""
+def with_any_host(project: Project) -> dict[str, str]:
+    """Astro takes every unlisted host for localhost, and then refuses the site's own forms."""
+    file = index_of(project).configuration("astro.config")
+    if any(file.words("allowedDomains")) or not any(file.words("@astrojs/node", f"./{FILE}")):
+        return {}
+    for settings in file.objects("adapter"):
+        security = settings.get("security")
+        table = definition_of(security) if security else settings
+        entry = ANY_HOST if security else f"security: {{ {ANY_HOST} }}"
+        if table.type == "object":
+            return {file.place: _replaced([table], f"{{ {entry},{table.text[1:]}")}
+    return {}
+
+
+def _replaced(nodes: list[Node], text: str) -> str:
+    """Return the text of a file with ``text`` in place of some of its nodes."""
+    code = file_of(nodes[0]).text.encode(errors="replace")
+    for node in reversed(nodes):
+        code = code[: node.raw.start_byte] + text.encode() + code[node.raw.end_byte :]
+    return code.decode()

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from ood.detect.building.facts import Process
 from ood.detect.core.project import Project, texts
 
 FILE = "app.json"
@@ -40,20 +40,17 @@ def health_path(project: Project) -> str:
     return ""
 
 
-def left_out(project: Project, app: str, source: str) -> Iterator[str]:
-    """Yield settings that ood doesn't apply itself, with instructions.
+def after_release(project: Project) -> str:
+    return _scripts(project).get("postdeploy", "")
 
-    :param source: where the app comes from.
-    """
-    later = _scripts(project).get("postdeploy")
-    if later:
-        yield f"{FILE}'s postdeploy isn't run ({later}); use predeploy, or release: in a Procfile"
-    jobs = project.settings(FILE).get("cron")
-    for job in map(texts, jobs if isinstance(jobs, list) else ()):
-        command, schedule = job.get("command", ""), job.get("schedule", "")
-        if command and schedule:
-            added = shlex.join(("ood", "init", f"{app}-job", source, "--schedule", schedule))
-            yield f"{FILE}'s cron job ({command}) is a separate app: {added} --script FILE"
+
+def jobs(project: Project) -> Iterator[Process]:
+    listed = project.settings(FILE).get("cron")
+    for job in map(texts, listed if isinstance(listed, list) else ()):
+        if (command := job.get("command")) and (schedule := job.get("schedule")):
+            yield Process(
+                name="job", command=command, schedule=schedule, evidence=project.path(FILE)
+            )
 
 
 def _scripts(project: Project) -> Mapping[str, str]:

@@ -1,36 +1,39 @@
-"""Combines a server-rendered front end and the API beside it into one site."""
+"""Finds out how a front end calls the API beside it."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
-from shlex import join
+from collections.abc import Iterable, Iterator, Sequence
 
 from ood.detect.building import frontends
-from ood.detect.core.project import BrokenPackageError, Project
+from ood.detect.building.browsercode import files_of, script_of
+from ood.detect.building.facts import API_PREFIX, ApiUse, LocalCall
+from ood.detect.core.project import BrokenPackageError, Project, texts
 from ood.detect.interfaces import IDetector
-from ood.detect.orms.tools import Sources
-from ood.detect.variables.names import examples_in
+from ood.detect.source.environment import reads_in
+from ood.detect.source.file import SourceFile
+from ood.detect.source.index import index_of
+from ood.detect.source.scopes import definition_of
+from ood.detect.source.syntax import STRINGS
+from ood.detect.variables.envfiles import example_files, file_variables
+from ood.detect.variables.facts import ENV_FILES
 from ood.errors import SiteWithApi
 
-API = "/api"
-"""The usual prefix of an API's paths."""
-_KNOWS_API = re.compile(r"[\"'`]/?api(?:/|[\"'`])")
-_MOUNTED = re.compile(
-    r"\b(?:app|server|fastify)\.(?:use|get|post|put|patch|delete|all|route|register)\("
-    r"\s*[\"'`]/([\w.-]+)"
+CALLS_MAX = 200
+"""Addresses on localhost to examine; a front end has a few dozen."""
+_LOCAL_URL = re.compile(r"https?://(?:localhost|127\.0\.0\.1):(\d{1,5})([\w/-]*)")
+_API_VARIABLE = re.compile(
+    r"(?:VITE|REACT_APP|VUE_APP)_(?:(?:API|BACKEND|BASE|SERVER)_?)+(?:UR[IL])?"
 )
-"""The first segment of a path that a server handles; its routers' paths are nested deeper."""
-_STRIPS = re.compile(r"""\^\\?/api(?:\\?/)?[/"']\s*[,:]\s*["'`]/?["'`]""")
+_MOUNTS = ("use", "get", "post", "put", "patch", "delete", "all", "route", "register")
+_SEGMENT = re.compile(r"/[\w.-]+")
+_PORT = re.compile(r"[0-9]{4,5}")
+_CAPITAL = re.compile(r"(?<=[a-z0-9])(?=[A-Z])")
 _PAGES = (
     *("src/routes{}/+page.*", "app{}/page.*", "src/app{}/page.*", "app/routes{}.*"),
     *("pages{}.*", "pages{}/index.*", "src/pages{}.*", "src/pages{}/index.*"),
 )
 """Where frameworks have the page for a path."""
-_PORT = re.compile(
-    r"PORT[\"'\]\s)]*(?:\|\||\?\?|,)\s*[\"']?(\d{4,5})|\blisten\(\s*(\d{4,5})|\bport:\s*(\d{4,5})"
-)
-_PORT_VARIABLE = re.compile(r"^PORT\s*=\s*[\"']?(\d{4,5})", re.M)
 
 
 def beside(
@@ -42,45 +45,16 @@ def beside(
     pages = [one for one in projects if one not in apis and _renders(one)]
     if len(projects) != 2 or len(apis) != 1 or len(pages) != 1:
         return None
-    code = "\n".join(frontends.sources(apis[0]))
-    knows_api = _KNOWS_API.search(code) is not None
-    mounted = {API, *(f"/{one}" for one in _MOUNTED.findall(code))}
-    if apis[0].uses("socket.io"):
-        mounted.add("/socket.io")
+    code = frontends.sources(apis[0])
+    knows_api = _knows_prefix(code)
+    mounted = {API_PREFIX, *_mounted(code), *(["/socket.io"] if apis[0].uses("socket.io") else [])}
     return SiteWithApi(
         frontend=pages[0].directory,
         api=apis[0].directory,
-        paths=tuple(sorted(mounted)) if knows_api else (API,),
+        paths=tuple(sorted(mounted)) if knows_api else (API_PREFIX,),
         strip=not knows_api,
-        port=_port(apis[0], code),
+        port=next(_ports(apis[0]), 0),
     )
-
-
-def strips_prefix(pages: Project, server: Project) -> bool:
-    """Whether a front end's development proxy removes :data:`API`, unknown to its server."""
-    settings = "\n".join(map(pages.configuration, frontends.BUNDLERS))
-    if not _STRIPS.search(settings) or re.search(rf"\d{API}", settings):  # its target adds it again
-        return False
-    texts = (*frontends.sources(server), *Sources(server, with_nested=False).code.values())
-    return not any(map(_KNOWS_API.search, texts))
-
-
-def route_warnings(
-    site: SiteWithApi, pages: Project, name: str, routes: Mapping[str, str]
-) -> Iterator[str]:
-    """Warn of the API's paths that visitors can't reach, and of those that hide a page.
-
-    :param routes: the site's; apps by path.
-    """
-    for path in (path for path in site.paths if path != API and API in routes):
-        if any(any(pages.matching(place.format(path))) for place in _PAGES):
-            yield (
-                f"warning: {path} is both a page and a path of its API, and only one of them can "
-                f"be reached; in its sources, move the API's below {API}"
-            )
-        elif path not in routes:
-            command = join(("ood", "config", "-a", name, "-s", f"routes.{path}", routes[API]))
-            yield f"warning: visitors can't reach {path} of its API; to let them: {command}"
 
 
 def _renders(project: Project) -> bool:
@@ -91,9 +65,130 @@ def _renders(project: Project) -> bool:
         return False
 
 
-def _port(project: Project, code: str) -> int:
-    """Return the port on which an API listens on its developer's machine; 0: unknown."""
-    texts = (project.text(".env"), *examples_in(project))
-    named = next(filter(None, map(_PORT_VARIABLE.search, texts)), None)
-    found = named or _PORT.search(code)
-    return int(next(filter(None, found.groups()))) if found else 0
+def _knows_prefix(code: Iterable[SourceFile]) -> bool:
+    paths = (string.template() for file in code for string in file.strings(r"\bapi\b"))
+    return any(path.removeprefix("/").partition("/")[0] == "api" for path in paths)
+
+
+def _mounted(code: Iterable[SourceFile]) -> Iterator[str]:
+    """Yield the first segments of a server's paths; its routers' paths are nested deeper."""
+    names = [f"{owner}.{name}" for owner in ("app", "server", "fastify") for name in _MOUNTS]
+    for call in (call for file in code for call in file.calls(*names)):
+        if (path := call.argument(0)) and (segment := _SEGMENT.match(path.template())):
+            yield segment[0]
+
+
+def _ports(server: Project) -> Iterator[int]:
+    """Yield the ports that a server may have on its developer's machine, the likeliest first."""
+    examples = example_files(server) if index_of(server).reads_code else ()
+    values = [file_variables(server, (name,)).get("PORT", "") for name in (".env", *examples)]
+    code = frontends.sources(server)
+    nodes = [read.fallback for file in code for read in reads_in(file) if read.name == "PORT"]
+    nodes += [call.argument(0) for file in code for call in file.calls("listen")]
+    nodes += [value for file in code for value in file.properties("port") if len(value.keys) < 3]
+    for node in filter(None, nodes):
+        literals = definition_of(node).find("number", "string")
+        values += [literal.string or literal.text for literal in literals]
+    return (int(value) for value in values if _PORT.fullmatch(value))
+
+
+def _all_code(server: Project) -> list[SourceFile]:
+    return [*frontends.sources(server), *index_of(server, nested=False).files()]
+
+
+def strips_prefix(pages: Project, server: Project) -> bool:
+    """Whether a front end's development proxy removes the API's prefix, unknown to its server."""
+    for file in frontends.bundler_files(pages):
+        rewrites = [[node.text for node in call.arguments] for call in file.calls("replace")]
+        for table in file.properties("pathRewrite"):
+            rewrites += [[key, value.text] for key, value in table.entries.items()]
+        bare = ([text.strip("/\\^\"'`") for text in rewrite] for rewrite in rewrites)
+        if ["api", ""] in bare and not any(file.strings(rf"\d{API_PREFIX}")):  # its target adds it
+            return not _knows_prefix(_all_code(server))
+    return False
+
+
+def local_calls(pages: Project, server: Project) -> tuple[LocalCall, ...]:
+    """Return the ports on localhost that a front end calls.
+
+    Its server's are those that the server or the development proxy names. If it calls none of
+    these, they are those at which it calls a path that the server has.
+    """
+    urls = [*dict.fromkeys(_local_urls(pages, server))][:CALLS_MAX]
+    if not urls:
+        return ()
+    proxies = [
+        node.text for file in frontends.bundler_files(pages) for node in file.properties("proxy")
+    ]
+    proxies.append(texts(pages.package).get("proxy", ""))
+    own = {*_ports(server), *(int(port) for port, _ in _LOCAL_URL.findall(" ".join(proxies)))}
+    called = {port for _, port, _ in urls}
+    if not own and len(called) == 1:
+        own = called
+    elif own.isdisjoint(called):
+        code = frontends.sources(server)
+        own = {port for _, port, path in urls if _has_path(code, path)}
+    calls = (LocalCall(port=port, file=file, is_own=port in own) for file, port, _ in urls)
+    return tuple(dict.fromkeys(calls))
+
+
+def _local_urls(pages: Project, server: Project) -> Iterator[tuple[str, int, str]]:
+    """Yield the file, port and path of each."""
+    others = {file.place for file in frontends.bundler_files(pages)}
+    others |= {file.place for file in frontends.loaded_by_start(server)}
+    for file in files_of(pages, nested=False):
+        for port, path in () if file.place in others else _LOCAL_URL.findall(file.text):
+            yield file.place, int(port), path
+    for name in (*ENV_FILES, *_examples(pages)):
+        for port, path in _LOCAL_URL.findall(" ".join(file_variables(pages, (name,)).values())):
+            yield pages.path(name), int(port), path
+
+
+def _has_path(code: Sequence[SourceFile], path: str) -> bool:
+    segments = [rf"{segment}\b" for segment in _SEGMENT.findall(path)]
+    return bool(segments) and all(
+        any(any(file.strings(segment)) for file in code) for segment in segments
+    )
+
+
+def _examples(pages: Project) -> tuple[str, ...]:
+    is_wanted = index_of(pages).reads_code and not pages.has(".env")
+    return (*example_files(pages), ".env.development") if is_wanted else ()
+
+
+def api_variables(pages: Project) -> dict[str, str]:
+    """Return the variables for a front end's API, as in its examples.
+
+    One that has none, and that the code puts before ``/api``, is empty instead of "undefined".
+    """
+    code, own = [*files_of(pages, nested=False)], file_variables(pages)
+    readers = (script_of(file) for file in code if _API_VARIABLE.search(file.text))
+    unset = {
+        read.name: ""
+        for file in (readers if any(file.mentions(API_PREFIX) for file in code) else ())
+        for read in reads_in(file)
+        if _API_VARIABLE.fullmatch(read.name) and not read.fallback
+    }
+    examples = file_variables(pages, _examples(pages))
+    values = unset | {name: value for name, value in examples.items() if _LOCAL_URL.match(value)}
+    return {name: value for name, value in values.items() if name not in own}
+
+
+def api_use(pages: Project, site: SiteWithApi | None) -> ApiUse:
+    """Describe a server-rendered front end whose API is another app."""
+    paths = tuple(path for path in (site.paths if site else ()) if path != API_PREFIX)
+    public = {
+        f"NUXT_PUBLIC_{_CAPITAL.sub('_', key).upper()}": string.name
+        for table in index_of(pages).configuration("nuxt.config").properties("public")
+        for key, value in table.entries.items()
+        for string in value.find(*STRINGS)
+        if _LOCAL_URL.match(string.name)
+    }
+    return ApiUse(
+        variables=api_variables(pages),
+        nuxt_variables=public if pages.uses("nuxt") else None,
+        paths=paths,
+        pages=tuple(
+            path for path in paths if any(any(pages.matching(page.format(path))) for page in _PAGES)
+        ),
+    )

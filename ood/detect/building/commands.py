@@ -12,32 +12,21 @@ import shlex
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 
+from ood.detect.building.devservers import is_development
+from ood.detect.building.facts import COMMAND_FILE
+from ood.detect.building.nodecall import WITH_VALUE, node_call
 from ood.detect.core.framework import package_program
 from ood.detect.core.plan import Server, Serving, Site
 from ood.detect.core.project import Project, texts
 from ood.detect.core.scripts import DEPTH_MAX as EXPANDED_DEPTH
 from ood.detect.core.scripts import expanded
+from ood.detect.source.index import index_of
 from ood.model.placeholders import PORT
 
 DEPTH_MAX = 5
 """Maximum depth of scripts that call each other."""
 STEPS_MAX = 24
 """Steps of a command and its scripts among which to look for builds; real ones have a few."""
-WITH_VALUE = frozenset(
-    {"-r", "--require", "--import", "--loader", "--experimental-loader", "--env-file"}
-    | {"--env-file-if-exists", "-C", "--conditions", "--title"}
-)
-"""Node's options whose value is the next word."""
-WITHOUT_VALUE = frozenset(
-    {"--permission", "--experimental-permission", "--enable-source-maps", "--expose-gc"}
-    | {"--no-warnings", "--no-deprecation", "--trace-warnings", "--preserve-symlinks"}
-    | {"--experimental-strip-types", "--experimental-transform-types", "--use-openssl-ca"}
-    | {"--allow-child-process", "--allow-worker", "--allow-addons", "--allow-net", "--allow-wasi"}
-    | {"--experimental-modules", "--experimental-json-modules", "--experimental-sqlite"}
-    | {"--use-system-ca", "--experimental-vm-modules", "--experimental-wasm-modules"}
-)
-"""Node's options without a value."""
-
 _ASSIGNMENT = re.compile(r"([A-Za-z_][A-Za-z0-9_]*)=(.*)", re.DOTALL)
 _SHELL = re.compile(r"[|;<>()$`*?\\~#{}\n]|(?<!&)&(?!&)")
 _HARMLESS = re.compile(r"(?<==)[\w:.,*-]+(?=\s|$)")
@@ -69,8 +58,9 @@ _BUILDS = re.compile(
 )
 """Commands before the start of a server that belong to the build."""
 BUNDLES = re.compile(
-    r"(?:npx |(?:pnpm|yarn)(?: exec)? )?((?:next|nuxt|vite|astro|nest|remix|react-router|ng|parcel"
-    r"|react-scripts|vue-cli-service) build(?: (?!-w\b|--watch)[\w./=:-]+)*)"
+    r"(?:npx |(?:pnpm|yarn)(?: exec)? )?((?:(?:next|nuxt|vite|astro|nest|remix|react-router|ng"
+    r"|parcel|react-scripts|vue-cli-service) build|prisma generate)"
+    r"(?: (?!-w\b|--watch)[\w./=:-]+)*)"
 )
 """The same in any package: a build tool's own command, which is the first group."""
 _THERE = r"(?: (?:--prefix|--cwd|--dir|-C)[= ][\w./-]+)?"
@@ -85,58 +75,11 @@ _MOVES = re.compile(r"cd ([\w.][\w./-]*)")
 _CALL = re.compile(r"(?:npm|pnpm|yarn|bun) (?:run )?([\w:.-]+)")
 _STEP = re.compile(r"(?:^|(?<=&&))\s*(?:\([^()]*\)\s*(?=&&|\Z)|(?:(?!&&).)+)", re.DOTALL)
 """A command between ``&&``, or a whole subshell."""
-_DEVELOPMENT: Mapping[str, frozenset[str]] = {
-    "vite": frozenset({"", "dev", "serve"}),
-    "next": frozenset({"", "dev"}),
-    "nuxt": frozenset({"", "dev"}),
-    "nuxi": frozenset({"", "dev"}),
-    "astro": frozenset({"", "dev", "start"}),
-    "ng": frozenset({"serve", "s"}),
-    "nest": frozenset({"start"}),
-    "gatsby": frozenset({"develop", "start"}),
-    "docusaurus": frozenset({"start"}),
-    "react-scripts": frozenset({"start"}),
-    "react-router": frozenset({"dev"}),
-    "remix": frozenset({"dev", "vite:dev"}),
-    "vue-cli-service": frozenset({"serve"}),
-    "vitepress": frozenset({"", "dev"}),
-    "vuepress": frozenset({"dev"}),
-    "strapi": frozenset({"develop", "dev"}),
-    "keystone": frozenset({"", "dev"}),
-    "hexo": frozenset({"server", "s"}),
-    "webpack": frozenset({"serve", "--watch"}),
-    "rsbuild": frozenset({"", "dev"}),
-    "rspack": frozenset({"", "dev", "serve"}),
-    "ember": frozenset({"serve", "server", "s"}),
-    "quasar": frozenset({"dev"}),
-    "ionic": frozenset({"serve"}),
-    "stencil": frozenset({"--dev", "--watch", "--serve"}),
-    "preact": frozenset({"watch"}),
-    "snowpack": frozenset({"dev"}),
-    "vinxi": frozenset({"dev"}),
-    "vike": frozenset({"", "dev"}),
-    "waku": frozenset({"dev"}),
-    "umi": frozenset({"dev"}),
-    "max": frozenset({"dev"}),
-    "slidev": frozenset({""}),
-    "expo": frozenset({"start"}),
-    "parcel": frozenset({"", "serve", "watch"}),
-    "tsx": frozenset({"watch"}),
-    "eleventy": frozenset({"--serve", "--watch"}),
-    "@11ty/eleventy": frozenset({"--serve", "--watch"}),
-}
-"""Programs with the subcommands that start development servers."""
-_ALWAYS_DEVELOPMENT = frozenset(
-    {"ts-node-dev", "tsnd", "webpack-dev-server", "live-server", "concurrently", "browser-sync"}
-    | {"turbo", "nx", "lerna", "npm-run-all", "run-p", "run-s", "storybook", "echo", "jest"}
-)
-_PREVIEWS = frozenset({"vite", "astro", "gatsby", "docusaurus", "vitepress"})
-"""Programs that serve their build output with ``preview`` or ``serve``."""
 _FILE_SERVERS = frozenset({"serve", "http-server", "sirv"})
 _MONITORS = frozenset({"pm2", "pm2-runtime", "pm2-docker", "forever"})
 """Programs that keep a server running, as ood does."""
-_PM2_FILE = re.compile(r"(?:.*\.config\.[cm]?js|.*\.json|.*\.ya?ml)")
-_PM2_SCRIPT = re.compile(r"""\bscript["']?\s*:\s*["']?([\w./@-]+)""")
+_PM2_FILE = re.compile(r"(?:.*\.config\.[cm]?js|.*\.json)")
+_YAML_SCRIPT = re.compile(r"""\bscript:\s*["']?([\w./@-]+)""")
 
 
 @dataclass(frozen=True)
@@ -149,11 +92,10 @@ class Start:
 
     serving: Serving | None
     plain: bool = False
+    evidence: str = ""
 
 
 NOTHING = Start(None)
-COMMAND_FILE = "ood-start.sh"
-"""The file for a command that needs a shell."""
 APPLIED = ".ood-applied-"
 """Beginning of the file by which that command knows that its migrations have been applied."""
 
@@ -161,6 +103,35 @@ APPLIED = ".ood-applied-"
 def by_shell(command: str) -> Start:
     """Return a start for a command that requires a shell."""
     return Start(Server(COMMAND_FILE, "sh", command_line=command), plain=True)
+
+
+def as_written(project: Project, line: str) -> Server | None:
+    """Return the server of a plain call of Node, with nothing dropped or added; otherwise None."""
+    line = expanded(project, line) if _CALL.fullmatch(line) else line
+    env, words = _unwrapped(_words(line))
+    call = node_call(words[1:]) if words[:1] == ["node"] else None
+    if call is None:
+        return None
+    options, name, args = call
+    return Server(project.script_file(name) or name, args=args, node_args=options, env=env)
+
+
+def replacing_shell(line: str) -> str:
+    """Let a simple command replace its shell, so that it gets the signals itself."""
+    words = _words(line)
+    if not words or words[0] in {"exec", "."}:
+        return line
+    return f"exec env {line}" if _ASSIGNMENT.fullmatch(words[0]) else f"exec {line}"
+
+
+def _words(command: str) -> list[str]:
+    """Split a simple command; return nothing if it needs a shell."""
+    if "&&" in command or _SHELL.search(_PORT.sub("", _HARMLESS.sub("", command))):
+        return []
+    try:
+        return shlex.split(_PORT.sub(PORT, command))
+    except ValueError:
+        return []
 
 
 def start_of_script(project: Project, name: str, depth: int = 0) -> Start:
@@ -211,16 +182,8 @@ def _other_steps(project: Project, steps: list[str], depth: int) -> list[str]:
 def start_of_command(project: Project, command: str, depth: int = 0) -> Start | None:
     """Return the program that a command starts; None if only a shell can tell."""
     *before, last = (part.strip() for part in command.split("&&"))
-    if _SHELL.search(_PORT.sub("", _HARMLESS.sub("", last))) or not _builds(
-        project, "&&".join(before)
-    ):
-        return None
-    try:
-        words = shlex.split(_PORT.sub(PORT, last))
-    except ValueError:
-        return None
-    env, words = _unwrapped(words)
-    if not words:
+    env, words = _unwrapped(_words(last))
+    if not words or not _builds(project, "&&".join(before)):
         return None
     started = _started(project, words, depth)
     if started is None or (env and _through_npm(started)):
@@ -308,7 +271,7 @@ def _started(project: Project, words: list[str], depth: int) -> Start | None:
     program, rest = _program_name(words[0]), words[1:]
     if program in _RUNNERS:
         return _script(project, rest, depth)
-    if _is_development(program, rest):
+    if is_development(program, rest):
         return NOTHING
     if program in _FILE_SERVERS:
         return _files(program, rest)
@@ -321,17 +284,6 @@ def _started(project: Project, words: list[str], depth: int) -> Start | None:
     if program == "tsx":
         return plain_node(project, ["--import", "tsx", *rest])
     return _program(project, program, rest)
-
-
-def _is_development(program: str, rest: list[str]) -> bool:
-    """Whether a program with these arguments is a development server."""
-    if program in _ALWAYS_DEVELOPMENT:
-        return True
-    if program in _PREVIEWS and rest[:1] in (["preview"], ["serve"]):
-        return True
-    words = _DEVELOPMENT.get(program, frozenset())
-    first = rest[0] if rest and not rest[0].startswith("-") else ""
-    return first in words or not words.isdisjoint(rest)
 
 
 def _script(project: Project, rest: list[str], depth: int) -> Start | None:
@@ -374,9 +326,11 @@ def _monitor_start(project: Project, rest: list[str]) -> Start | None:
     before, _, args = (" ".join(rest)).partition(" -- ")
     words = [word for word in before.split() if word not in ("start", "restart")]
     file = next((word for word in words if not word.startswith("-")), "")
-    if _PM2_FILE.fullmatch(file):
-        script = _PM2_SCRIPT.search(project.text(file))
-        file = script[1] if script else ""
+    if file.endswith((".yml", ".yaml")):
+        file = next(iter(_YAML_SCRIPT.findall(project.text(file))), "")
+    elif _PM2_FILE.fullmatch(file):
+        scripts = index_of(project).file(file, declared=True).properties("script")
+        file = next((script.string for script in scripts if script.string), "")
     return plain_node(project, [file, *args.split()]) if file else NOTHING
 
 
@@ -388,21 +342,6 @@ def _files(program: str, rest: list[str]) -> Start | None:
         return None  # it would publish the sources
     single = program == "serve" and not {"-s", "--single"}.isdisjoint(rest)
     return Start(Site(directory, "index.html" if single else ""))
-
-
-def node_call(words: list[str]) -> tuple[tuple[str, ...], str, tuple[str, ...]] | None:
-    """Return options, file and arguments of ``node WORDS``; None if they are ambiguous."""
-    position = 0
-    while position < len(words) and words[position].startswith("-"):
-        word = words[position]
-        if word in WITH_VALUE:
-            position += 1
-        elif "=" not in word and word not in WITHOUT_VALUE:
-            return None  # it may or may not take the next word as its value
-        position += 1
-    if position >= len(words):
-        return None
-    return tuple(words[:position]), words[position], tuple(words[position + 1 :])
 
 
 def plain_node(project: Project, words: list[str]) -> Start | None:

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Callable, Container, Iterator, Sequence
-from itertools import islice
+from collections.abc import Iterator, Sequence
 
 from ood.detect.building import workspaces
 from ood.detect.building.managers import LIFECYCLE, run_arguments
@@ -13,15 +12,10 @@ from ood.detect.building.serving import PUBLISHED, detector_of, server_framework
 from ood.detect.core.plan import Build, Server, Site
 from ood.detect.core.project import BrokenPackageError, Project
 from ood.detect.interfaces import IDetector
-from ood.detect.orms.tools import Sources
-from ood.detect.source.imports import FILES_MAX, loaded_files
-from ood.detect.variables.passwords import file_variables
+from ood.detect.source.file import SourceFile
+from ood.detect.source.index import index_of
+from ood.detect.source.syntax import STRINGS, Node
 
-SOURCE_DIRECTORIES = ("", "src")
-"""Directories to search for server code that refers to the front end."""
-SOURCE_ENDINGS = (".js", ".mjs", ".cjs", ".ts", ".mts")
-SOURCES_MAX = 50
-"""Number of the server's files to examine."""
 BUILDING = ("build", "heroku-postbuild", *LIFECYCLE)
 """Scripts with which a server may build its frontend itself."""
 NAMES = re.compile(
@@ -43,48 +37,28 @@ MOBILE = ("expo", "react-native", "@capacitor/core", "nativescript", "electron")
 """Packages that indicate a mobile or desktop app rather than a site."""
 PAGES = ("index.html", "public/index.html", "src/index.html", "app/index.html")
 """Usual locations of a browser app's HTML page."""
-LOOPBACK = r"https?://(localhost|127\.0\.0\.1):[0-9]+"
-"""The address at which a front end calls the API on its developer's machine."""
-EXAMPLES = (".env.example", ".env.sample", ".env.template", ".env.development", "env.example")
-"""Files with the variables that a front end is built with."""
 BUNDLERS = ("vite.config", "vue.config", "webpack.config", "rollup.config", "angular")
 """Configuration files that set a front end's output directory."""
-_API_ORIGIN = re.compile(
-    r"\benv\.((?:VITE|REACT_APP|VUE_APP)_(?:(?:API|BACKEND|BASE|SERVER)_?)+(?:UR[IL])?)\b"
-    r"(?!\s*(?:\|\||\?))"
-)
-"""A variable without a default for the address of the front end's own server."""
-_STATIC = re.compile(r"\b(?:static|serveStatic|sirv)\s*\(((?:\(\)|\$\{|[^;\n){]){1,200})")
-"""The path in a call that publishes a directory."""
-_PATH_PART = re.compile(r"""["'`](?:\$\{[^}]*\})?([\w./-]+)["'`]""")
-_DIRNAME_IS_CWD = re.compile(r"dirname\s*=\s*(?:path\.resolve|process\.cwd)\(\)")
 _FOR_PAGES = frozenset({"public", "static", "build", "dist", "www", "client", "web", "frontend"})
-_API_VARIABLE = re.compile(rf"""^(\w+)[ \t]*=[ \t]*["']?({LOOPBACK}[^\s"'#]*)""", re.M)
-_SENDS = re.compile(
-    r"sendFile|[sS]tatic\b|index\.html|\.render\(|readFile|ReadStream|inert|sirv|koa-send"
-    r"|serve-handler|\b(?:vite|next|nuxt)\b"
-)
-"""Code of a server that sends pages of its own package."""
-_PUBLISHES = re.compile(r"[sS]tatic\b|sendFile|dirname\b")
-"""A line of server code that may name a directory that is served as is."""
-_WRITES = (
-    r"(?:\b(?:outDir|outputDir|outputPath|output-path|BUILD_PATH|cp|mv)\b"
-    r"|\boutput\b[^}]{0,200}?\b(?:path|dir|file)\b)[^\n]{0,99}?"
-)
-"""Text before the name of a front end's build directory."""
+_PUBLISHERS = ("static", "serveStatic", "sirv")
+"""Functions that publish a directory."""
+_SENDERS = ("sendFile", "render", "readFile", "readFileSync", "createReadStream", *_PUBLISHERS)
+_SENDING_PACKAGE = re.compile(r"static|inert|sirv|koa-send|serve-handler|\b(?:vite|next|nuxt)\b")
+_OUTPUT_KEYS = ("outDir", "outputDir", "outputPath", "output")
+_OUTPUT_OPTION = re.compile(r"\b(?:outDir|output-path|BUILD_PATH|cp|mv)\b(.*)")
+"""The part of a script that may name the directory which it builds into."""
+_INDEX_PAGE = r"index\.html"
 _BUILT = re.compile(r"^(?:dist|build|lib|out)/(?:src/)?")
 """Output directories of compilers."""
-_TEMPLATES = re.compile(r"\.render\(|\bview engine\b")
-"""Code of a server that renders pages itself."""
 
 
 def builds(root: Project, project: Project) -> Iterator[Build]:
     """Yield the commands that install and build the frontends."""
     for directory in served_by(root, project):
-        yield Build(("install",), directory)
         pages = Project(root.files, directory)
         is_nuxt = pages.uses("nuxt") and "generate" in pages.scripts  # its build is a server
-        yield Build(run_arguments("generate" if is_nuxt else "build"), directory)
+        for arguments in (("install",), run_arguments("generate" if is_nuxt else "build")):
+            yield Build(arguments, directory, evidence=_sends(project, pages), is_inferred=True)
 
 
 def served_by(root: Project, project: Project, among: Sequence[str] | None = None) -> list[str]:
@@ -92,59 +66,66 @@ def served_by(root: Project, project: Project, among: Sequence[str] | None = Non
 
     :param among: their directories; by default those outside of a workspace.
     """
-    sends = _serves_pages(project)
     own = workspaces.commands(project, *BUILDING)
     return [
         directory
         for directory in (workspaces.beside(root) if among is None else among)
         if directory != project.directory
-        and sends(Project(root.files, directory))
         and not _names(own, directory.rpartition("/")[2])
         and _is_buildable(Project(root.files, directory))
+        and _sends(project, Project(root.files, directory))
     ]
 
 
-def _serves_pages(server: Project) -> Callable[[Project], bool]:
-    """Return a predicate that tells whether ``server`` serves a given front end's pages."""
-    code = "\n".join(sources(server))
-    published = "\n".join(line for line in code.splitlines() if _PUBLISHES.search(line))
+def _sends(server: Project, pages: Project) -> str:
+    """Return the evidence that a server sends a front end's pages; empty if there is none."""
+    name = re.escape(posixpath.basename(pages.directory))
+    output = re.compile(rf"(?<![\w.-]){name}/+(?:dist|build|out)(?![\w.-])")
+    for file in sources(server):
+        for string in file.strings(rf"(?<![\w.-]){name}(?![\w .-])"):
+            whole = string.passed_to or string.parent or string
+            is_published = whole.name in {*_PUBLISHERS, "sendFile"} or any(_dirnames(whole))
+            if output.search(path_in(whole)) or (is_published and not _is_buildable(pages)):
+                return string.place
+    relative = posixpath.relpath(server.directory or ".", pages.directory or ".")
+    into = re.compile(rf"(?<![\w.]){re.escape(relative)}/")
+    for file in bundler_files(pages):
+        for value in file.properties(*_OUTPUT_KEYS):
+            if into.search(path_in(value)):
+                return value.place
+    targets = _OUTPUT_OPTION.findall("\n".join(pages.scripts.values()))
+    return pages.path("package.json") if any(map(into.search, targets)) else ""
 
-    def sends(pages: Project) -> bool:
-        relative = posixpath.relpath(server.directory or ".", pages.directory or ".")
-        texts = (*map(pages.configuration, BUNDLERS), *pages.scripts.values())
-        into = re.compile(rf"{_WRITES}(?<![\w.]){re.escape(relative)}/")
-        name = pages.directory.rpartition("/")[2]
-        if not _is_buildable(pages) and re.search(rf"""["'`/]{re.escape(name)}["'`/]""", published):
-            return True
-        return _names_output(code, name) or any(map(into.search, texts))
 
-    return sends
+def path_in(expression: Node) -> str:
+    """Join the strings in an expression, as ``path.join`` would."""
+    return "/".join(string.template("").lstrip("/") for string in expression.find(*STRINGS))
 
 
-def sources(project: Project) -> Iterator[str]:
-    """Yield a server's source code, wherever it is located."""
-    started = started_file(project)
-    if isinstance(started, Server) and started.interpreter == "node":
-        candidates = (started.script, _BUILT.sub("src/", started.script))
-        yield from (one.text for one in loaded_files(project, candidates))
-    names = [
-        f"{directory}/{name}".lstrip("/")
-        for directory in SOURCE_DIRECTORIES
-        for name in project.names(directory)
-        if name.endswith(SOURCE_ENDINGS)
-    ]
-    yield from map(project.text, names[:SOURCES_MAX])
+def _dirnames(expression: Node) -> Iterator[Node]:
+    names = expression.find("identifier", "property_identifier")
+    return (name for name in names if name.text.lower().endswith("dirname"))
+
+
+def bundler_files(pages: Project) -> list[SourceFile]:
+    return [index_of(pages).configuration(stem) for stem in BUNDLERS]
+
+
+def sources(server: Project) -> list[SourceFile]:
+    """Return a server's code: what its start loads, and the files at the top of its package."""
+    index = index_of(server, nested=False)
+    top = map(index.file, index.named(r"^(?:src/)?[^/]*\.[cm]?[jt]s\Z"))
+    return [*dict.fromkeys((*loaded_by_start(server), *top))]
+
+
+def loaded_by_start(server: Project) -> Iterator[SourceFile]:
+    started = started_file(server)
+    script = started.script if isinstance(started, Server) and started.interpreter == "node" else ""
+    return index_of(server, nested=False).loaded(script, _BUILT.sub("src/", script))
 
 
 def _names(text: str, name: str) -> bool:
     return re.search(rf"(?<![\w.-]){re.escape(name)}(?![\w.-])", text) is not None
-
-
-def _names_output(code: str, name: str) -> bool:
-    """Whether code names a build's directory: ``'../client/dist'``, or ``'client', 'dist'``."""
-    between = r"""(?:/|["'`]\s*,\s*["'`])"""
-    path = rf"(?<![\w.-]){re.escape(name)}{between}(?:dist|build|out)(?![\w.-])"
-    return re.search(path, code) is not None
 
 
 def _is_buildable(project: Project) -> bool:
@@ -161,9 +142,6 @@ def separate_frontend(root: Project, server: Project, detectors: Sequence[IDetec
     """
     if not is_api(server, detectors) or served_by(root, server):
         return ""
-    if not server.directory and _has_pages(server, detectors):
-        return ""
-    sends = _serves_pages(server)
     candidates = dict.fromkeys((*workspaces.packages(root), *root.names()))
     found = [
         one
@@ -171,8 +149,10 @@ def separate_frontend(root: Project, server: Project, detectors: Sequence[IDetec
         if one != server.directory
         and NAMES.fullmatch(one)
         and is_frontend(Project(root.files, one), detectors)
-        and not sends(Project(root.files, one))
+        and not _sends(server, Project(root.files, one))
     ]
+    if found and not server.directory and _has_pages(server, detectors):
+        return ""
     if len(found) > 1:
         found = [one for one in found if _CLIENT.search(one)]
     return found[0] if len(found) == 1 else ""
@@ -180,12 +160,14 @@ def separate_frontend(root: Project, server: Project, detectors: Sequence[IDetec
 
 def _has_pages(server: Project, detectors: Sequence[IDetector]) -> bool:
     """Whether a server has pages of its own: rendered, built or static."""
-    code = "\n".join(sources(server))
-    if _TEMPLATES.search(code):
+    code = sources(server)
+    renders = (call.receiver for file in code for call in file.calls("render"))
+    if any(renders) or any(any(file.words("view engine")) for file in code):
         return True
     candidates = (f"{one}/index.html".lstrip("/") for one in ("", "static", "views", *PUBLISHED))
     built = detector_of(server, detectors) is not None
-    return "index.html" in code and (built or any(map(server.has, candidates)))
+    names_page = any(any(file.strings(_INDEX_PAGE)) for file in code)
+    return names_page and (built or any(map(server.has, candidates)))
 
 
 def unserved_pages(project: Project, server: Server, detectors: Sequence[IDetector]) -> str:
@@ -198,8 +180,17 @@ def unserved_pages(project: Project, server: Server, detectors: Sequence[IDetect
     pages = next((one.serving for one in found if isinstance(one.serving, Site)), None)
     if pages is None or server.interpreter != "node" or "node_modules/" in server.script:
         return ""
-    code = "\n".join(one.text for one in loaded_files(project, [server.script]))
-    return "" if _SENDS.search(code) else project.path(pages.directory)
+    is_sent = any(map(_may_send_files, index_of(project).loaded(server.script)))
+    return "" if is_sent else project.path(pages.directory)
+
+
+def _may_send_files(file: SourceFile) -> bool:
+    return (
+        file.is_left_out
+        or any(file.calls(*_SENDERS))
+        or any(file.strings(_INDEX_PAGE))
+        or any(_SENDING_PACKAGE.search(found.specifier) for found in file.imports)
+    )
 
 
 def built_beside(root: Project, server: Project) -> str:
@@ -218,20 +209,24 @@ def missing_static_directory(project: Project, server: Server) -> tuple[str, boo
     :return: its path from the root, empty if there is none; and whether the server sends the start
         page for the paths of the browser's router itself.
     """
-    for path, text, _ in loaded_files(project, [server.script]):
-        for arguments in _STATIC.findall(text):
-            is_beside = "dirname" in arguments.lower() and not _DIRNAME_IS_CWD.search(text)
-            base = posixpath.dirname(path) if is_beside else ""
-            parts = (one.lstrip("/") for one in _PATH_PART.findall(arguments))
-            directory = project.path(posixpath.join(base, *parts))
-            is_inside = (
-                not directory.startswith("..") and posixpath.basename(directory) in _FOR_PAGES
-            )
-            page = rf"{re.escape(posixpath.basename(directory))}\W{{1,6}}index\.html"
-            lacks_page = re.search(page, text) and not project.files.has(f"{directory}/index.html")
-            if is_inside and (lacks_page or not project.files.has_directory(directory)):
-                return directory, "index.html" in text
+    for file in index_of(project).loaded(server.script):
+        pages = [path_in(page.passed_to or page) for page in file.strings(_INDEX_PAGE)]
+        for argument in filter(None, (call.argument(0) for call in file.calls(*_PUBLISHERS))):
+            is_beside = any(name.text not in _names_of_cwd(file) for name in _dirnames(argument))
+            base = posixpath.dirname(file.path) if is_beside else ""
+            directory = project.path(posixpath.join(base, path_in(argument)))
+            name = posixpath.basename(directory)
+            is_named = any(page.endswith(f"{name}/index.html") for page in pages)
+            lacks_page = is_named and not project.files.has(f"{directory}/index.html")
+            is_missing = lacks_page or not project.files.has_directory(directory)
+            if is_missing and name in _FOR_PAGES and not directory.startswith(".."):
+                return directory, bool(pages)
     return "", False
+
+
+def _names_of_cwd(file: SourceFile) -> set[str]:
+    calls = file.calls("path.resolve", "process.cwd")
+    return {name for call in calls if not call.arguments for name in call.keys[-1:]}
 
 
 def is_api(project: Project, detectors: Sequence[IDetector]) -> bool:
@@ -266,27 +261,3 @@ def unshown_frontend(root: Project, server: Project, detectors: Sequence[IDetect
         if is_frontend(Project(root.files, directory), detectors):
             return directory
     return (server.directory or ".") if any(map(server.has, PAGES)) else ""
-
-
-def api_variables(project: Project, known: Container[str]) -> dict[str, str]:
-    """Return the variables for a front end's API, as in its examples.
-
-    One that has none, and that the code puts before ``/api``, is empty instead of "undefined".
-
-    :param known: names of variables that a user has set.
-    """
-    texts = [project.text(name) for name in EXAMPLES if not project.has(".env")]
-    found = (match for text in texts for match in _API_VARIABLE.finditer(text))
-    code = [*_browser_code(project)]
-    unset = (name for text in code for name in _API_ORIGIN.findall(text))
-    own = file_variables(project)
-    calls_api = any("/api" in text for text in code)
-    values = {name: "" for name in unset if calls_api and name not in own}
-    values |= {match[1]: match[2] for match in found}
-    return {name: value for name, value in values.items() if name not in known}
-
-
-def _browser_code(project: Project) -> Iterator[str]:
-    return map(
-        project.text, islice(Sources(project).named(r"\.(?:[jt]sx?|vue|svelte)\Z"), FILES_MAX)
-    )

@@ -7,14 +7,13 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from functools import cache, partial
 
+from ood.detect.building.browsercode import files_of, script_of
 from ood.detect.core.project import Project
-from ood.detect.orms.tools import CHARACTERS_MAX, Sources
 
-FILE_CHARACTERS_MAX = 200_000
-"""Longer files are bundles or data."""
-_RELATIVE = re.compile(
-    r"""(\b(?:require|import|from)[ (]{0,3}["'])(\.\.?/[\w./-]{1,200})(?=["'])"""
-)
+CHARACTERS_MAX = 1_000_000
+"""Total length of the corrected files, which are part of the facts."""
+_QUOTED_PATH = re.compile(r"""(?<=["'])\.\.?/[\w./-]{1,200}(?=["'])""")
+"""Only selects the files to parse."""
 _ENDING = re.compile(r"\.(?:[cm]?[jt]sx?|json|vue)\Z")
 
 Names = Callable[[str], Sequence[str]]
@@ -23,20 +22,20 @@ Names = Callable[[str], Sequence[str]]
 def corrected_imports(project: Project) -> Iterator[tuple[str, str]]:
     """Yield the path and the corrected text of each file that has such imports."""
     names, left = cache(project.names), CHARACTERS_MAX
-    for path in Sources(project).named(r"\.(?:[cm]?[jt]sx?|vue|svelte)\Z"):
-        text = project.text(path)
-        if (left := left - len(text)) < 0:
-            return
-        if len(text) <= FILE_CHARACTERS_MAX and not text.startswith(
-            "#!"
-        ):  # it must stay executable
-            new = _RELATIVE.sub(partial(_corrected, names, posixpath.dirname(path)), text)
-            if new != text:
-                yield path, new
+    for file in files_of(project, nested=True):
+        correct, text = partial(_corrected, names, posixpath.dirname(file.path)), file.text
+        is_program = text.startswith("#!")  # it must stay executable
+        if is_program or all(correct(path) == path for path in _QUOTED_PATH.findall(text)):
+            continue
+        for specifier, node in script_of(file).imports:
+            if specifier.startswith("."):
+                text = text.replace(node.text, node.text.replace(specifier, correct(specifier)))
+        if text != file.text and (left := left - len(text)) >= 0:
+            yield file.place, text
 
 
-def _corrected(names: Names, directory: str, written: re.Match[str]) -> str:
-    parts = written[2].split("/")
+def _corrected(names: Names, directory: str, specifier: str) -> str:
+    parts = specifier.split("/")
     for index, part in enumerate(parts):
         if part not in {"", ".", ".."}:
             present = [*names("" if directory == "." else directory)]
@@ -45,7 +44,7 @@ def _corrected(names: Names, directory: str, written: re.Match[str]) -> str:
                 present += (*stems, *(f"{stem}.js" for stem in stems))
             similar = {name for name in present if name.lower() == part.lower()}
             if part not in similar and len(similar) != 1:
-                return written[0]
+                return specifier
             parts[index] = part if part in similar else similar.pop()
         directory = posixpath.normpath(posixpath.join(directory, parts[index]))
-    return written[1] + "/".join(parts)
+    return "/".join(parts)

@@ -9,12 +9,10 @@ from dataclasses import dataclass
 
 from ood.detect.core.plan import PackageManager
 from ood.detect.core.project import Project, texts
+from ood.text.yamltext import scalars
 
 _PINNED = re.compile(r"(npm|pnpm|yarn|bun)@(\d+(?:\.\d+){0,2}(?:-[\w.]+)?)(?:\+.*)?")
-_PNPM_LOCK = re.compile(r"^lockfileVersion:\s*['\"]?(\d+)", re.M)
-_PNPM_OWN = re.compile(
-    r"^    packageManagerDependencies:\n +pnpm:\n +specifier: .*\n +version: ([\d.]+)$", re.M
-)
+_PNPM_OWN = ("packageManagerDependencies", "pnpm", "version")
 """Newer versions of pnpm record themselves in the lock file, which older ones can't read."""
 _YARN_LOCK = re.compile(r"^__metadata:\s*\n\s+version:\s*(\d+)", re.M)
 _YARN_PATH = re.compile(r"^yarnPath:\s*[\"']?([\w./@-]+)", re.M)
@@ -29,6 +27,8 @@ _PNPM_SETTING = re.compile(r"^(?!packages:|catalogs?:)\w+:", re.M)
 _MAJOR = re.compile(r"\d+")
 _YARN_OF_LOCK = {"4": "2", "5": "3", "6": "3"}
 MODERN_YARN = "4"
+NEWEST_KNOWN = {"npm": 12, "pnpm": 12, "yarn": 4, "bun": 1}
+"""The last major version of each manager whose commands ood knows."""
 
 LIFECYCLE = ("preinstall", "install", "postinstall", "preprepare", "prepare", "postprepare")
 """Scripts of a package that run when its dependencies are installed."""
@@ -40,13 +40,11 @@ class Arguments:
 
     :ivar everything: install everything in the lock file.
     :ivar production: install without development dependencies.
-    :ivar prune: remove development dependencies, without running scripts; may be impossible.
     :ivar unlocked: argument replacements that apply if the lock file is missing or outdated.
     """
 
     everything: tuple[str, ...]
     production: tuple[str, ...]
-    prune: tuple[str, ...]
     unlocked: Mapping[str, str]
 
 
@@ -56,15 +54,13 @@ _NETWORK_TIMEOUT = "--network-timeout=300000"
 _CLASSIC = Arguments(
     ("install", _NETWORK_TIMEOUT, "--frozen-lockfile", "--production=false"),
     ("install", _NETWORK_TIMEOUT, "--frozen-lockfile", "--production=true"),
-    ("install", _NETWORK_TIMEOUT, "--frozen-lockfile", "--production=true", "--ignore-scripts"),
     {"--frozen-lockfile": "--pure-lockfile"},
 )
 _YARN_2 = Arguments(  # has no "workspaces focus" without a plugin
-    ("install", "--immutable"), ("install", "--immutable"), (), {"--immutable": "--no-immutable"}
+    ("install", "--immutable"), ("install", "--immutable"), {"--immutable": "--no-immutable"}
 )
 _MODERN = Arguments(
     ("install", "--immutable"),
-    ("workspaces", "focus", "--all", "--production"),
     ("workspaces", "focus", "--all", "--production"),
     {"--immutable": "--no-immutable"},
 )
@@ -72,19 +68,16 @@ ARGUMENTS: Mapping[str, Arguments] = {
     "npm": Arguments(
         ("ci", *_QUIET, "--include=dev"),
         ("ci", *_QUIET, "--omit=dev"),
-        ("prune", *_QUIET, "--omit=dev", "--ignore-scripts"),
         {"ci": "install"},
     ),
     "pnpm": Arguments(
         ("install", "--frozen-lockfile", "--prod=false"),
         ("install", "--frozen-lockfile", "--prod"),
-        ("install", "--frozen-lockfile", "--prod", "--ignore-scripts"),
         {"--frozen-lockfile": "--no-frozen-lockfile"},
     ),
     "bun": Arguments(
         ("install", "--frozen-lockfile"),
         ("install", "--frozen-lockfile", "--production"),
-        ("install", "--frozen-lockfile", "--production", "--ignore-scripts"),
         {"--frozen-lockfile": "--no-save"},
     ),
 }
@@ -173,11 +166,13 @@ def _has_policy(project: Project, name: str) -> bool:
 
 
 def _pnpm_version(project: Project) -> str:
-    text = project.text("pnpm-lock.yaml")[:1000]
-    if own := _PNPM_OWN.search(text):
-        return own[1]
-    lock = _PNPM_LOCK.search(text)
-    version = _PNPM_OF_LOCK.get(lock[1], "") if lock else PNPM_WITH_SETTINGS
+    head = {
+        scalar.path[-3:]: scalar.value for scalar in scalars(project.text("pnpm-lock.yaml")[:1000])
+    }
+    if own := _PINNED.fullmatch(f"pnpm@{head.get(_PNPM_OWN)}"):
+        return own[2]
+    lock = _major(head.get(("lockfileVersion",), ""))
+    version = _PNPM_OF_LOCK.get(lock, "") if lock else PNPM_WITH_SETTINGS
     workspace = project.text("pnpm-workspace.yaml")
     if version == "9" and _PNPM_SETTING.search(workspace):
         version = PNPM_WITH_SETTINGS
@@ -205,8 +200,9 @@ def arguments_of(manager: PackageManager) -> Arguments:
     return of_major.get(manager.version.partition(".")[0], _MODERN)
 
 
-def install_arguments(manager: PackageManager, arguments: tuple[str, ...]) -> tuple[str, ...]:
-    """Adapt ``arguments`` to a project that may have no lock file."""
+def install_arguments(manager: PackageManager, *, whole: bool) -> tuple[str, ...]:
+    """:param whole: whether to include development dependencies."""
+    arguments = arguments_of(manager).everything if whole else arguments_of(manager).production
     return arguments if manager.because != "package.json" else without_lock(manager, arguments)
 
 
@@ -233,3 +229,9 @@ def program_arguments(manager: PackageManager, command: tuple[str, ...]) -> tupl
     if manager.name == "npm":
         return ("exec", "--no", "--", *command)
     return ("exec", *command) if manager.name == "pnpm" else ("run", *command)
+
+
+def command_line(manager: PackageManager, arguments: tuple[str, ...]) -> str:
+    """Return a manager's command for people, without the options that don't affect its result."""
+    shown = (word for word in arguments if word not in {*_QUIET, _NETWORK_TIMEOUT})
+    return shlex.join((manager.name, *shown))

@@ -4,12 +4,20 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import replace
 
-from ood.detect.building import backends, frontends, managers, serving, workspaces
-from ood.detect.building.adapters import Adapted, adapted
+from ood.detect.building import frontends, managers, serving, workspaces
+from ood.detect.building.choosing import (
+    BUILDS,
+    DOCUMENTATION,
+    api_below,
+    app_directory,
+    container_builds,
+)
 from ood.detect.building.dockerfile import image
+from ood.detect.building.facts import CONVENTIONS, DIRECTORY, STAYS
 from ood.detect.building.startbuilds import start_builds
-from ood.detect.building.startquestion import CHOICES_MAX
+from ood.detect.core.framework import Framework
 from ood.detect.core.plan import (
     Build,
     BuildPlan,
@@ -21,26 +29,15 @@ from ood.detect.core.plan import (
     Site,
 )
 from ood.detect.core.project import PACKAGE, Files, Project
-from ood.detect.databases.needs import SERVER_DIRECTORIES, SiteDatabases
 from ood.detect.interfaces import IDetector
-from ood.detect.schema.migrations import needs_prisma_client
-from ood.errors import Choice
 
-DIRECTORY = "directory"
-"""The answer that selects the site among several packages."""
-STAYS = "stays"
-"""An answer that ood gives for a site that has been made from the root of its sources."""
-BUILDS = (
-    *("build", "build:prod", "build:production", "heroku-postbuild"),
-    *((DOCUMENTATION := "docs:build"), "generate", "compile"),
-)
-"""Scripts that build a site."""
 _PREPARES = re.compile(
     r"(?!.*(?:test|lint|dev|docker|watch|migrat|seed|hook|post))"
     r".*(?:build|bundle|compile|generate|install|assets).*"
 )
 """Scripts in a Dockerfile that generate files that the site needs."""
 _BUILDS_ITSELF = re.compile(r"build|bundle|compile")
+_WHOLE_BUILD = re.compile(r"build(?:[:_-](?:prod|production|release|all))?")
 PAGES = ("dist", "build", "dist/client", "build/client")
 """Directories with pages that only a build creates."""
 
@@ -58,8 +55,8 @@ def plan(
     :raises BrokenPackageError: package.json can't be read.
     """
     root = Project(files)
-    api = "" if answers.get(DIRECTORY) or STAYS in answers else _api_below(root, detectors)
-    directory = api or _directory(root, detectors, answers.get(DIRECTORY, ""))
+    api = "" if answers.get(DIRECTORY) or STAYS in answers else api_below(root, detectors)
+    directory = api or app_directory(root, detectors, answers.get(DIRECTORY, ""))
     if isinstance(directory, Question):
         return BuildPlan("several sites", question=directory)
     project = Project(files, directory)
@@ -67,22 +64,18 @@ def plan(
     title = serving.title_of(project, detector)
     base = root if _is_member(root, directory) else project
     manager = managers.manager_of(base, programs)
-    present = next(serving.results(project, detectors), None)
+    present = next(serving.results(project, detectors, conventions=CONVENTIONS in answers), None)
     expected = present.serving if present is not None else None
     if manager is None:
         lacking = serving.lacking(project, programs)
         return BuildPlan(title, directory, expected=expected, lacking=lacking)
-    words = managers.arguments_of(manager)
-    contained = () if directory else _container_builds(root)
+    contained = () if directory else container_builds(root)
     packed = manager.because == PACKAGE and present is not None and _is_built(project, present)
     build = () if packed else contained or _builds(base, project, manager, detector, present)
-    node = adapted(project, manager) if build else Adapted()
-    before = (
-        *frontends.builds(root, project),
-        *_own_packages(root, project, expected),
-        *node.builds,
-    )
-    own = (*(() if packed or contained else _preparations(project, manager, build)), *build)
+    if build and not contained and CONVENTIONS not in answers:
+        build = _as_in_dockerfile(project, build)
+    before = (*frontends.builds(root, project), *_own_packages(root, project, expected))
+    own = (*(() if packed or contained else _preparations(project, build)), *build)
     builds = (*before, *own)
     if not packed and not contained:
         started = tuple(start_builds(root, project, manager, builds))
@@ -92,36 +85,17 @@ def plan(
         directory,
         base=base.directory,
         manager=manager,
-        everything=managers.install_arguments(manager, words.everything),
-        production=managers.install_arguments(manager, words.production),
         whole=_has_development(base, project)
         and (managers.has_lifecycle(base) or present is None or not present.prune),
-        prune=managers.install_arguments(manager, words.prune),
         build=builds,
         env={**_lenient(root, project), **(detector.build_env if detector is not None else {})},
         files=detector.files if detector is not None else {},
-        changed=node.files,
         frontend=""
         if contained or answers.get(DIRECTORY)
         else (api and ".") or frontends.separate_frontend(root, project, detectors),
         expected=expected,
         lacking=serving.lacking(project, programs),
     )
-
-
-def _api_below(root: Project, detectors: Sequence[IDetector]) -> str:
-    """Return the package of a server with a database, if the root has only its front end."""
-    below = [name for name in SERVER_DIRECTORIES if name in workspaces.beside(root)]
-    if len(below) != 1 or not frontends.is_frontend(root, detectors):
-        return ""
-    if serving.detector_of(root, detectors) is None:  # its pages would be among the server's files
-        return ""
-    server = Project(root.files, below[0])
-    if below[0] not in workspaces.sites(root, detectors) or not frontends.is_api(server, detectors):
-        return ""
-    site = SiteDatabases(server)
-    is_started = isinstance(serving.started_file(root), Server)
-    return below[0] if not is_started and (any(site.wanted()) or site.is_in_files()) else ""
 
 
 def _is_refined(guess: Build, started: Sequence[Build]) -> bool:
@@ -133,89 +107,6 @@ def _is_refined(guess: Build, started: Sequence[Build]) -> bool:
         and one.arguments[:length] == guess.arguments
         for one in started
     )
-
-
-def _directory(root: Project, detectors: Sequence[IDetector], answer: str) -> str | Question:
-    """Return the site's directory, or a question."""
-    answer = answer.strip("/")
-    if answer and not root.has_directory(answer):
-        sites = workspaces.sites(root, detectors)
-        text = f"The sources have no directory {answer}. Which one should be used?"
-        return Question(DIRECTORY, text, _choices(root, sites, detectors))
-    if answer:
-        return answer
-    if delegated := workspaces.started_by(root):
-        return delegated
-    together = workspaces.started_together(root)
-    if (not together and _runs_itself(root, detectors)) or _container_builds(root):
-        return ""
-    found = together or workspaces.sites(root, detectors)
-    if not found and not root.package:
-        found = workspaces.beside(root)[:2]  # if there is just one, run it
-        return found[0] if len(found) == 1 else ""
-    if len(found) < 2:
-        return next(iter(found), "")
-    main = workspaces.without_accessories(found)
-    for one in main:
-        server = Project(root.files, one)
-        pages = {
-            *frontends.served_by(root, server),
-            frontends.separate_frontend(root, server, detectors),
-        }
-        is_site = serving.detector_of(server, detectors) or frontends.is_api(server, detectors)
-        if is_site and {*main} == {one, *pages} - {""}:
-            return one
-    text = "The sources contain several sites. Which one should be used?"
-    has_api = any(frontends.is_api(Project(root.files, one), detectors) for one in found)
-    if together or (len(found) == 2 and has_api):
-        text = f"{' and '.join(found)} are separate apps (see: ood help projects). Which one?"
-    site = backends.beside(root, main, detectors)
-    return Question(DIRECTORY, text, _choices(root, found, detectors), site)
-
-
-def _container_builds(root: Project) -> tuple[Build, ...]:
-    """Return the commands that build a server out of several packages, by its Dockerfile."""
-    if not workspaces.patterns(root) or serving.contained_server(root) is None:
-        return ()
-    return tuple(Build(one, root.directory) for one in image(root.text("Dockerfile")).builds)
-
-
-def _choices(
-    root: Project, directories: Sequence[str], detectors: Sequence[IDetector]
-) -> tuple[Choice, ...]:
-    return tuple(_choice(root, one, detectors) for one in directories[:CHOICES_MAX])
-
-
-def _choice(root: Project, directory: str, detectors: Sequence[IDetector]) -> Choice:
-    project = Project(root.files, directory)
-    title = serving.title_of(project, serving.detector_of(project, detectors))
-    about = project.package.get("description")
-    return Choice(directory, f"{title}: {about}" if isinstance(about, str) and about else title)
-
-
-def _runs_itself(root: Project, detectors: Sequence[IDetector]) -> bool:
-    """Whether the site is in the root directory, regardless of other packages."""
-    if not root.package:
-        return root.has("Procfile") or root.has("index.html") or serving.is_server(root)
-    if serving.detector_of(root, detectors) is not None and not workspaces.patterns(root):
-        return True
-    found = next(serving.results(root, detectors), None)
-    if found is not None:
-        return serving.started_file(root) is not None or not _is_below(root, found.serving)
-    return not workspaces.patterns(root) and _has_start(root)
-
-
-def _is_below(root: Project, served: Serving) -> bool:
-    """Whether a file belongs to a nested package that is a site in its own right."""
-    script = served.script if isinstance(served, Server) else ""
-    return any(
-        script.startswith(f"{one}/") and _has_start(Project(root.files, one))
-        for one in workspaces.beside(root)
-    )
-
-
-def _has_start(root: Project) -> bool:
-    return any(name in root.scripts for name in (*serving.STARTS, *BUILDS))
 
 
 def _is_member(root: Project, directory: str) -> bool:
@@ -260,19 +151,29 @@ def _builds(
     return (*before, *_own_build(project, manager, detector, present))
 
 
-def _preparations(
-    project: Project, manager: PackageManager, builds: Sequence[Build]
-) -> Iterator[Build]:
+def _as_in_dockerfile(project: Project, builds: tuple[Build, ...]) -> tuple[Build, ...]:
+    """Replace the conventional build script if the project's Dockerfile runs others instead."""
+    *before, last = builds
+    scripts = image(project.text("Dockerfile")).scripts
+    names = [name for name in scripts if name in project.scripts and _WHOLE_BUILD.fullmatch(name)]
+    is_replaced = last.directory == project.directory and last.arguments[-1] not in names
+    if not (names and is_replaced):
+        return builds
+    own = replace(last, evidence=project.path("Dockerfile"))
+    return (*before, *(replace(own, arguments=managers.run_arguments(name)) for name in names))
+
+
+def _preparations(project: Project, builds: Sequence[Build]) -> Iterator[Build]:
     """Yield the preparatory steps that the build script takes for granted."""
     scripts = [one.arguments[-1] for one in builds if one.directory == project.directory]
     for directory in (one for name in scripts for one in workspaces.uninstalled(project, name)):
         yield Build(("install",), directory)
-    if needs_prisma_client(project, scripts):
-        yield Build(managers.program_arguments(manager, ("prisma", "generate")), project.directory)
     for name in image(project.text("Dockerfile")).scripts:
         is_done = name in scripts or (builds and _BUILDS_ITSELF.match(name))
         if name in project.scripts and _PREPARES.fullmatch(name) and not is_done:
-            yield Build(managers.run_arguments(name), project.directory)
+            yield Build(
+                managers.run_arguments(name), project.directory, evidence=project.path("Dockerfile")
+            )
 
 
 def _lenient(root: Project, project: Project) -> Mapping[str, str]:
@@ -313,7 +214,9 @@ def _own_build(
         unchecked = managers.program_arguments(manager, own) if own else ()
         return (Build(managers.run_arguments(script), project.directory, unchecked),)
     command: tuple[str, ...] = ()
-    if detector is not None:
+    builder = detector.builder if isinstance(detector, Framework) else ""
+    has_builder = not builder or project.uses(builder) or Project(project.files).uses(builder)
+    if detector is not None and has_builder:
         built = next(detector.results(project), None) is not None
         command = () if built else detector.build
     elif present is not None:

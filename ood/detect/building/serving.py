@@ -6,6 +6,7 @@ import posixpath
 import re
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
+from shlex import quote
 
 from ood.detect.building.commands import (
     NOTHING,
@@ -16,24 +17,21 @@ from ood.detect.building.commands import (
     with_env,
     without_builds,
 )
+from ood.detect.building.devservers import mentions_development
 from ood.detect.building.dockerfile import image
+from ood.detect.building.workspaces import STARTS
 from ood.detect.core.framework import Framework, Output, own_program
 from ood.detect.core.plan import Copy, Result, Server, Serving, Site
 from ood.detect.core.project import ENDINGS, Project, texts
+from ood.detect.core.scripts import expanded
 from ood.detect.interfaces import IDetector
-from ood.detect.source.imports import loaded_files, needs_development
+from ood.detect.source.imports import needs_development
+from ood.detect.source.index import index_of
 
-STARTS = (
-    *("start:prod", "start:production", "start-prod", "production", "prod"),
-    *("serve:ssr", "start", "serve:prod", "preview:prod", "server", "serve", "preview"),
-)
-"""Scripts that start a site, beginning with those for production."""
 DEVELOPMENT = ("dev", "start:dev", "develop", "start")
 """Scripts that start a server if the project has no production script."""
 USUAL_NAMES = ("server", "app", "index", "main")
 """Usual names of the start file, in order of preference."""
-_LISTENS = re.compile(r"\blisten\s*\(")
-_EXPORTS = re.compile(r"^(?:module\.)?exports\b|^export\s", re.M)
 USUAL_DIRECTORIES = ("", "dist", "build", "lib", "out", "src", "server")
 """Directories to search for the start file; built code comes before its source."""
 PUBLISHED = (
@@ -59,6 +57,7 @@ _AS_WRITTEN = re.compile(r"(?!.*(?:^|[\s'\"=])/)(?:sh -c ['\"])?(?:node|npm|npx|
 _INSTALLS = re.compile(r"(?:npm|pnpm|yarn)(?: +(?:install|i|ci))?(?: +--\S+)*")
 """Installs the project's packages, which a release has already."""
 _WATCHES = re.compile(r"\b(?:dev|develop|debug|watch)\b")
+_OWN_STEPS = re.compile(r"&&|;|\.sh\b")
 _PROCESS = re.compile(r"^([\w-]+):[ \t]*(\S.*)$", re.M)
 WEB, RELEASE = "web", "release"
 """Entries of a Procfile: the server, and a command for each deployment."""
@@ -88,33 +87,49 @@ def title_of(project: Project, detector: IDetector | None) -> str:
     return server_framework(project) or "Node.js"
 
 
-def results(project: Project, detectors: Sequence[IDetector]) -> Iterator[Result]:
-    """Yield the ways to serve the project in its current state, likeliest first."""
-    for result in _results(project, detectors):
+def results(
+    project: Project, detectors: Sequence[IDetector], *, conventions: bool = False
+) -> Iterator[Result]:
+    """Yield the ways to serve the project in its current state, likeliest first.
+
+    :param conventions: whether they beat a command of the project that isn't a plain call of Node.
+    """
+    for result in _results(project, detector_of(project, detectors), conventions=conventions):
         yield replace(result, prune=result.prune and prunable(project, result.serving))
 
 
-def _results(project: Project, detectors: Sequence[IDetector]) -> Iterator[Result]:
-    detector = detector_of(project, detectors)
+def _results(
+    project: Project, detector: IDetector | None, *, conventions: bool
+) -> Iterator[Result]:
     title = title_of(project, detector)
-    known = list(detector.results(project)) if detector is not None else []
+    outputs = detector.results(project) if detector is not None else ()
+    known = [replace(output, evidence=project.path("package.json")) for output in outputs]
     is_built = any(isinstance(one.serving, Server) for one in known)
-    starts = [one for one in _starts(project, development=not is_built) if one.serving is not None]
-    for start in starts:
-        if start.plain and exists(project, start.serving):
-            yield _of_framework(known, start) or Result(
-                title, _serving_of(start), project.directory
-            )
-    if known and all(isinstance(one.serving, Site) for one in known):
+    is_static, later = bool(known) and not is_built, []
+    for start in starts(project, development=not is_built):
+        if start.serving is None or not exists(project, start.serving):
+            continue
+        result = Result(title, start.serving, project.directory, evidence=start.evidence)
+        if start.plain or (not conventions and not is_static and is_production(project, start)):
+            yield _with_framework(result, known)
+        elif not _is_source(project, start.serving):
+            later.append(result)
+    if is_static:
         yield from _listening(project, title)
-    yield from known
-    for start in starts:
-        if not start.plain and exists(project, start.serving):
-            serving = _serving_of(start)
-            if not _is_source(project, serving):
-                yield Result(title, serving, project.directory)
+    yield from (*known, *later)
     yield from _contained(project, title)
     yield from _by_convention(project, title)
+
+
+def is_production(project: Project, start: Start) -> bool:
+    """Whether a start has steps or variables of its own, and runs no development tool."""
+    server = start.serving
+    if not isinstance(server, Server):
+        return False
+    if server.interpreter == "node":
+        return bool(server.env)
+    line = expanded(project, server.command_line or f"npm run {quote(server.script)}")
+    return bool(_OWN_STEPS.search(line)) and not mentions_development(line)
 
 
 def _contained(project: Project, title: str) -> Iterator[Result]:
@@ -129,7 +144,9 @@ def _contained(project: Project, title: str) -> Iterator[Result]:
             if not relative.startswith("..")
         )
         if any(project.has(posixpath.normpath(one)) for one in made):
-            yield Result(title, server, project.directory, copies=tuple(copies))
+            yield Result(
+                title, server, project.directory, tuple(copies), evidence=project.path("Dockerfile")
+            )
 
 
 def contained_server(project: Project) -> Server | None:
@@ -143,45 +160,45 @@ def contained_server(project: Project) -> Server | None:
 def _listening(project: Project, title: str) -> Iterator[Result]:
     """Yield a conventionally named server in a project that also builds to static pages."""
     file = _file(project) if server_framework(project) else None
-    code = (one.text for one in loaded_files(project, [file] if file else []))
-    if file is not None and any(map(_LISTENS.search, code)):
+    if file and any(any(code.calls("listen")) for code in index_of(project).loaded(file)):
         yield Result(title, Server(file), project.directory)
 
 
-def _serving_of(start: Start) -> Serving:
-    assert start.serving is not None
-    return start.serving
-
-
-def _of_framework(known: Sequence[Result], start: Start) -> Result | None:
-    """Return the framework's own result for the same file, which has more details."""
-    serving = _serving_of(start)
+def _with_framework(declared: Result, known: Sequence[Result]) -> Result:
+    """Add the variables and files that the framework's server needs, if a start may run that."""
+    own = declared.serving
     for result in known:
-        if (
-            isinstance(result.serving, Server)
-            and isinstance(serving, Server)
-            and result.serving.script == serving.script
-        ):
-            env = {**result.serving.env, **serving.env}
-            own = replace(result.serving, env=env, node_args=serving.node_args, args=serving.args)
-            return replace(result, serving=own)
-    return None
+        usual = result.serving
+        if not isinstance(own, Server) or not isinstance(usual, Server):
+            continue
+        if own.script == usual.script or own.interpreter != "node":
+            server = replace(
+                own,
+                env={**usual.env, **own.env},
+                writes=usual.writes,
+                makes_database=usual.makes_database,
+                health=usual.health,
+            )
+            return replace(result, serving=server, evidence=declared.evidence)
+    return declared
 
 
-def _starts(project: Project, *, development: bool = True) -> Iterator[Start]:
+def starts(project: Project, *, development: bool = True) -> Iterator[Start]:
     """Yield the starts that the project's own files specify.
 
     :param development: whether the script ``dev`` counts.
     """
     if main := main_process(project):
         command = processes(project)[main]
-        yield start_of_command(project, command) or by_shell(without_builds(project, command))
+        start = start_of_command(project, command) or by_shell(without_builds(project, command))
+        yield replace(start, evidence=project.path("Procfile"))
     container = image(project.text("Dockerfile"))
-    yield with_env(_start_of_container(project, container.start()), container.env)
-    for name in STARTS:
-        yield start_of_script(project, name)
-    if development and (start := start_of_script(project, DEVELOPMENT[0])).plain:
-        yield start
+    start = with_env(_start_of_container(project, container.start()), container.env)
+    yield replace(start, evidence=project.path("Dockerfile"))
+    for name in (*STARTS, DEVELOPMENT[0]):
+        start = start_of_script(project, name)
+        if name in STARTS or (development and start.plain):
+            yield replace(start, evidence=f'{project.path("package.json")}, "{name}"')
     if _is_deno(project):
         tasks = (texts(project.settings(one).get("tasks")) for one in _DENO_FILES)
         named = next((name for task in tasks for name in STARTS if name in task), None)
@@ -208,7 +225,7 @@ def server_framework(project: Project) -> str:
 
 def started_file(project: Project) -> Serving | None:
     """Return the server or files that the project starts directly, built or not."""
-    return next((one.serving for one in _starts(project) if one.plain), None)
+    return next((one.serving for one in starts(project) if one.plain), None)
 
 
 def lacking(project: Project, programs: Collection[str]) -> str:
@@ -270,7 +287,7 @@ def _by_convention(project: Project, title: str) -> Iterator[Result]:
     yield from (replace(one, title=title) for one in generic.results(project))
     main = project.package.get("main")
     entry = project.script_file(main) if isinstance(main, str) else None
-    if entry is not None and _EXPORTS.search(project.text(entry)):  # a library with a program
+    if entry is not None and "bin" in project.package and _is_library(project, entry):
         program = own_program(project, str(project.package.get("name", "")))
         entry = program if program and project.has(program) else entry
     entry = entry or _file(project)
@@ -287,6 +304,14 @@ def _by_convention(project: Project, title: str) -> Iterator[Result]:
         yield Result("files", Site(), project.directory)
     if entry is not None and not _serves(project):
         yield Result(title, Server(entry), project.directory)
+
+
+def _is_library(project: Project, path: str) -> bool:
+    return any(
+        statement.type == "export_statement"
+        or statement.text.startswith(("module.exports", "exports"))
+        for statement in index_of(project).file(path).root.children
+    )
 
 
 def by_program(project: Project, detectors: Sequence[IDetector]) -> Result | None:
@@ -313,15 +338,17 @@ def _file(project: Project) -> str | None:
 
 def can_serve(project: Project) -> bool:
     """Whether a package is a server that can be started, whatever scripts it has."""
-    starts = is_server(project) or project.script_file(".") or {*DEVELOPMENT} & {*project.scripts}
+    is_started = (
+        is_server(project) or project.script_file(".") or {*DEVELOPMENT} & {*project.scripts}
+    )
     files = (
         f"{place}{name}{end}"
         for place in ("", "src/")
         for name in USUAL_NAMES
         for end in (".js", ".ts")
     )
-    listens = map(_LISTENS.search, map(project.text, files))
-    return bool(server_framework(project) and (starts or any(listens)))
+    listens = (call for path in files for call in index_of(project).file(path).calls("listen"))
+    return bool(server_framework(project) and (is_started or any(listens)))
 
 
 def is_server(project: Project) -> bool:
@@ -336,3 +363,10 @@ def chosen(project: Project, script: str, detectors: Sequence[IDetector]) -> Res
         started = start_of_script(project, script).serving or Server(script, "npm")
         return Result(title, started, project.directory, prune=prunable(project, started))
     return Result(title, Server(script), project.directory, prune=False)
+
+
+def declared(project: Project, server: Server, detectors: Sequence[IDetector]) -> Result:
+    """Return the result for a server that a setting names."""
+    detector = detector_of(project, detectors)
+    result = Result(title_of(project, detector), server, project.directory)
+    return _with_framework(result, [*detector.results(project)] if detector is not None else ())

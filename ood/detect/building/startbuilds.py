@@ -9,7 +9,8 @@ from itertools import pairwise
 from ood.detect.building import frontends, workspaces
 from ood.detect.building.commands import BUNDLES, start_of_command, start_of_script, without_builds
 from ood.detect.building.managers import program_arguments, run_arguments
-from ood.detect.building.serving import STARTS, main_process, processes
+from ood.detect.building.serving import main_process, processes
+from ood.detect.building.workspaces import STARTS
 from ood.detect.core.plan import Build, PackageManager, Server
 from ood.detect.core.project import PACKAGE, Project
 

@@ -7,13 +7,13 @@ import re
 from collections.abc import Iterator, Sequence
 
 from ood.detect.building.commands import start_of_script
-from ood.detect.building.serving import STARTS, USUAL_DIRECTORIES, exists
+from ood.detect.building.facts import SCRIPT
+from ood.detect.building.serving import USUAL_DIRECTORIES, exists
+from ood.detect.building.workspaces import STARTS
 from ood.detect.core.plan import Question, Server
 from ood.detect.core.project import ENDINGS, Files, Project
 from ood.errors import Choice
 
-SCRIPT = "script"
-"""The answer that selects the start script."""
 CHOICES_MAX = 9
 """Maximum number of choices in a question."""
 _TOOLS = re.compile(

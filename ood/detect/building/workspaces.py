@@ -1,4 +1,4 @@
-"""Finds the site among several packages in one tree, and the packages it is built from."""
+"""Reads the manifests of a tree with several packages."""
 
 from __future__ import annotations
 
@@ -6,21 +6,19 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 
 from ood.detect.building.managers import LIFECYCLE
-from ood.detect.building.serving import STARTS, can_serve, detector_of
-from ood.detect.core.project import PACKAGE, BrokenPackageError, Project
-from ood.detect.interfaces import IDetector
+from ood.detect.core.project import PACKAGE, Project
+from ood.text.yamltext import ITEM, scalars
 
+STARTS = (
+    *("start:prod", "start:production", "start-prod", "production", "prod"),
+    *("serve:ssr", "start", "serve:prod", "preview:prod", "server", "serve", "preview"),
+)
+"""Scripts that start a site, beginning with those for production."""
 MEMBERS_MAX = 500
 """Maximum number of packages to examine: each costs a file read."""
 
-_PNPM_PACKAGES = re.compile(r"^packages:[ \t]*(?:#.*)?\n((?:[ \t]*(?:#.*|-.*)?\n?)+)", re.M)
-_PNPM_INLINE = re.compile(r"^packages:\s*\[([^\]]*)\]", re.M)
-_INLINE_ITEM = re.compile(r"""#.*|([^\s,"']+)""")
-_ITEM = re.compile(r"""^[ \t]*-[ \t]*["']?([^"'#\n]+?)["']?[ \t]*(?:#.*)?$""", re.M)
 _USUAL = ("apps/*", "packages/*", "*")
 """Patterns for packages if none are specified."""
-_DEEPER = ("*/*", "*/*/*")
-"""Patterns for deeper packages, used if there are none higher up."""
 _DELEGATES = re.compile(
     r"(?:npm|pnpm|yarn|bun)\s(?:.*\s)?(?:--filter|-F|--workspace|-w|workspace)[\s=]+"
     r"[\"']?(?:\./)?([\w@/.-]+)"
@@ -47,11 +45,8 @@ def patterns(root: Project) -> tuple[str, ...]:
     if isinstance(declared, dict):
         declared = declared.get("packages")
     found = [one for one in declared if isinstance(one, str)] if isinstance(declared, list) else []
-    pnpm = root.text("pnpm-workspace.yaml").replace("\r\n", "\n")
-    if inline := _PNPM_INLINE.search(pnpm):
-        found += filter(None, _INLINE_ITEM.findall(inline[1]))
-    elif block := _PNPM_PACKAGES.search(pnpm):
-        found += _ITEM.findall(block[1])
+    pnpm = scalars(root.text("pnpm-workspace.yaml"))
+    found += (scalar.value for scalar in pnpm if scalar.path == ("packages", ITEM))
     return tuple(one.removeprefix("./").rstrip("/") for one in found)
 
 
@@ -136,40 +131,6 @@ def started_by(root: Project) -> str:
     return next((one for one, name in names if found[1] in {one, name}), "")
 
 
-def sites(root: Project, detectors: Sequence[IDetector]) -> Sequence[str]:
-    """Return the directories of packages that can be a site, the likeliest first."""
-    declared = members(root, patterns(root) or _USUAL)
-    if not declared and not root.package:
-        declared = next(filter(None, (members(root, (one,)) for one in _DEEPER)), ())
-    found = [name for name in declared if _can_run(Project(root.files, name), detectors)]
-    if whole := _umbrella_package(root, declared, found):
-        return (whole,)
-    return sorted(found, key=lambda name: (bool(_ACCESSORY.search(name)), declared.index(name)))
-
-
-def without_accessories(directories: Sequence[str]) -> Sequence[str]:
-    """Return the packages that aren't documentation, tests and the like."""
-    return [one for one in directories if not _ACCESSORY.search(one)]
-
-
-def _umbrella_package(root: Project, declared: Sequence[str], parts: Sequence[str]) -> str:
-    """Return the package with a program that depends on all ``parts``; empty if none does."""
-    names = {str(Project(root.files, one).package.get("name")) for one in parts}
-    packages = (Project(root.files, one) for one in declared if parts)
-    whole = (one for one in packages if one.package.get("bin") and names <= {*one.dependencies})
-    return next((one.directory for one in whole), "")
-
-
-def _can_run(project: Project, detectors: Sequence[IDetector]) -> bool:
-    try:
-        known = detector_of(project, detectors)
-        starts = any(name in project.scripts for name in STARTS)
-        is_library = "exports" in project.package or "module" in project.package
-    except BrokenPackageError:
-        return False
-    return starts or can_serve(project) or (known is not None and not is_library)
-
-
 def built_before(root: Project, directory: str) -> Sequence[str]:
     """Return the packages that the one in ``directory`` depends on, in build order."""
     names = {
@@ -190,3 +151,8 @@ def _visit(
         if name in names:
             _visit(names[name], names, order, above | {project.directory})
     order[project.directory] = None
+
+
+def without_accessories(directories: Sequence[str]) -> Sequence[str]:
+    """Return the packages that aren't documentation, tests and the like."""
+    return [one for one in directories if not _ACCESSORY.search(one)]

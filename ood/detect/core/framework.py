@@ -8,12 +8,14 @@ from dataclasses import dataclass, field, replace
 
 from ood.detect.core.plan import Copy, Result, Server, Serving, Site
 from ood.detect.core.project import Project
+from ood.detect.source.index import index_of
 from ood.model.placeholders import fill
 
 GENERAL = 50
 """Rank of tools that other frameworks are built on, such as Vite."""
 SPECIAL = 10
 """Rank of frameworks."""
+_PATH = re.compile(r"[\w./@-]+")
 
 
 @dataclass(frozen=True)
@@ -51,9 +53,11 @@ class Directory:
     key: str = ""
 
     def of(self, project: Project) -> str:
-        text = project.configuration(*self.files) if self.files else ""
-        found = re.search(rf"""\b{self.key}["']?\s*:\s*["'`]([\w./@-]+)["'`]""", text)
-        path = found[1].removeprefix("./").rstrip("/") if found and self.key else ""
+        if not self.files or not self.key:
+            return self.default
+        values = index_of(project).configuration(*self.files).properties(self.key)
+        found = next(filter(_PATH.fullmatch, (value.string or "" for value in values)), "")
+        path = found.removeprefix("./").rstrip("/")
         return path if path and not path.startswith(("/", "..")) else self.default
 
 
@@ -68,6 +72,7 @@ class Framework:
     :ivar files: content by name of files that the installation needs.
     :ivar out: the build's output directory.
     :ivar development: files that need development dependencies even when running.
+    :ivar builder: the package with the program of ``build``, if projects can do without it.
     :ivar rank: of several matching frameworks, the lowest rank wins.
     """
 
@@ -81,6 +86,7 @@ class Framework:
     out: Directory = Directory()
     development: tuple[str, ...] = ()
     rank: int = SPECIAL
+    builder: str = ""
 
     def matches(self, project: Project) -> bool:
         return project.uses(*self.packages)

@@ -140,11 +140,14 @@ class Build:
     :ivar arguments: for the package manager.
     :ivar directory: working directory, relative to the root of the sources.
     :ivar unchecked: arguments that build without checking types, if that is another command.
+    :ivar evidence: the file that calls for it; empty for a script of package.json.
     """
 
     arguments: tuple[str, ...]
     directory: str = ""
     unchecked: tuple[str, ...] = ()
+    evidence: str = field(default="", compare=False)
+    is_inferred: bool = field(default=False, compare=False)
 
 
 @dataclass(frozen=True)
@@ -157,14 +160,10 @@ class BuildPlan:
     :ivar directory: the app's own directory within the sources; empty: their root.
     :ivar base: where to install: the root of the workspace that it belongs to.
     :ivar manager: the package manager; None: nothing has to be installed.
-    :ivar everything: arguments that install everything for a build, in ``base``.
-    :ivar production: like ``everything``, without development dependencies.
-    :ivar whole: whether everything is needed even without a build: to install, or to run.
-    :ivar prune: arguments that remove the build's dependencies, if a :class:`Result` allows it.
+    :ivar whole: whether it needs its development dependencies even without a build.
     :ivar build: build commands, in order.
     :ivar env: variables for the build.
     :ivar files: content by name of files to create first, relative to ``directory``.
-    :ivar changed: like ``files``, but replacing files that may already exist.
     :ivar lacking: a program that the site runs on and that is not installed, such as Bun.
     :ivar frontend: the directory of a front end that ood has to serve itself.
     :ivar expected: the likely result, as far as it is known before the build.
@@ -175,14 +174,10 @@ class BuildPlan:
     directory: str = ""
     base: str = ""
     manager: PackageManager | None = None
-    everything: tuple[str, ...] = ()
-    production: tuple[str, ...] = ()
     whole: bool = False
-    prune: tuple[str, ...] = ()
     build: tuple[Build, ...] = ()
     env: Mapping[str, str] = field(default_factory=dict)
     files: Mapping[str, str] = field(default_factory=dict)
-    changed: Mapping[str, str] = field(default_factory=dict)
     frontend: str = ""
     expected: Serving | None = None
     lacking: str = ""
@@ -197,6 +192,7 @@ class Result:
     :ivar directory: working directory, relative to the root of the sources.
     :ivar copies: to be done first, in order.
     :ivar prune: whether it runs without the build's dependencies.
+    :ivar evidence: the file that declares it; empty if it follows from the names of files.
     """
 
     title: str
@@ -204,6 +200,7 @@ class Result:
     directory: str = ""
     copies: tuple[Copy, ...] = ()
     prune: bool = True
+    evidence: str = field(default="", compare=False)
 
     def settings(self) -> dict[str, Any]:
         """Return the result as app settings, omitting defaults."""

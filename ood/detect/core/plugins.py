@@ -14,8 +14,6 @@ PLUGIN_DIRECTORIES: Mapping[str, str] = {
 """By the app's package."""
 
 
-def plugin_settings(project: Project) -> Mapping[str, list[str]]:
-    """Return the settings with which a confined project can install its plugins."""
+def plugin_directories(project: Project) -> tuple[str, ...]:
     packages = {*project.dependencies, str(project.package.get("name"))}
-    directories = [path for name, path in PLUGIN_DIRECTORIES.items() if name in packages]
-    return {"allowRun": directories} if directories else {}
+    return tuple(path for name, path in PLUGIN_DIRECTORIES.items() if name in packages)

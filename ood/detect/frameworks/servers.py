@@ -7,6 +7,7 @@ nest = Framework(
     title="NestJS",
     packages=("@nestjs/core",),
     build=("nest", "build"),
+    builder="@nestjs/cli",
     out=Directory("dist", ("tsconfig",), "outDir"),
     outputs=(
         Output("{out}/main.js", Server("{out}/main.js")),

@@ -788,6 +788,17 @@ class ProgramSettings(
             group=Group.PROGRAM,
         ),
     ] = None
+    deployed_start: Annotated[
+        tuple[str, ...],
+        Key(
+            appvalues.ARGUMENTS,
+            "The interpreter, script and arguments that the release's `startCommand` runs in place"
+            " of your own.",
+            set_by="ood deploy",
+            needs=Needs.RESTART,
+            secret=True,
+        ),
+    ] = ()
     source_analysis: Annotated[
         bool | None,
         Key(

@@ -1,0 +1,209 @@
+"""Decides how a release is edited, installed and built."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass
+from shlex import join, quote
+from typing import NamedTuple
+
+from ood.deploy.planning.advice import how_to_set
+from ood.deploy.planning.request import commands_of, is_settled
+from ood.deploy.planning.situation import Situation
+from ood.detect.building.facts import (
+    BUILD_COMMAND,
+    DIRECTORY,
+    INSTALL_COMMAND,
+    START_COMMAND,
+    Recipe,
+)
+from ood.detect.building.managers import NEWEST_KNOWN, command_line, install_arguments
+from ood.detect.core.plan import Build, Question
+from ood.detect.core.project import PACKAGE
+from ood.errors import QuestionError, ReleaseError
+from ood.model import plan
+from ood.model.plan import (
+    BUILD,
+    DECLARED,
+    EDIT,
+    INFERRED,
+    INSTALL,
+    SKIP,
+    Entry,
+    Plan,
+    Suggestion,
+)
+from ood.model.tables import listed
+
+
+class Task(NamedTuple):
+    """A command and its entry. If it has no arguments, a shell runs the entry's value."""
+
+    entry: Entry
+    command: Build
+
+
+@dataclass(frozen=True)
+class Job:
+    """The installation and build of one package.
+
+    :ivar install: None if it has nothing to install.
+    :ivar prunes: whether its development dependencies may be removed afterwards.
+    :ivar fallback: the job by another lock file, in case this one's is outdated.
+    """
+
+    recipe: Recipe
+    install: Task | None
+    builds: tuple[Task, ...]
+    prunes: bool
+    fallback: Job | None
+
+    @property
+    def tasks(self) -> tuple[Task, ...]:
+        return (self.install, *self.builds) if self.install else self.builds
+
+    @property
+    def plan(self) -> Plan:
+        return Plan(entries=tuple(task.entry for task in self.tasks))
+
+
+def check_buildable(situation: Situation) -> None:
+    """:raises QuestionError: only the administrator can choose the app's directory."""
+    facts = situation.facts.build
+    if facts.question is not None:
+        raise asked(facts.question)
+    if facts.lacking and START_COMMAND not in situation.commands:
+        hint = "install it for all users, and repeat the command"
+        raise ReleaseError(f"it needs {facts.lacking}, which isn't installed", hint)
+    if (
+        situation.order.build
+        and not facts.recipe.builds
+        and BUILD_COMMAND not in situation.commands
+    ):
+        hint = f"deploy without --build, or {how_to_set(situation, BUILD_COMMAND, 'COMMAND')}"
+        raise ReleaseError("package.json has no script build", hint)
+    check_inside(facts.directory, facts.base, facts.command_directory)
+
+
+def check_inside(*paths: str) -> None:
+    """Refuse paths that leave the release; facts are as untrusted as their project."""
+    for path in paths:
+        if "\0" in path or posixpath.normpath(path).partition("/")[0] in {"", ".."}:
+            raise ReleaseError(
+                f"{path!r} is outside of the app's sources", "use a path within them"
+            )
+
+
+def asked(question: Question) -> QuestionError:
+    return QuestionError(question.text, question.option, question.choices, question.site)
+
+
+def job_for(
+    situation: Situation, recipe: Recipe, *, needs_tools: bool = False, name: str = ""
+) -> Job:
+    """:param needs_tools: whether the release command needs development dependencies.
+    :param name: tells the entries of a front end from the app's own.
+    """
+    check_inside(recipe.directory, recipe.base, *(build.directory for build in recipe.builds))
+    facts, manager = situation.facts.build, recipe.manager
+    is_declared = bool(
+        commands_of(situation).keys() & {INSTALL_COMMAND, BUILD_COMMAND, START_COMMAND}
+    )
+    builds = tuple(_builds(situation, recipe, name))
+    whole = bool(builds) or recipe.whole or needs_tools or is_declared
+    directory = facts.base if facts.command_directory else ""
+    is_apart = name and recipe.base != directory
+    install = None if is_apart else _declared(situation, INSTALL, INSTALL_COMMAND, directory)
+    if install is None and manager is not None:
+        arguments, lock = install_arguments(manager, whole=whole), manager.because
+        command = Build(arguments, recipe.base, evidence=posixpath.join(recipe.base, lock))
+        install = _detected(situation, recipe, command, INSTALL, name)
+    fallback = recipe.fallback and job_for(
+        situation, recipe.fallback, needs_tools=needs_tools, name=name
+    )
+    return Job(recipe, install, builds, bool(manager) and whole and not is_declared, fallback)
+
+
+def _builds(situation: Situation, recipe: Recipe, name: str) -> Iterator[Task]:
+    facts = situation.facts.build
+    if task := _declared(situation, BUILD, BUILD_COMMAND, facts.command_directory):
+        yield task
+    elif situation.order.build or not (is_settled(situation) and facts.is_built):
+        for number, build in enumerate(recipe.builds, 1):
+            own = f"{name} {number}".strip() if len(recipe.builds) > 1 else name
+            yield _detected(situation, recipe, build, BUILD, own)
+
+
+def _declared(situation: Situation, kind: str, key: str, directory: str) -> Task | None:
+    if (own := situation.declared(key)) is None:
+        return None
+    entry = Entry(kind=kind, value=own.value, basis=DECLARED, evidence=own.evidence, setting=key)
+    return Task(entry, Build((), directory))
+
+
+def _detected(situation: Situation, recipe: Recipe, command: Build, kind: str, name: str) -> Task:
+    """Describe a command as its setting would have to give it."""
+    assert recipe.manager is not None
+    facts, arguments = situation.facts.build, command.arguments
+    home = facts.base if kind == INSTALL and facts.command_directory else facts.command_directory
+    line, path = (
+        command_line(recipe.manager, arguments),
+        posixpath.relpath(f"/{command.directory}", f"/{home}"),
+    )
+    manifest = posixpath.normpath(posixpath.join(command.directory, PACKAGE))
+    script = f', "{arguments[-1]}"' if arguments[:-1] == ("run",) else ""
+    entry = Entry(
+        kind=kind,
+        name=name,
+        value=line if path == "." else f"cd {quote(path)} && {line}",
+        basis=INFERRED if command.is_inferred else DECLARED,
+        evidence=command.evidence or manifest + script,
+        setting=INSTALL_COMMAND if kind == INSTALL and not name else BUILD_COMMAND,
+    )
+    return Task(entry, command)
+
+
+def edit_entry(name: str, value: str, evidence: str, basis: str = INFERRED) -> Entry:
+    return Entry(kind=EDIT, name=name, value=value, basis=basis, evidence=evidence, setting=SKIP)
+
+
+def sources_plan(situation: Situation) -> Plan:
+    """Return the entries for the app's directory and for the edits before the installation."""
+    facts, own = situation.facts.build, situation.declared(DIRECTORY)
+    entries = [
+        edit_entry(edit.name, f"{edit.summary} {listed([*edit.files])}", edit.evidence, edit.basis)
+        for edit in facts.edits
+    ]
+    if facts.directory:
+        chosen = own.evidence if own else "--directory" * (DIRECTORY in situation.order.answers)
+        entries.append(
+            Entry(
+                kind=plan.DIRECTORY,
+                value=facts.directory,
+                basis=DECLARED if chosen else INFERRED,
+                evidence=chosen or f"{facts.directory}/{PACKAGE}",
+                setting=DIRECTORY,
+            )
+        )
+    return Plan(entries=tuple(entries))
+
+
+def unknown_manager(situation: Situation, name: str, version: str) -> Plan:
+    major = re.match(r"[0-9]{1,9}", version)
+    if (
+        not major
+        or int(major[0]) <= NEWEST_KNOWN.get(name, 0)
+        or INSTALL_COMMAND in situation.commands
+    ):
+        return Plan()
+    known = NEWEST_KNOWN.get(name)
+    text = f"ood doesn't know {name} {major[0]}, and treats it like version {known}."
+    return Plan(
+        suggestions=(Suggestion(text=text, command=setting(situation, INSTALL_COMMAND, "COMMAND")),)
+    )
+
+
+def setting(situation: Situation, key: str, value: str) -> str:
+    return join(("ood", "config", "-a", situation.name, "-s", key, value))

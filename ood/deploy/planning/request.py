@@ -1,0 +1,95 @@
+"""Turns an app's settings into the request to analyse its sources."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from ood.deploy.planning.recorded import EARLIER
+from ood.deploy.planning.situation import Situation
+from ood.detect.building.facts import (
+    CONVENTIONS,
+    DIRECTORY,
+    SCRIPT,
+    START_COMMAND,
+    STAYS,
+)
+from ood.detect.request import SOURCES, Request, Start
+from ood.model.apptypes import STATIC
+from ood.model.plan import (
+    NONE,
+    START,
+)
+
+
+def request_for(situation: Situation, root: str, programs: Collection[str]) -> Request:
+    """:param programs: the installed package managers."""
+    app, current, commands = situation.app, situation.current, commands_of(situation)
+    return Request(
+        stage=SOURCES,
+        root=root,
+        app=situation.name,
+        reads_code=situation.infers,
+        answers=_answers(situation),
+        programs=tuple(programs),
+        commands=commands,
+        skipped=situation.skipped,
+        start=own_start(situation),
+        current_directory=current.found.get("directory", "") if current and app.release else None,
+        extra_packages=app.extra_packages,
+        only_files=serves_files(situation),
+    )
+
+
+def commands_of(situation: Situation) -> dict[str, str]:
+    """Return the declared commands; the administrator's script beats the project's start."""
+    app, commands = situation.app, situation.commands
+    is_answered = situation.order.answers.get(SCRIPT) != situation.site.config.get(SCRIPT)
+    if app.source is not None and app.start_command is None and (app.script or is_answered):
+        commands.pop(START_COMMAND, None)
+    return commands
+
+
+def serves_files(situation: Situation) -> bool:
+    return situation.app.type == STATIC or commands_of(situation).get(START_COMMAND) == NONE
+
+
+def own_start(situation: Situation) -> Start | None:
+    """Return the start that ``script`` and ``interpreter`` settle, which runs as it is."""
+    if START_COMMAND in commands_of(situation) or serves_files(situation):
+        return None
+    order, own, program = (
+        situation.order,
+        situation.declared(SCRIPT),
+        situation.declared("interpreter"),
+    )
+    script, interpreter = (
+        order.script or (own.value if own else ""),
+        program.value if program else "node",
+    )
+    if not script and interpreter != "node":
+        script = order.answers.get(SCRIPT, "start" if interpreter == "npm" else "")
+    return Start(script, interpreter) if script else None
+
+
+def is_settled(situation: Situation) -> bool:
+    """Whether the app was set up in its own directory, so that it has all its settings."""
+    app = situation.app
+    return app.source is None and app.type != STATIC and bool(situation.order.script or app.script)
+
+
+def keeps_conventions(situation: Situation) -> bool:
+    """Whether the app keeps the build and start that a version without plans has chosen."""
+    current = situation.current
+    start = current.plan.entry(START) if current else None
+    return bool(current and situation.app.release and (not start or EARLIER in start.evidence))
+
+
+def _answers(situation: Situation) -> dict[str, str]:
+    app, answers = situation.app, dict(situation.order.answers)
+    if is_settled(situation) or app.directory:
+        answers.setdefault(DIRECTORY, app.directory or ".")
+    if SCRIPT in answers or own_start(situation) or serves_files(situation):
+        answers[STAYS] = "yes"
+    if keeps_conventions(situation):
+        answers[CONVENTIONS] = "yes"
+    return answers

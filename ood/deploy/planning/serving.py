@@ -1,0 +1,365 @@
+"""Decides how a release starts, and which settings it gets."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from dataclasses import replace
+from shlex import join, quote
+from typing import Any
+
+from msgspec import structs
+
+from ood.deploy.planning.advice import how_to_set
+from ood.deploy.planning.build import asked, edit_entry, setting
+from ood.deploy.planning.ownapi import LOCALHOST, local_ports
+from ood.deploy.planning.recorded import EARLIER
+from ood.deploy.planning.request import (
+    commands_of,
+    is_settled,
+    keeps_conventions,
+    own_start,
+    serves_files,
+)
+from ood.deploy.planning.situation import Situation
+from ood.detect.building.facts import (
+    API_PREFIX,
+    BUILD_COMMAND,
+    COMMAND_FILE,
+    DIRECTORY,
+    SCRIPT,
+    START_COMMAND,
+    ServingFacts,
+)
+from ood.detect.core.plan import Copy, Server, Site
+from ood.detect.core.project import PACKAGE
+from ood.detect.runtime.facts import RuntimeFacts
+from ood.errors import ReleaseError
+from ood.model.apptypes import STATIC, WORKER
+from ood.model.plan import (
+    DECLARED,
+    EDIT,
+    INFERRED,
+    SETTING,
+    START,
+    VARIABLE,
+    Entry,
+    Plan,
+    Suggestion,
+    merged,
+)
+from ood.model.schema.apptypes import UNSUPPORTED_KEYS
+
+OLD_OPENSSL = "--openssl-legacy-provider"
+"""Node's option that enables old algorithms of OpenSSL, which webpack 4 needs."""
+START_KEYS = ("script", "interpreter", "args")
+_PLAIN_VARIABLES = re.compile(
+    r"NODE_(?:ENV|OPTIONS)|HOST|PORT|TZ|DEBUG|LOG_LEVEL|NG_\w+|\w+_HEADER"
+)
+"""Variables of a start whose values are certainly no secrets."""
+_AFTER_BUILD = (SETTING, f"{EDIT}:pages", f"{EDIT}:example-settings", LOCALHOST)
+"""Beginnings of the keys of entries that may depend on the build."""
+
+
+def built(situation: Situation, facts: ServingFacts) -> ServingFacts:
+    """Return the facts of a build that can be served.
+
+    :raises QuestionError: only the administrator can choose its start.
+    """
+    if serves_files(situation) and (root := situation.declared("root")):
+        return structs.replace(facts, site=replace(facts.site or Site(), directory=root.value))
+    if facts.question is not None:
+        raise asked(facts.question)
+    if facts.server or facts.site:
+        return facts
+    if situation.app.type != STATIC:
+        hint = f"to name the directory to serve: {how_to_set(situation, 'root', 'DIR')}"
+        raise ReleaseError("startCommand is none, but the build has left no index.html", hint)
+    name, source = quote(situation.name), quote(situation.order.source or situation.app.cwd)
+    raise ReleaseError(
+        f"it is not a static site: {facts.title} must run on the server",
+        f"to run it: ood delete {name} && ood init {name} {source}",
+    )
+
+
+class Serving:
+    """The decision. Paths are relative to the release.
+
+    :param runtime: None before the build.
+    :param before_start: shell code that has to succeed before the server starts.
+    :ivar files: to write.
+    :ivar ports: those on localhost to remove from the built ``pages``.
+    :ivar prunes: whether it runs without development dependencies.
+    """
+
+    def __init__(
+        self,
+        situation: Situation,
+        facts: ServingFacts,
+        runtime: RuntimeFacts | None = None,
+        before_start: str = "",
+    ) -> None:
+        self._situation, self._facts, self._build = situation, facts, situation.facts.build
+        self._earlier = situation.current.found if situation.current else {}
+        self._entries = [self._start_entry()]
+        self._suggestions: list[Suggestion] = []
+        self.settings: dict[str, Any] = facts.site.settings() if facts.site else {}
+        self.files: dict[str, str] = {}
+        self.copies = [
+            Copy(self._path(copy.source), self._path(copy.target)) for copy in facts.copies
+        ]
+        self.pages = facts.handed_pages.source if facts.handed_pages else facts.pages
+        self.ports: tuple[int, ...] = ()
+        self.prunes = facts.prune and not before_start
+        if facts.server and not (is_settled(situation) and own_start(situation)):
+            self._add_server(facts.server, before_start)
+        if not is_settled(situation):
+            self._add_detected(runtime)
+        if self._build.plugin_directories:
+            self._set("allowRun", [*self._build.plugin_directories], self._path(PACKAGE))
+        if runtime is None:
+            self._expect_as_before()
+
+    @property
+    def plan(self) -> Plan:
+        return merged(Plan(entries=tuple(self._entries), suggestions=tuple(self._suggestions)))
+
+    def _path(self, name: str) -> str:
+        return posixpath.join(self._build.directory, name)
+
+    def _set(self, key: str, value: Any, evidence: str, basis: str = DECLARED) -> None:
+        if isinstance(value, list):
+            value = [*dict.fromkeys((*self.settings.get(key, ()), *value))]
+        self.settings[key] = value
+        if key == "shared" or not self._situation.declared(key):
+            self._entries.append(
+                Entry(
+                    kind=SETTING,
+                    name=key,
+                    value=_shown(value),
+                    basis=basis,
+                    evidence=evidence,
+                    setting=key,
+                )
+            )
+
+    def _suggest(self, text: str, command: str, evidence: str, *, warning: bool = False) -> None:
+        self._suggestions.append(
+            Suggestion(text=text, command=command, evidence=evidence, warning=warning)
+        )
+
+    def _expect_as_before(self) -> None:
+        current, known = self._situation.current, {entry.key for entry in self._entries}
+        for entry in current.plan.entries if current else ():
+            is_off = entry.key in self._situation.skipped or self._situation.declared(entry.name)
+            if entry.key.startswith(_AFTER_BUILD) and entry.key not in known and not is_off:
+                self._entries.append(structs.replace(entry, pending=True))
+
+    # -- the start
+
+    def _start_entry(self) -> Entry:
+        situation, facts = self._situation, self._facts
+        value, line = (
+            facts.site.command() if facts.site else "",
+            commands_of(situation).get(START_COMMAND),
+        )
+        if server := facts.server:
+            program = situation.declared("interpreter")
+            server = replace(
+                server, env={}, interpreter=program.value if program else server.interpreter
+            )
+            value = line or server.command()
+        own = situation.declared(START_COMMAND if line else SCRIPT)
+        chosen = own.evidence if own else "--script" * (SCRIPT in situation.order.answers)
+        detected = (
+            f"{facts.evidence} ({facts.title})"
+            if facts.evidence
+            else f"the usual for {facts.title or 'npm'}"
+        )
+        return Entry(
+            kind=START,
+            value=value,
+            basis=DECLARED if chosen else facts.basis,
+            evidence=(chosen or detected) + f", {EARLIER}" * keeps_conventions(situation),
+            setting=START_COMMAND,
+            pending=not value,
+        )
+
+    def _add_server(self, server: Server, before_start: str) -> None:
+        situation, evidence = self._situation, self._facts.evidence or "its start command"
+        if before_start:
+            line = f"{before_start} && exec {replace(server, env={}).command()}"
+            server = replace(
+                server,
+                script=COMMAND_FILE,
+                interpreter="sh",
+                args=(),
+                node_args=(),
+                command_line=line,
+                makes_database=True,
+            )
+        if server.command_line:
+            self.files[self._path(COMMAND_FILE)] = (
+                f"#!/bin/sh\n{self._search_path()}{server.command_line}\n"
+            )
+        for key, value in replace(server, env={}).settings().items():
+            if key in {*START_KEYS, "nodeArgs"}:
+                self.settings[key] = value
+            else:
+                self._set(key, value, evidence)
+        if START_COMMAND in commands_of(situation) and any(map(situation.declared, START_KEYS)):
+            self.settings = {
+                key: value
+                for key, value in self.settings.items()
+                if key not in START_KEYS or not situation.declared(key)
+            }
+            self.settings["deployedStart"] = [server.interpreter, server.script, *server.args]
+        for name, value in server.env.items():
+            self._add_variable(name, value, evidence)
+
+    def _add_variable(self, name: str, value: str, evidence: str) -> None:
+        situation, key = self._situation, f"env.{name}"
+        if f"{VARIABLE}:{name}" in situation.skipped:
+            return
+        self.settings.setdefault("env", {})[name] = value
+        if name not in {*situation.app.env, *situation.configured} and not situation.app.is_removed(
+            key
+        ):
+            shown = (
+                value if _PLAIN_VARIABLES.fullmatch(name) or re.match(r"\{\w+\}", value) else "***"
+            )
+            self._entries.append(
+                Entry(
+                    kind=VARIABLE,
+                    name=name,
+                    value=shown,
+                    basis=DECLARED,
+                    evidence=evidence,
+                    setting=key,
+                )
+            )
+
+    def _search_path(self) -> str:
+        """Return the line that adds the programs of a workspace; workers have their package's."""
+        base = posixpath.relpath(f"/{self._build.base}", f"/{self._build.directory}")
+        if base == "." and self._build.recipe.manager:
+            return ""
+        return f'PATH="$PWD"/node_modules/.bin:"$PWD"/{quote(base)}/node_modules/.bin:"$PATH"\n'
+
+    # -- further settings
+
+    def _add_detected(self, runtime: RuntimeFacts | None) -> None:
+        build = self._build
+        if build.directory:
+            self.settings[DIRECTORY] = build.directory
+        if self._facts.site or serves_files(self._situation):
+            return
+        self._add_pages()
+        self._add_examples()
+        if self._facts.needs_md4:
+            self._set("nodeArgs", [OLD_OPENSSL], "the package etag")
+        if runtime is not None and self._add_worker(runtime):
+            return
+        if runtime is not None:
+            self._add_state(runtime)
+        if build.health_path:
+            self._set("healthPath", build.health_path, self._path("app.json"))
+        for path, evidence in build.generated.items():
+            if path not in self._shared():
+                text = f"The app may write {path} when it starts, but its code is read-only."
+                self._suggest(
+                    text,
+                    setting(self._situation, "shared", ",".join((*self._shared(), path))),
+                    evidence,
+                )
+
+    def _shared(self) -> tuple[str, ...]:
+        own = self._situation.declared("shared")
+        return tuple(dict.fromkeys((*(own.value if own else ()), *self._earlier.get("shared", ()))))
+
+    def _add_pages(self) -> None:
+        facts, frontend, app = self._facts, self._build.frontend, self._situation.app
+        if facts.pages:
+            self._set("frontend", facts.pages, "pages that the server doesn't send", INFERRED)
+        if copy := facts.handed_pages:
+            self.copies.append(copy)
+            self._entries.append(
+                edit_entry(
+                    "pages", f"copy {copy.source} to {copy.target}", "the server publishes that"
+                )
+            )
+        if frontend and frontend.strips_prefix and not (app.routes or app.rewrites):
+            self._set("rewrites", {f"{API_PREFIX}/*": "/*"}, "the front end's development proxy")
+        if frontend or facts.pages:
+            self.ports, plan = local_ports(self._situation)
+            self._entries += plan.entries
+            self._suggestions += plan.suggestions
+
+    def _add_examples(self) -> None:
+        situation, copied = self._situation, []
+        if f"{EDIT}:example-settings" in situation.skipped:
+            return
+        may_copy = situation.app.release is None and BUILD_COMMAND not in situation.commands
+        for file in self._facts.examples:
+            example, is_own = self._path(file.example), file.path in self._shared()
+            if file.path in self._earlier.get("shared", ()) or (
+                file.is_required and (may_copy or is_own)
+            ):
+                copied.append(Copy(example, self._path(file.path)))
+                self._set("shared", [file.path], example, INFERRED)
+            elif situation.infers and not is_own:
+                text = f"The app may need {file.path}, an edited copy of {file.example}."
+                self._suggest(text, join(("ood", "status", situation.name)), example)
+        if copied:
+            self.copies += copied
+            text = ", ".join(f"copy {copy.source} to {copy.target}" for copy in copied)
+            self._entries.append(edit_entry("example-settings", text, copied[0].source))
+
+    def _evidence(self, found: str, *, had: bool) -> str:
+        """An app keeps an inferred setting while its code isn't read."""
+        return found or ("its previous release" if had and not self._situation.infers else "")
+
+    def _add_worker(self, runtime: RuntimeFacts) -> bool:
+        situation, had = self._situation, self._earlier.get("type") == WORKER
+        evidence = self._evidence(runtime.worker, had=had)
+        for_visitors = self.pages or any(map(situation.declared, UNSUPPORTED_KEYS[WORKER]))
+        if not evidence or for_visitors:
+            return False
+        if had or situation.app.release is None or situation.app.type == WORKER:
+            self._set("type", WORKER, f"{evidence}; it opens no port", INFERRED)
+            return True
+        if not situation.declared("type"):
+            self._suggest(
+                "The app seems to open no port.", setting(situation, "type", WORKER), evidence
+            )
+        return False
+
+    def _add_state(self, runtime: RuntimeFacts) -> None:
+        """Keep the workers of an app that saves its data from memory from overlapping."""
+        situation, had = self._situation, self._earlier.get("overlap") is False
+        if not (evidence := self._evidence(runtime.saves_state, had=had)):
+            return
+        if had or situation.app.release is None:
+            self._set("overlap", False, f"{evidence}; it saves data from its memory", INFERRED)
+            if files := runtime.saved_files if situation.infers else self._earlier.get("shared"):
+                self._set("shared", [*files], evidence, INFERRED)
+        elif not situation.declared("overlap"):
+            text = (
+                "The app seems to save data from its memory, which overlapping workers would lose."
+            )
+            self._suggest(text, setting(situation, "overlap", "false"), evidence, warning=True)
+
+
+def can_wrap(situation: Situation, server: Server | None) -> bool:
+    """Whether ood may start a server from a shell script of its own."""
+    if server is None or own_start(situation) or any("{" in word for word in server.args):
+        return False
+    return server.interpreter in {"node", "npm"}
+
+
+def _shown(value: object) -> str:
+    if isinstance(value, dict):
+        return ", ".join(f"{key} -> {target}" for key, target in value.items())
+    if isinstance(value, list):
+        return ",".join(value)
+    return str(value).lower() if isinstance(value, bool) else str(value)

@@ -1,0 +1,93 @@
+"""Collects the changes that ood makes to a release's sources."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+import msgspec
+
+from ood.detect.building import adapters
+from ood.detect.building.examples import package_elsewhere, uncopied_modules
+from ood.detect.building.facts import BUILD_COMMAND, INSTALL_COMMAND, Edit
+from ood.detect.building.lettercase import corrected_imports
+from ood.detect.building.overlay import Overlay
+from ood.detect.core.plan import BuildPlan
+from ood.detect.core.project import PACKAGE, Files, Project
+from ood.detect.request import Request
+from ood.detect.variables.envfiles import absent_files
+from ood.model.plan import DECLARED, EDIT, INFERRED
+
+
+class Editor:
+    """:ivar files: the sources with all edits so far."""
+
+    def __init__(self, files: Files, request: Request) -> None:
+        self.files, self._request = files, request
+        self._guesses = BUILD_COMMAND not in request.commands
+        self.edits: dict[str, Edit] = {}
+
+    def _add(
+        self,
+        name: str,
+        summary: str,
+        files: Mapping[str, str],
+        evidence: str = "",
+        basis: str = DECLARED,
+    ) -> bool:
+        """Return whether the edit applies."""
+        if not files or f"{EDIT}:{name}" in self._request.skipped:
+            return False
+        self.files = Overlay(self.files, files)
+        files = {**self.edits[name].files, **files} if name in self.edits else files
+        evidence = evidence or next(iter(files))
+        self.edits[name] = Edit(
+            name=name, summary=summary, files=files, evidence=evidence, basis=basis
+        )
+        return True
+
+    def prepare_tree(self) -> None:
+        root = Project(self.files)
+        if INSTALL_COMMAND not in self._request.commands and (
+            path := package_elsewhere(self.files)
+        ):
+            self._add("manifest", f"copy {path} to", {PACKAGE: root.text(path)}, path, INFERRED)
+        if self._guesses:
+            files = dict(corrected_imports(root))
+            self._add("letter-case", "correct the case of imports in", files, basis=INFERRED)
+
+    def add_packages(self, directory: str) -> bool:
+        """Make ``extraPackages`` dependencies; a development dependency keeps its version."""
+        project = Project(self.files, directory)
+        needed, tools = dict(project.table("dependencies")), dict(project.development)
+        names = dict.fromkeys(self._request.extra_packages)
+        added = {name: tools.pop(name, "*") for name in names if name not in needed}
+        if not added:
+            return False
+        manifest = {**project.package, "dependencies": needed | added}
+        manifest |= {"devDependencies": tools} if "devDependencies" in manifest else {}
+        text = msgspec.json.format(msgspec.json.encode(manifest)).decode()
+        files, summary = {project.path(PACKAGE): f"{text}\n"}, f"add {', '.join(added)} to"
+        return self._add("packages", summary, files, "your setting extraPackages")
+
+    def prepare_package(self, plan: BuildPlan) -> str:
+        """Return the package that the edits need, if any."""
+        project, package = Project(self.files, plan.directory), ""
+        manifest = project.path(PACKAGE)
+        needed = {
+            project.path(name): text for name, text in plan.files.items() if not project.has(name)
+        }
+        self._add("app-files", "create", needed, manifest)
+        self._add(
+            "env-files", "create an empty", dict.fromkeys(absent_files(project), ""), manifest
+        )
+        for example, real in uncopied_modules(project) if self._guesses else ():
+            files = {project.path(real): project.text(example)}
+            self._add(
+                "example-modules", "copy the example of", files, project.path(example), INFERRED
+            )
+        if self._guesses and plan.build:
+            files, adapter = adapters.for_node(project)
+            package = adapter if self._add("adapter", "build for Node in", files) else ""
+        files = adapters.with_any_host(Project(self.files, plan.directory))
+        self._add("allowed-hosts", "accept the app's host names in", files)
+        return package
