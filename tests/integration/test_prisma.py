@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import os
+import shutil
 from collections.abc import Mapping
 from typing import Any
 
 from tests.integration.orms import ORMS, server
 from tests.integration.test_tables import HOST, OrmCase
+from tests.support.apps import APPS, require_node
 from tests.support.prismaengines import NO_COMPILER, EngineMirror
 
 MODEL = "model users {\n id Int @id @default(autoincrement())\n name String\n}\n"
 GENERATOR = 'generator client {\n provider = "prisma-client-js"\n}\n'
 DATASOURCE = 'datasource db {\n provider = "postgresql"\n url = env("SHOP")\n}\n'
+SQLITE = 'datasource db {\n provider = "sqlite"\n}\n'
 MODELS = "Object.keys(require('@prisma/client').Prisma.ModelName).map((name) => ({ name }))"
 LISTS_MODELS = server(f"const all = () => {MODELS};")
 """A server that only works with a generated client."""
@@ -62,7 +66,7 @@ class LayoutTests(OrmCase):
             "package.json": manifest("7.10.1", postinstall="prisma generate", start=start),
             "prisma.config.ts": "import { defineConfig, env } from 'prisma/config';"
             "export default defineConfig({ datasource: { url: env('SHOP') } });",
-            "prisma/schema.prisma": f'{GENERATOR}datasource db {{\n provider = "sqlite"\n}}\n{MODEL}',
+            "prisma/schema.prisma": GENERATOR + SQLITE + MODEL,
             "server.js": LISTS_MODELS,
         }
         self.deploy(files, "--node", "system")
@@ -94,3 +98,35 @@ class FailedMigrationTests(OrmCase):
         self.follow(output, "deploy again")
         self.update()
         self.assertEqual(self.users(), ["admin"])
+
+
+class ContractTests(OrmCase):
+    """Version 8, which needs no engines."""
+
+    def setUp(self) -> None:
+        programs = os.path.dirname(require_node(24))
+        self.environment = {**self.environment, "PATH": f"{programs}:{os.environ['PATH']}"}
+        super().setUp()
+
+    def test_contract_is_emitted_and_migrated(self) -> None:
+        shutil.copytree(APPS / "prisma8", self.source, dirs_exist_ok=True)
+        package = {
+            "scripts": {"start": "node server.js"},
+            "dependencies": {"@prisma/orm-postgres": "8.0.1"},
+            "devDependencies": {"prisma": "8.0.1"},
+            # Only the commands for Prisma's cloud need these, and not every mirror has them.
+            "overrides": dict.fromkeys(("alchemy", "@distilled.cloud/s3"), "npm:ms@2.1.3"),
+        }
+        store = (
+            "const { contractFromJson } = require('@prisma/orm-postgres/static');"
+            "const { users } = require('@prisma/orm-postgres/runtime').default({"
+            " contract: contractFromJson(require('./contract.json')), url: process.env.SHOP"
+            "}).orm.public;"
+            "const add = (name) => users.create({ name }), all = () => users.all();"
+        )
+        files = {"package.json": package, "server.js": server(store)}
+        output = self.init(files, "--database", "postgres")
+        self.assertIn("prisma db migrate", output)
+        self.assertIn("created 1 table", output)
+        self.ood("start", HOST)
+        self.assert_user_survives_update()
