@@ -163,6 +163,9 @@ class Draft:
         """Settle the versions of Node and the packages, with the app's security fixes."""
         steps, app, place = self._steps, self._situation.app, self._situation.facts.build
         steps.use_settings_in(place.base)
+        orms = self._situation.facts.orms
+        required = frozenset(name.value for orm in orms for name in orm.required_variables)
+        steps.context = replace(steps.context, stand_in_names=required)
         chooses = self._tools.nodes is not None and app.node is None
         if (
             chooses

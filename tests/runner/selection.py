@@ -44,7 +44,7 @@ GROUPS = {
         integration.test_audit.*ManagerTests""",
         jobs=3,
     ),
-    "orms": Group("integration.test_tables.*OrmTests", jobs=3),
+    "orms": Group("integration.test_tables.*OrmTests integration.test_prisma", jobs=3),
     "databases": Group(
         """data.test_postgres data.test_postgres_dumps data.test_postgres_sites
         data.test_postgres_staging data.test_mariadb data.test_mariadb_dumps.LoadTests

@@ -32,6 +32,9 @@ class FileServer:
         self._thread = Thread(target=self._server.serve_forever)
         self._thread.start()
 
+    def get(self, path: str) -> bytes | None:
+        return self.files.get(path)
+
     def post(self, path: str, body: bytes) -> tuple[int, bytes]:
         return 404, b"{}"
 
@@ -113,7 +116,7 @@ class _Handler(BaseHTTPRequestHandler):
         super().__init__(*arguments)
 
     def do_GET(self) -> None:
-        body = self._served.files.get(unquote(self.path))
+        body = self._served.get(unquote(self.path))
         self._answer(404 if body is None else 200, body or b"{}")
 
     def do_POST(self) -> None:

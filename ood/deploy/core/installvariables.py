@@ -30,12 +30,17 @@ def referenced(settings: Iterable[str]) -> set[str]:
     return {name for text in settings for name in _REFERENCE.findall(text)}
 
 
-def install_variables(env: Mapping[str, str], also: Collection[str]) -> dict[str, str]:
+def install_variables(
+    env: Mapping[str, str], also: Collection[str], required: Collection[str]
+) -> dict[str, str]:
     """Return the variables of ``env`` that installing needs, and those named in ``also``.
 
     A database's URL is replaced by one that leads nowhere: Prisma wants one to generate its client.
+
+    :param required: further variables that an ORM only needs to be set; they get a stand-in, too.
     """
     urls = ((name, _DATABASE_URL.match(value)) for name, value in env.items())
-    stand_ins = {name: f"{found[1]}://installing.invalid/none" for name, found in urls if found}
+    stand_ins = {name: "file:/installing.invalid/none" for name in required if name in env}
+    stand_ins |= {name: f"{found[1]}://installing.invalid/none" for name, found in urls if found}
     needed = (name for name in env if name in also or _FOR_INSTALLING.fullmatch(name))
     return stand_ins | {name: env[name] for name in needed}

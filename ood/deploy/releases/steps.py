@@ -61,6 +61,7 @@ class BuildContext:
     :ivar confinement: None if the app isn't confined.
     :ivar install_names: further variables that package managers get.
     :ivar is_first: whether the app exists only once this build has succeeded.
+    :ivar stand_in_names: variables that package managers get with a useless value.
     """
 
     target: str
@@ -72,13 +73,14 @@ class BuildContext:
     confinement: BuildConfinement | None = None
     install_names: frozenset[str] = frozenset()
     is_first: bool = False
+    stand_in_names: frozenset[str] = frozenset()
 
     @property
     def install_env(self) -> Mapping[str, str]:
         """The environment of package managers, which has no secrets of a confined app."""
         if self.confinement is None:
             return self.env
-        return install_variables(self.env, self.install_names)
+        return install_variables(self.env, self.install_names, self.stand_in_names)
 
     def with_program_directories(self, *directories: str) -> BuildContext:
         """Return a copy with more directories at the beginning of PATH."""
