@@ -5,11 +5,12 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any
 
 from tests.integration.orms import ORMS, server
 from tests.integration.test_tables import HOST, OrmCase
-from tests.support.apps import APPS, require_node
+from tests.support.apps import require_node
 from tests.support.prismaengines import NO_COMPILER, EngineMirror
 
 MODEL = "model users {\n id Int @id @default(autoincrement())\n name String\n}\n"
@@ -109,7 +110,7 @@ class ContractTests(OrmCase):
         super().setUp()
 
     def test_contract_is_emitted_and_migrated(self) -> None:
-        shutil.copytree(APPS / "prisma8", self.source, dirs_exist_ok=True)
+        shutil.copytree(Path(__file__).parents[1] / "apps" / "prisma8", self.source, dirs_exist_ok=True)
         package = {
             "scripts": {"start": "node server.js"},
             "dependencies": {"@prisma/orm-postgres": "8.0.1"},

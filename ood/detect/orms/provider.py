@@ -91,6 +91,8 @@ def url_variables(*values: Node | None) -> tuple[Found, ...]:
         node = definition_of(value)
         if node.operator in {"||", "??"}:
             waiting += [child for child in node.children if child not in waiting]
+        if node.name == "env" and node.arguments and (name := node.arguments[0].string):
+            found.setdefault(name, Found(name, node.place, DECLARED))
         for read in reads_in(file_of(node)):
             if node == read.node or value in read.uses:
                 found.setdefault(read.name, Found(read.name, read.place, DECLARED))
