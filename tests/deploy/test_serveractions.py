@@ -39,6 +39,8 @@ class ActionsKeyTests(ReleasesCase):
         release = "20261224-120000-0000"
         manifest = json.dumps({"node": {}, "encryptionKey": key}, indent=2)
         self.write(f"apps/app/releases/{release}/.next/{ACTIONS_MANIFEST}", manifest)
+        record = {"name": release, "time": "2026-12-24T12:00:00Z", "source": str(self.site)}
+        self.write(f"apps/app/releases/{release}.json", json.dumps(record))
         self.app = structs.replace(self.app, release=release)
 
     @run

@@ -68,26 +68,21 @@ class SiteVariableTests(SynchronousTestCase):
     def page(self, path: str = "/") -> str:
         return get(self.service.http_port, NAME, path).body.decode()
 
-    def test_placeholder_password_is_replaced_and_stays(self) -> None:
+    def test_placeholder_password_stays_with_a_warning_until_it_is_set(self) -> None:
         server = "process.loadEnvFile()\n" + LISTEN % "(_, out) => out.end(process.env.PASSWORD)"
         said = self.init({".env": "PASSWORD=change_me\n", "server.js": server})
-        self.assertIn(f"ood config -a {NAME} -g env.PASSWORD", said)
-        password = self.service.ood("config", "-a", NAME, "-g", "env.PASSWORD").strip()
-        self.assertRegex(password, "^[0-9a-f]{64}$")
+        self.assertIn("Anybody could guess the value of PASSWORD", said)
         self.said("start", NAME)
-        self.write({".env": "PASSWORD=admin\n"})
-        self.assertNotIn("guess", self.said("update", NAME))
-        self.assertEqual(self.page(), password)
+        self.assertEqual(self.page(), "change_me")
+        self.said("env", NAME, "PASSWORD=own")
+        self.assertNotIn("guess", self.said("plan", NAME))
 
-    def test_password_of_a_running_site_is_only_warned_of(self) -> None:
-        server = LISTEN % "(_, out) => out.end(String(process.env.ADMIN_PASSWORD))"
-        self.init({"server.js": server})
-        signing = "require('jsonwebtoken').sign({}, process.env.FRASE)"
-        self.write({".env": "ADMIN_PASSWORD=admin\nFRASE=mi frase\n", "token.js": signing})
-        said = self.said("update", NAME)
-        for name in ("ADMIN_PASSWORD", "FRASE"):
-            self.assertIn(f"anybody could guess the value of {name}", said)
-        self.assertNotIn("ADMIN_PASSWORD", self.service.ood("config", "-a", NAME))
+    def test_listed_variables_are_read_back(self) -> None:
+        value, file = "Ann's\n$shop", self.service.directory / "copy.env"
+        self.init({"server.js": LISTEN % ""}, "--env", f"A={value}")
+        file.write_text(self.service.ood("env", NAME).replace("A=", "B="))
+        self.said("config", "-a", NAME, "--env-file", str(file))
+        self.assertEqual(self.service.ood("env", NAME, "B"), f"{value}\n")
 
     def test_release_command_gets_the_variables_of_the_site(self) -> None:
         files = {
