@@ -10,8 +10,6 @@ from msgspec.structs import replace
 
 from ood.control.interruptions import Note
 from ood.data.core.copies import before_failures, before_last_update, fuller_retry
-from ood.deploy.releases.tables import listed
-from ood.detect.schema.migrations import has_own_tables
 from ood.errors import NotFoundError, OodError
 from ood.interfaces import IStore
 from ood.interfaces.data import ISiteCopies
@@ -25,6 +23,7 @@ from ood.model.copies import (
     rollback_command,
 )
 from ood.model.document import App
+from ood.model.tables import has_own_tables, listed
 
 
 class DataCopies:

@@ -8,30 +8,21 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from contextlib import asynccontextmanager, nullcontext, suppress
-from pathlib import Path
 from shlex import join
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from ood.control.datacopies import DataCopies
 from ood.control.parts import Parts
-from ood.deploy.releases.tables import fallen_rows, listed
-from ood.detect.core.project import BrokenPackageError, Project
-from ood.detect.core.scripts import start_command
-from ood.detect.databases.connections import MONGODB
-from ood.detect.databases.needs import SQL
-from ood.detect.directory import Directory
-from ood.detect.orms.tools import Sources, all_migrations
-from ood.detect.schema.erasing import may_erase
-from ood.detect.schema.migrations import has_own_tables
-from ood.detect.schema.pitfalls import erasures, may_reshape, recovery, refuses_later_migrations
+from ood.data.contents.erased import erasing_start, recovery
+from ood.detect.schema.facts import StartupFacts
 from ood.errors import OodError, UnsafeError, WorkerError
 from ood.interfaces.data import IDescribingEngine
 from ood.model.copies import rollback_command
 from ood.model.document import App
+from ood.model.engines import MONGODB, SQL
 from ood.model.logins import Login
 from ood.model.release import OWN_DIRECTORY
-
-T = TypeVar("T")
+from ood.model.tables import fallen_rows, has_own_tables, listed
 
 ROWS_LOST = "warning: its server's start, or a visitor meanwhile, has deleted rows in"
 
@@ -48,38 +39,23 @@ class _Content(NamedTuple):
 class Reshaping:
     def __init__(self, parts: Parts, copies: DataCopies) -> None:
         self._copies = copies
-        self._releases, self._databases = parts.releases, parts.databases
-        self._in_thread = parts.in_thread
-        self._harmless: dict[str, str] = {}  # by app, the release that has no means to erase
+        self._databases, self._facts = parts.databases, parts.facts
 
     async def is_possible(self, name: str, app: App) -> bool:
         """Whether an app may do so with these settings, which name its release."""
-        return bool(
-            await self._read(name, app, may_reshape) or await self._read(name, app, may_erase)
-        )
+        startup = await self._startup(name, app)
+        return startup.may_reshape or startup.may_erase
 
-    async def _read(self, name: str, app: App, judge: Callable[[Sources, str], T]) -> T | None:
-        """:param judge: gets a program's sources, and the shell command that starts it."""
+    async def _startup(self, name: str, app: App) -> StartupFacts:
         if not app.is_program:
-            return None
-        project = self._project(name, app)
-        with suppress(BrokenPackageError):
-            start = start_command(project, app.interpreter, app.script or "")
-            found: T = await self._in_thread(judge, Sources(project), start)
-            return found
-        return None
-
-    def _project(self, name: str, app: App) -> Project:
-        return Project(Directory(Path(self._releases.placed(name, app).cwd), confined=True))
+            return StartupFacts(may_erase=False, may_reshape=False)
+        return (await self._facts(name, app)).startup
 
     async def _later_migrations(self, name: str, later: App, earlier: App) -> list[str]:
         if not (later.is_program and earlier.is_program):
             return []
-        now, then = self._project(name, later), self._project(name, earlier)
-        found: list[str] = await self._in_thread(
-            lambda: [path for path in all_migrations(Sources(now)) if not then.has(path)]
-        )
-        return found
+        now, then = await self._facts(name, later), await self._facts(name, earlier)
+        return sorted({*now.schema.migrations} - {*then.schema.migrations})
 
     async def kept_migrations(self, name: str, current: App, earlier: App) -> list[str]:
         """Warn of the migrations that an earlier release doesn't know, and that stay applied."""
@@ -133,7 +109,7 @@ class Reshaping:
             async with self._watched(name, warn) if is_watched else nullcontext():
                 yield
         except WorkerError as error:
-            if not later or not await self._read(name, old, refuses_later_migrations):
+            if not later or not (await self._startup(name, old)).refuses_newer_journal:
                 raise
             raise _with_remarks(
                 error,
@@ -147,16 +123,13 @@ class Reshaping:
         self, name: str, app: App, warn: Callable[[str], None]
     ) -> AsyncIterator[None]:
         """Keep a copy while an app that may empty its tables starts, and for good if it does."""
-        if app.release is None or self._harmless.get(name) == app.release:
-            yield
-            return
-        if not await self._read(name, app, may_erase):
-            self._harmless[name] = app.release
+        startup = await self._startup(name, app)  # crash reports use these facts, too
+        if app.release is None or not startup.may_erase:
             yield
             return
         remarks: list[str] = []
         # A seed may put back as many rows as it has removed.
-        losses = [f"warning: {cause}" for cause in await self._read(name, app, erasures) or ()]
+        losses = [f"warning: {erasing_start(startup)}"] if startup.erases else []
         contents = [await self._content(login) for login in self._logins(name)]
         if contents and all(one and not any(one.rows.values()) for one in contents):
             for text in losses:  # there is nothing to lose yet

@@ -27,7 +27,7 @@ from ood.deploy.releases.fixes import Fixing
 from ood.deploy.releases.npm import LOCK, is_open, lock, unpack_project
 from ood.deploy.releases.steps import Steps
 from ood.deploy.releases.successor import Successor, build_settings
-from ood.deploy.releases.tables import with_outcome
+from ood.deploy.releases.tablewatch import with_outcome
 from ood.deploy.releases.tools import Tools
 from ood.deploy.stages.build import Build, sources_request
 from ood.deploy.stages.databases import Databases
@@ -156,7 +156,7 @@ class Draft:
         await self._provision_packages()
         await self._variables.provision()
         await self._databases.provision()
-        await self._migration.provision(self._databases.provided, self._env())
+        await self._migration.provision()
         self.build_migrates = self._migration.in_build
 
     async def _provision_packages(self) -> None:

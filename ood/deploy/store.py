@@ -31,12 +31,12 @@ from ood.common.clock import Periodic, wall_time
 from ood.deploy.core import releases
 from ood.deploy.draft import Draft
 from ood.deploy.nodes.versions import NodeVersions
+from ood.deploy.planning.migrationplan import UndecidedMigrationError
 from ood.deploy.planning.situation import Situation
 from ood.deploy.releases.files import ReleaseFiles, Rescue, make_owned_directory, remove_tree
 from ood.deploy.releases.reuse import Reuse
 from ood.deploy.releases.steps import BuildContext, Progress, Steps
 from ood.deploy.releases.successor import Successor
-from ood.deploy.releases.tables import MissingColumnsError
 from ood.deploy.releases.tools import Tools
 from ood.deploy.releases.unfinished import UnfinishedBuilds
 from ood.errors import OodError, ReleaseError
@@ -334,7 +334,7 @@ async def _after_failure(steps: Steps, error: ReleaseError) -> None:
     """
     reuse = steps.reuse
     await reuse.forget_writes()
-    if reuse.is_used and not steps.has_migrated and not isinstance(error, MissingColumnsError):
+    if reuse.is_used and not steps.has_migrated and not isinstance(error, UndecidedMigrationError):
         raise _ReuseFailedError
     if reuse.package_trees:
         error.hint = "; ".join(filter(None, (RESUMED, error.hint)))

@@ -40,7 +40,7 @@ def _analyse(files: Files, request: Request) -> Facts:
         facts = replace(facts, orms=find_orms(project))
         databases = analyse_databases(project, request)
         variables = analyse_variables(project, request, databases)
-        schema = analyse_schema(project, request, databases)
+        schema = analyse_schema(project, request, databases, facts.build)
         facts = replace(facts, databases=databases, variables=variables, schema=schema)
     if request.stage == SOURCES:
         return facts

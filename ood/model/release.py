@@ -131,6 +131,7 @@ class Tables(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     :ivar is_left_to_server: whether it has skipped a step, and left an empty database to a server
         that seems to create its tables.
     :ivar has_losses: whether one of its commands has removed rows, or may have cut values.
+    :ivar origin: the ORM, script or file of that step; empty in releases of older versions.
     """
 
     engines: tuple[str, ...] = ()
@@ -139,6 +140,7 @@ class Tables(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     lacks_schema: bool = False
     is_left_to_server: bool = False
     has_losses: bool = False
+    origin: str = ""
 
 
 class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):

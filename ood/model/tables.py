@@ -8,7 +8,11 @@ from collections.abc import Iterable, Mapping, Sequence
 NAMES_SHOWN = 8
 """Tables, columns or files that fit into a message."""
 
-_JOURNAL = re.compile(r"migrat|SequelizeMeta|typeorm_metadata|schema_?version", re.IGNORECASE)
+_JOURNAL = re.compile(
+    r"migrat|SequelizeMeta|typeorm_metadata|schema_?version"
+    r"|^prisma(?:\.|_(?:ledger|signatures|config)$)",
+    re.IGNORECASE,
+)
 _SESSIONS = re.compile(r"[sS]essions?")
 """The usual names in express-mysql-session, connect-session-knex and the like."""
 

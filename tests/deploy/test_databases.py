@@ -195,4 +195,4 @@ class ProvidingTests(ReleasesCase):
     async def test_start_command_that_drops_the_tables_is_warned_of(self) -> None:
         files = {"run.sh": "dropdb shop && node server.js"}
         self.app = structs.replace(self.app, script="run.sh", interpreter="sh")
-        self.assertIn("(dropdb shop)", " ".join((await self.release(files)).notes))
+        self.assertIn("seems to drop", (await self.release(files)).plan.suggestions[0].text)

@@ -4,8 +4,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect import detection
 from ood.detect.building.backends import api_variables
+from ood.detect.building.examples import uncopied_modules
 from ood.detect.building.facts import STAYS
 from ood.detect.building.lettercase import corrected_imports
+from ood.detect.core.plan import Build
 from ood.detect.core.project import Project
 from tests.detect.support import Tree, package
 
@@ -44,3 +46,39 @@ class LayoutTests(SynchronousTestCase):
     def test_variable_for_the_api_is_empty_if_another_file_adds_the_path(self) -> None:
         files = {"a.js": "import.meta.env.VITE_API_URL", "b.js": "fetch(API + '/api/users')"}
         self.assertEqual(api_variables(project(files)), {"VITE_API_URL": ""})
+
+
+class BuildTests(SynchronousTestCase):
+    def test_adonis_is_built_again_without_type_checks_by_each_manager(self) -> None:
+        build = ("node", "ace", "build", "--ignore-ts-errors")
+        for lock, arguments in (
+            ("yarn.lock", build),
+            ("pnpm-lock.yaml", ("exec", *build)),
+            ("package-lock.json", ("exec", "--call", " ".join(build))),
+        ):
+            files = {"package.json": package("@adonisjs/core", scripts={"build": "x"}), lock: ""}
+            self.assertEqual(detection.plan(Tree(files)).build[-1].unchecked, arguments)
+
+    def test_old_automatic_adapter_of_sveltekit_is_replaced(self) -> None:
+        for version, added in (("^2.0.0", "1"), ("^3.0.0", "5"), ("^6.0.0", "")):
+            packages = {"@sveltejs/kit": "*", "@sveltejs/adapter-auto": version}
+            files = {
+                "package.json": {"devDependencies": packages},
+                "svelte.config.js": "import adapter from '@sveltejs/adapter-auto'",
+                "pnpm-lock.yaml": "",
+            }
+            first = detection.plan(Tree(files)).build[0].arguments
+            self.assertEqual(first[-1].partition("@sveltejs/adapter-node@")[2], added)
+            self.assertEqual("--prod=false" in first, bool(added))
+
+    def test_example_of_an_imported_module_is_to_be_copied(self) -> None:
+        files = dict.fromkeys(("src/keys.ts.example", "src/unused.example.ts"), "")
+        site = project({**files, "src/main.ts": "import { KEY } from './keys'"})
+        self.assertEqual([*uncopied_modules(site)], [("src/keys.ts.example", "src/keys.ts")])
+
+    def test_server_in_a_package_of_its_own_is_installed(self) -> None:
+        files = {
+            "package.json": package("express", scripts={"start": "cd server && node app.js"}),
+            "server/package.json": package("mongoose"),
+        }
+        self.assertIn(Build(("install",), "server"), detection.plan(Tree(files)).build)

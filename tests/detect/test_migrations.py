@@ -10,24 +10,18 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.core.project import Project
 from ood.detect.core.scripts import needs_tools
-from ood.detect.orms.tools import count_migrations
-from ood.detect.schema.buildmigrations import may_migrate
-from ood.detect.schema.migrations import (
-    Effect,
-    SchemaStep,
-    find_step,
-    has_own_tables,
-    schema_step,
-    seed_command,
-)
+from ood.detect.orms.migrationfiles import count_migrations
+from ood.detect.schema.facts import ADAPTS, SETS_UP, Step
+from ood.model.tables import has_own_tables
+from tests.detect.schemas import schema_of
 from tests.detect.support import Tree, package
 from tests.integration import orms
 
 
-def step_of(files: Mapping[str, Any], **scripts: str) -> SchemaStep | None:
+def step_of(files: Mapping[str, Any], **scripts: str) -> Step | None:
     own = files["package.json"]
     changed = {**own, "scripts": {**own.get("scripts", {}), **scripts}}
-    return schema_step(Project(Tree({**files, "package.json": changed})), "postgres")
+    return schema_of({**files, "package.json": changed}).step_for("postgres")
 
 
 def chosen(files: Mapping[str, Any], **scripts: str) -> str:
@@ -110,7 +104,8 @@ class ChoiceTests(SynchronousTestCase):
                 "typeorm": f"{typeorm} migration:run",
                 "mikro-orm-push": "mikro-orm schema:update --run --safe",
                 "mikro-orm": "mikro-orm migration:up",
-                "mikro-orm-modules": "mikro-orm migration:up",
+                "mikro-orm-modules": "env MIKRO_ORM_CLI_USE_TS_NODE=false"
+                " MIKRO_ORM_CLI_PREFER_TS=false mikro-orm migration:up",
                 "kysely": "node migrator.js",
                 "kysely-ctl": "kysely migrate:latest",
                 "sql-file-mariadb": "shop.sql",
@@ -168,43 +163,45 @@ class ChoiceTests(SynchronousTestCase):
 
     def test_migration_that_drops_its_tables_first_may_drop_data(self) -> None:
         anew = 'DROP TABLE IF EXISTS posts, "users" CASCADE;\nCREATE TABLE public."users" (id int);'
-        for code, effect in (
-            (f"query(`{anew}`)", Effect.UNKNOWN),
-            ("query(read(join(__dirname, 'schema.sql')))", Effect.UNKNOWN),
-            ("sequelize.sync({ force: true })", Effect.UNKNOWN),
-            ("schema.dropTableIfExists('users'); schema.createTable('users')", Effect.UNKNOWN),
-            ("schema.createTable('users'); schema.dropTable('users')", Effect.MIGRATES),
+        for code, wanted in (
+            (f"query(`{anew}`)", False),
+            ("query(read(join(__dirname, 'schema.sql')))", False),
+            ("sequelize.sync({ force: true })", False),
+            ("schema.dropTableIfExists('users'); schema.createTable('users')", False),
+            ("schema.createTable('users'); schema.dropTable('users')", True),
             (
                 "s.createTable(name); s.dropTable(name); s.createTable(next)",
-                Effect.MIGRATES,
+                True,
             ),
-            ("all.map(t => q(`DROP TABLE ${t}`)); q('CREATE TABLE users ()')", Effect.UNKNOWN),
-            ("all.map(t => q('DROP TABLE ' + t)); q('CREATE TABLE users ()')", Effect.UNKNOWN),
-            ("q('DROP TABLE old'); q('CREATE TABLE users ()')", Effect.MIGRATES),
-            ("sequelize.drop(); sequelize.sync()", Effect.UNKNOWN),
-            ("// sequelize.sync({ force: true })", Effect.MIGRATES),
-            ("up('CREATE TABLE users (id int);'); down('DROP TABLE users;')", Effect.MIGRATES),
-            (f"once(`{anew}`); query('INSERT INTO schema_version VALUES (1)')", Effect.MIGRATES),
+            ("all.map(t => q(`DROP TABLE ${t}`)); q('CREATE TABLE users ()')", False),
+            ("all.map(t => q('DROP TABLE ' + t)); q('CREATE TABLE users ()')", False),
+            ("q('DROP TABLE old'); q('CREATE TABLE users ()')", True),
+            ("sequelize.drop(); sequelize.sync()", False),
+            ("// sequelize.sync({ force: true })", True),
+            ("up('CREATE TABLE users (id int);'); down('DROP TABLE users;')", True),
+            (f"once(`{anew}`); query('INSERT INTO schema_version VALUES (1)')", True),
         ):
             files = {"package.json": package("pg"), "up.js": code, "db/schema.sql": anew}
             for name in ("migrate", "migrate:up"):
-                self.assertIs(step_of(files, **{name: "node up.js"}).effect, effect, code)
+                self.assertIs(step_of(files, **{name: "node up.js"}).is_repeatable, wanted, code)
 
     def test_migration_that_empties_tables_may_drop_data(self) -> None:
         journal = "query('INSERT INTO migrations VALUES (1)'); query('DELETE FROM locks')"
-        for seed, effect in (
-            ("query('DELETE FROM users')", Effect.UNKNOWN),
-            ("query(`TRUNCATE ${table} CASCADE`)", Effect.UNKNOWN),
-            ("knex('users').del()", Effect.UNKNOWN),
-            ("prisma.user.deleteMany({})", Effect.UNKNOWN),
-            ("User.destroy({ where: {} })", Effect.UNKNOWN),
-            ("query('DELETE FROM \"users\"\n WHERE demo')", Effect.MIGRATES),
-            ("query('INSERT INTO roles VALUES (1) ON CONFLICT DO NOTHING')", Effect.MIGRATES),
+        for seed, wanted in (
+            ("query('DELETE FROM users')", False),
+            ("query(`TRUNCATE ${table} CASCADE`)", False),
+            ("knex('users').del()", False),
+            ("prisma.user.deleteMany({})", False),
+            ("User.destroy({ where: {} })", False),
+            ("query('DELETE FROM \"users\"\\n WHERE demo')", True),
+            ("query('INSERT INTO roles VALUES (1) ON CONFLICT DO NOTHING')", True),
         ):
             files = {"package.json": package("pg"), "up.js": journal, "seed.js": seed}
-            self.assertIs(step_of(files, migrate="node up.js && node seed.js").effect, effect, seed)
+            self.assertIs(
+                step_of(files, migrate="node up.js && node seed.js").is_repeatable, wanted, seed
+            )
         scripts = {"migrate": "npm run clean && node up.js", "clean": "knex migrate:rollback --all"}
-        self.assertIs(step_of(files, **scripts).effect, Effect.UNKNOWN)
+        self.assertIs(step_of(files, **scripts).is_repeatable, False)
 
     def test_seed_of_a_migration_script_is_not_repeated(self) -> None:
         files = {"package.json": package("pg"), "up.js": "", "seed.js": "q('INSERT INTO users')"}
@@ -218,33 +215,33 @@ class ChoiceTests(SynchronousTestCase):
             self.assertEqual(
                 shlex.split(step.unseeded), ["sh", "-c", "node up.js 'a;b' && true"], scripts
             )
-            self.assertIs(step.effect, Effect.MIGRATES)
+            self.assertIs(step.is_repeatable, True)
         self.assertEqual(step_of(files, migrate="node up.js").unseeded, "")
         files["up.js"] = "require('./seed')"
-        self.assertIs(step_of(files, migrate="node up.js").effect, Effect.UNKNOWN)
-        files["seed.js"] = "q('INSERT INTO users ON CONFLICT DO NOTHING')"
-        self.assertIs(step_of(files, migrate="node up.js").effect, Effect.MIGRATES)
+        self.assertIs(step_of(files, migrate="node up.js").is_repeatable, False)
 
     def test_migration_is_followed_into_modules_and_directories(self) -> None:
         anew = "DROP TABLE IF EXISTS users; CREATE TABLE users (id int);"
         each = "for (const file of readdirSync(join(__dirname, 'steps'))) query(read(file));"
         files = {"package.json": package("pg"), "db/steps/1.sql": anew, "tables.js": f"q('{anew}')"}
-        for script, code, effect in (
-            ("node up.js", "require('./tables')", Effect.UNKNOWN),
-            ("node up.js", each, Effect.UNKNOWN),
-            ("cat db/steps/*.sql | psql", "", Effect.UNKNOWN),
-            ("node up.js", f"{each} query('INSERT INTO applied VALUES ($1)')", Effect.MIGRATES),
-            ("node up.js", each.replace("steps", "changes"), Effect.MIGRATES),
-            ("node up.js", "require('./tables').runMigrations()", Effect.MIGRATES),
-            ("node up.js", "source.dropDatabase(); source.runMigrations()", Effect.UNKNOWN),
+        for script, code, wanted in (
+            ("node up.js", "require('./tables')", False),
+            ("node up.js", each, False),
+            ("cat db/steps/*.sql | psql", "", False),
+            ("node up.js", f"{each} query('INSERT INTO applied VALUES ($1)')", True),
+            ("node up.js", each.replace("steps", "changes"), True),
+            ("node up.js", "require('./tables').runMigrations()", True),
+            ("node up.js", "source.dropDatabase(); source.runMigrations()", False),
         ):
-            self.assertIs(step_of({**files, "up.js": code}, migrate=script).effect, effect, code)
+            self.assertIs(
+                step_of({**files, "up.js": code}, migrate=script).is_repeatable, wanted, code
+            )
 
     def test_mikro_orm_is_not_trusted_with_the_column_types_of_a_server(self) -> None:
         files = orms.ORMS["mikro-orm-push"]
-        self.assertIs(step_of(files).effect, Effect.UNKNOWN)
+        self.assertIs(step_of(files).kind, SETS_UP)
         sqlite = package("@mikro-orm/cli", "@mikro-orm/sqlite")
-        self.assertIs(step_of({**files, "package.json": sqlite}).effect, Effect.ADAPTS)
+        self.assertIs(step_of({**files, "package.json": sqlite}).kind, ADAPTS)
 
     def test_mikro_orm_loads_the_build_of_typescript_modules(self) -> None:
         files = {**orms.MIKRO_ORM_MODULES, "dist/mikro-orm.config.js": "export default {}"}
@@ -259,47 +256,31 @@ class ChoiceTests(SynchronousTestCase):
         ):
             self.assertEqual(chosen(files, **scripts), "")
 
-    def test_server_that_always_creates_its_tables_needs_no_step(self) -> None:
-        for name, code in (
-            ("sequelize-mariadb", "db.sequelize.sync().then(listen)"),
-            ("typeorm", "forRoot({ synchronize: true })"),
-        ):
-            self.assertEqual(chosen({**orms.ORMS[name], "app.js": code}), "")
-            self.assertNotEqual(chosen({**orms.ORMS[name], "app.js": f"// {code}"}), "")
-            self.assertNotEqual(chosen({**orms.ORMS[name], "seed.js": "sync({force: true})"}), "")
-
-    def test_setting_that_the_server_does_not_use_in_production_replaces_no_step(self) -> None:
-        for name, path, code in (
-            ("sequelize-mariadb", "app.js", "/*\ndb.sequelize.sync()\n*/ app.get('/*', a)"),
-            ("typeorm", "jest.setup.js", "new DataSource({ synchronize: true })"),
-            ("typeorm", "app.js", "{ a: { synchronize: true }, b: { synchronize: false } }"),
-        ):
-            self.assertNotEqual(chosen({**orms.ORMS[name], path: code}), "", code)
-
     def test_migration_whose_file_runs_the_seeds_gives_way_to_the_tool(self) -> None:
         code = "knex.migrate.latest().then(() => knex.seed.run())"
         files = {**orms.ORMS["knex"], "migrate.js": code}
         self.assertIn("knex migrate:latest", chosen(files, migrate="node migrate.js"))
 
     def test_package_of_the_workspace_has_the_schema(self) -> None:
-        tree = Tree(
+        found = schema_of(
             {
                 "package.json": {"workspaces": ["apps/*", "packages/*"]},
                 "apps/web/package.json": package("@shop/db", name="web"),
                 "packages/db/package.json": package("prisma", name="@shop/db"),
                 "packages/db/prisma/migrations/1/migration.sql": "",
-            }
+            },
+            "apps/web",
         )
-        owner, step = find_step(Project(tree, "apps/web"), "", "postgres")
-        self.assertEqual((owner.directory, step.command), ("packages/db", "prisma migrate deploy"))
+        step = found.steps[0]
+        self.assertEqual((step.directory, step.command), ("packages/db", "prisma migrate deploy"))
 
     def test_server_in_a_subdirectory_gets_the_schema_beside_it(self) -> None:
         table = "CREATE TABLE users (id int);"
         files = {"server/package.json": package("pg"), "server/app.js": "q('INSERT INTO users')"}
         files |= {"other/package.json": {}, "other/schema.sql": table}
-        self.assertIsNone(find_step(Project(Tree(files), "server"), "server", "postgres")[1])
-        server = Project(Tree({**files, "db/schema.sql": table}), "server")
-        self.assertEqual(find_step(server, "server", "postgres")[1].title, "db/schema.sql")
+        self.assertIsNone(schema_of(files, "server").step_for("postgres"))
+        server = schema_of({**files, "db/schema.sql": table}, "server")
+        self.assertEqual(server.step_for("postgres").title, "db/schema.sql")
 
     def test_setup_with_the_developers_user_gives_way_to_its_sql(self) -> None:
         files = {"package.json": package("pg"), "db/schema.sql": "CREATE TABLE users (id int);"}
@@ -309,16 +290,6 @@ class ChoiceTests(SynchronousTestCase):
             ("psql -U $DB_USER -f db/schema.sql", "npm run db:setup"),
         ):
             self.assertEqual(chosen(files, **{"db:setup": script}), wanted)
-
-    def test_migrations_begin_only_without_tables_or_with_their_journal(self) -> None:
-        step = step_of(orms.ORMS["sequelize-mariadb"])
-        databases = ({}, {"users": 3, "SequelizeMeta": 1}, {"users": 0})
-        self.assertEqual([*map(step.suits, databases)], [True, True, False])
-
-    def test_pushes_begin_only_without_rows(self) -> None:
-        step = step_of(orms.ORMS["typeorm-sync"])
-        self.assertIs(step.effect, Effect.UNKNOWN)
-        self.assertEqual([*map(step.suits, ({"users": 0}, {"users": 1}))], [True, False])
 
     def test_builds_that_may_change_the_database_are_told_from_others(self) -> None:
         files = {
@@ -336,8 +307,8 @@ class ChoiceTests(SynchronousTestCase):
             ("esbuild db.ts --platform=node --bundle && node bundle.js", False),
         ):
             own = {"scripts": {"build": build, "db": "drizzle-kit push"}}
-            project = Project(Tree({**files, "package.json": own}))
-            self.assertEqual(may_migrate(project, ["build"]), wanted, build)
+            found = schema_of({**files, "package.json": own})
+            self.assertEqual(found.build_migrates, wanted, build)
 
     def test_with_a_database_only_known_commands_are_harmless(self) -> None:
         for build, packages, wanted in (
@@ -352,14 +323,16 @@ class ChoiceTests(SynchronousTestCase):
             ),
             ("prisma generate && next build", ["@prisma/client"], False),
         ):
-            project = Project(Tree({"package.json": package(*packages, scripts={"build": build})}))
-            self.assertEqual(may_migrate(project, ["build"]), wanted, build)
+            found = schema_of({"package.json": package(*packages, scripts={"build": build})})
+            self.assertEqual(found.build_migrates, wanted, build)
 
     def test_build_of_a_workspace_migrates_if_that_of_a_package_does(self) -> None:
         root = {"workspaces": ["apps/*"], "scripts": {"build": "turbo build"}}
         web = {"scripts": {"build": "payload migrate && next build"}}
-        project = Project(Tree({"package.json": root, "apps/web/package.json": web}))
-        self.assertTrue(may_migrate(project, ["build"]))
+        found = schema_of(
+            {"package.json": root, "apps/web/package.json": web}, members=("apps/web",)
+        )
+        self.assertTrue(found.build_migrates)
 
     def test_seed_is_a_script_or_prisma_s(self) -> None:
         for values, wanted in (
@@ -367,7 +340,8 @@ class ChoiceTests(SynchronousTestCase):
             ({"prisma": {"seed": "tsx seed.ts"}}, "npx prisma db seed"),
             ({"scripts": {"seed:make": "x"}}, ""),
         ):
-            self.assertEqual(seed_command(Project(Tree({"package.json": values}))), wanted)
+            seed = schema_of({"package.json": package("prisma", **values)}).seed
+            self.assertEqual(seed.command if seed else "", wanted)
 
     def test_development_packages_are_needed_only_if_the_command_uses_one(self) -> None:
         tools = ["sequelize-cli", "@mikro-orm/cli", "tsx", "dotenv", "jest"]
@@ -378,3 +352,97 @@ class ChoiceTests(SynchronousTestCase):
             self.assertTrue(needs_tools(project, command), command)
         for command in ("node b.js", "knex migrate:latest", "echo done"):
             self.assertFalse(needs_tools(project, command), command)
+
+
+class OtherFactsTests(SynchronousTestCase):
+    def test_tables_that_only_development_gets_are_lacking(self) -> None:
+        for code, is_lacking in (
+            ("if (process.env.NODE_ENV !== 'production') {\n db.sync({ alter: true }) }", True),
+            ("if (isDev) await migrate();", True),
+            ("if (env === 'production') { check() } else { run('CREATE TABLE a (b)') }", True),
+            ("if (env === 'production') { migrate() } else { db.sync() }", False),
+            ("if (process.env.NODE_ENV !== 'test') { migrate() }", False),
+            ("if (isDev) { log() } migrate()", False),
+            ("if (!existsSync('installed')) { run('CREATE TABLE a (b)') }", False),
+        ):
+            found = schema_of({"app.js": f"run('INSERT INTO a'); app.listen(1)\n{code}"})
+            self.assertEqual(found.needs_tables, is_lacking, code)
+
+    def test_table_for_sessions_is_created_if_nothing_else_does(self) -> None:
+        store = "require('connect-pg-simple')(session)"
+        for files, table in (
+            ({"app.js": store}, "session"),
+            ({"app.js": f"{store}({{ pool, tableName: 'logins', ttl }})"}, "logins"),
+            ({"app.js": store, "a.sql": "CREATE TABLE training_sessions (id int)"}, "session"),
+            ({"app.js": f"{store}({{ createTableIfMissing: true }})"}, ""),
+            ({"app.js": store, "a.sql": 'CREATE TABLE "session" (sid text)'}, ""),
+            ({"app.js": "session()"}, ""),
+        ):
+            step = schema_of(files).sessions
+            self.assertEqual(step.sql.split('"')[1] if step else "", table, files)
+
+    def test_better_auth_without_an_orm_needs_its_own_tables(self) -> None:
+        for database, place in (("new Pool()", "auth.js:1"), ("mongodbAdapter(db)", "")):
+            found = schema_of({"auth.js": f"betterAuth({{ database: {database} }})"})
+            self.assertEqual(found.auth_tables, place)
+
+    def test_schema_that_an_orm_expects_is_created(self) -> None:
+        files = {"package.json": package("knex"), "db.js": "knex({ searchPath: [env.A || 'b'] })"}
+        self.assertIn('"b"', schema_of(files).namespaces.sql)
+
+    def test_migration_script_without_a_direction_goes_up(self) -> None:
+        for script, suffix in (("node-pg-migrate -m db", " up"), ("node-pg-migrate up", "")):
+            self.assertEqual(
+                chosen({"package.json": {}}, migrate=script), f"npm run migrate{suffix}"
+            )
+
+    def test_inputs_of_a_script_are_its_sources_that_define_tables(self) -> None:
+        files = {
+            "package.json": package("pg"),
+            "src/up.ts": "import './pool'; import './users'; run(read('more.sql'))",
+            "src/pool.ts": "new Pool()",
+            "src/users.ts": "run('ALTER TABLE users ADD bio text')",
+            "more.sql": "",
+        }
+        inputs = step_of(files, migrate="node dist/up.js").inputs
+        self.assertEqual([*inputs], ["its command", "src/up.ts", "src/users.ts", "more.sql"])
+
+    def test_migration_command_is_chosen(self):
+        """The tool's production command or a script migrates."""
+        scripts = {"migrate": "prisma migrate dev", "db:migrate": "sequelize-cli db:migrate"}
+        prisma = {"prisma/migrations/1/migration.sql": ""}
+        knex = {"knexfile.js": "", "migrations/1_a.js": ""}
+        kysely, steps = ["kysely", "kysely-ctl"], {"migrations/1_a.js": ""}
+        for expected, used, files, named in (
+            ("prisma migrate deploy", ["prisma"], prisma, scripts),
+            ("npm run db:migrate", ["knex"], knex, scripts),
+            ("knex migrate:latest", ["knex"], knex, {}),
+            ("knex migrate:latest", ["knex"], knex, {"migrate": "knex migrate:up"}),
+            ("kysely migrate:latest", kysely, steps, {"db:migrate:up": "kysely migrate:up"}),
+            ("npm run migrate-latest", [], {}, {"migrate-up": "m up", "migrate-latest": "m all"}),
+            ("", ["knex"], {}, {}),
+            ("prisma db push", ["prisma"], {}, {}),
+        ):
+            self.assertEqual(chosen({"package.json": package(*used), **files}, **named), expected)
+
+    def test_script_that_could_replace_a_sqlite_file_gives_way_to_the_tool(self) -> None:
+        files = {
+            "package.json": package("knex", "sqlite3"),
+            "knexfile.js": "",
+            "migrations/1.js": "",
+        }
+        for first, wanted in (
+            ("mkdir -p db", "npm run migrate"),
+            ("cp a b", "knex migrate:latest"),
+        ):
+            self.assertEqual(chosen(files, migrate=f"{first} && knex migrate:latest"), wanted)
+
+    def test_file_that_creates_the_tables_of_sqlite_is_found(self) -> None:
+        files = {
+            "package.json": package("sqlite3"),
+            "app.js": "require('sqlite3'); run('INSERT INTO users VALUES (1)'); app.listen(1)",
+            "tools/make.js": "run('CREATE TABLE users (id)')",
+        }
+        self.assertEqual(schema_of(files).step_for("sqlite").command, "node tools/make.js")
+        files["app.js"] += "; require('./tools/make')"
+        self.assertIsNone(schema_of(files).step_for("sqlite"))

@@ -9,7 +9,6 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.detect.core.project import Project
 from ood.detect.databases.needs import SiteDatabases
 from ood.detect.detection import plan
-from ood.detect.schema.migrations import schema_step
 from tests.detect.support import Tree, package
 from tests.detect.test_generic import served
 
@@ -98,28 +97,6 @@ class DataTests(SynchronousTestCase):
         found = SiteDatabases(Project(Tree({"Dockerfile": image, "index.js": code}))).data_paths()
         wanted = {"FILES": "/data/up", "STATE": "/srv/state/a.db"}
         self.assertEqual(found, {**wanted, "SQLITE_DB_LOCATION": "/etc/a/a.db"})
-
-    def test_old_drizzle_migrates_like_a_server_that_turns_out_not_to(self) -> None:
-        own = {
-            "dependencies": {"drizzle-orm": "0.27.2"},
-            "devDependencies": {"drizzle-kit": "^0.19.8"},
-        }
-        files = {
-            "package.json": own,
-            "drizzle.config.ts": "driver: 'pg'",
-            "out/meta/_journal.json": "",
-        }
-        files["app.js"] = "import 'drizzle-orm/postgres-js/migrator'; app.listen(1)"
-        self.assertIsNone(schema_step(Project(Tree(files))))
-        step = schema_step(Project(Tree(files)), "postgres", trusts_server=False)
-        self.assertEqual(step.title, "the migrations of drizzle")
-        self.assertRegex(step.command, r"drizzle-orm/postgres-js/migrator.* \./out$")
-
-    def test_drizzle_migrates_if_it_has_a_journal_and_pushes_otherwise(self) -> None:
-        files = {"package.json": package(dev=["drizzle-kit"]), "drizzle.config.ts": "x"}
-        self.assertEqual(schema_step(Project(Tree(files))).command, "drizzle-kit push")
-        files["src/db/meta/_journal.json"] = "{}"
-        self.assertEqual(schema_step(Project(Tree(files))).command, "drizzle-kit migrate")
 
     def test_url_variable_of_prisma_7_is_read_from_its_config_file(self) -> None:
         """Prisma 7's URL variable is read from its config file instead of the schema."""

@@ -6,23 +6,22 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.detect.core.project import Project
-from ood.detect.orms.tools import Sources
-from ood.detect.schema.sqlschema import Schema, sql_schema, statements
-from tests.detect.support import Tree
+from ood.detect.schema.facts import Step
+from ood.detect.schema.sqltext import statements
+from tests.detect.schemas import schema_of
 
 USERS = "CREATE TABLE users (name text)"
 POSTS = "CREATE TABLE posts (body text)"
 ADA = "INSERT INTO users VALUES ('ada')"
 
 
-def schema(files: dict[str, Any], engine: str = "postgres") -> Schema | None:
-    return sql_schema(Sources(Project(Tree(files))), engine)
+def schema(files: dict[str, Any], engine: str = "postgres") -> Step | None:
+    return schema_of(files).step_for(engine)
 
 
 def applied(files: dict[str, Any]) -> list[str]:
     found = schema(files)
-    return [] if found is None else [*statements(found.script, "postgres")]
+    return [] if found is None else [*statements(found.sql, "postgres")]
 
 
 class StatementTests(SynchronousTestCase):
@@ -73,8 +72,11 @@ class ChoiceTests(SynchronousTestCase):
     def test_script_and_readme_give_their_tables_but_not_their_rows(self) -> None:
         script = f"const SQL = `{USERS};\n{ADA};`\nlog('Create table failed'); run(SQL)"
         readme = f"Run:\n```sql\n{USERS};\n{ADA};\n```\nand\n```\nnpm start\n```\n"
-        for files in ({"db/populate.js": script}, {"README.md": readme}):
+        for files in ({"db/populate.js": script}, {"README.md": readme, "app.js": f'q("{ADA}")'}):
             self.assertEqual(applied(files), [USERS])
+
+    def test_table_in_the_readme_that_the_code_never_names_is_an_example(self) -> None:
+        self.assertEqual(applied({"README.md": f"```\n{POSTS}\n```", "app.js": f'q("{ADA}")'}), [])
 
     def test_script_with_the_most_tables_is_taken_without_its_prose(self) -> None:
         seed = f"run('{USERS}'); run('{POSTS}'); ask('Do you want more (y/n)?')"

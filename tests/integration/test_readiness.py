@@ -148,32 +148,22 @@ class StartTests(SiteCase):
         self.follow(output.replace("--copy", "--yes --copy"), "the earlier data")
         self.assertEqual(self.users(), ["ada"])
 
-    def test_update_waits_for_a_column_that_nothing_adds(self) -> None:
-        files = plain_site()
-        code = files["server.js"] + "sql('CREATE TABLE IF NOT EXISTS users (name text%s)');"
-        self.follow(self.init(files | {"server.js": code % ""}), "Next")
-        self.users("ada")
-        self.write({"server.js": code % ", bio text"})
-        self.assertIn("nothing that adds them: users.bio (server.js)", self.update(status=1))
-        self.ood("run", HOST, "--", "psql", "-Xc", "ALTER TABLE users ADD bio text")
-        self.assertNotIn("warning", self.update())
-
     def test_database_that_the_site_has_filled_is_not_new_at_its_first_update(self) -> None:
         files = plain_site()
         files["server.js"] += "sql('CREATE TABLE IF NOT EXISTS users (name text)');"
         self.follow(self.init(files), "Next")
         self.users("ada")
         self.write({"migrations/1.js": ""})
-        self.assertIn("has not applied its new migrations", self.update())
+        self.assertIn("may fail: migrations/1.js", self.update())
 
-    def test_script_for_sqlite_is_offered_again_if_it_has_a_new_table(self) -> None:
+    def test_script_for_sqlite_is_named_if_it_has_a_new_table(self) -> None:
         files = plain_site(**{"db:init": "node init.js"})
         files["package.json"]["dependencies"] = {"better-sqlite3": "file:vendor/pg"}
         script = "console.log('CREATE TABLE IF NOT EXISTS %s (name text)');"
         self.init(files | {"init.js": script % "users"})
-        self.assertNotIn("db:init", self.update())
+        self.assertNotIn("may fail", self.update())
         self.write({"init.js": script % "users" + script % "notes"})
-        self.assertRegex(self.update(), "(?s)new tables: notes.*npm run db:init")
+        self.assertRegex(self.update(), "may fail: init.js")
 
     def test_failed_update_says_that_knex_will_refuse_the_next_start(self) -> None:
         files = plain_site(start="true knex migrate:latest && node server.js")

@@ -75,7 +75,7 @@ class SiteCase(SynchronousTestCase):
 
     def follow(self, output: str, lead: str) -> str:
         """Run the commands that ``output`` has after ``lead``."""
-        found = re.search(rf"{lead}: (ood .*)", output)
+        found = re.search(rf"{lead}(?:: |.*\n +)(ood .*)", output)
         assert found is not None, output
         return "".join(self.ood(*shlex.split(line)[1:]) for line in found[1].split(" && "))
 
@@ -96,23 +96,21 @@ class SiteCase(SynchronousTestCase):
 
 
 class TablesTests(SiteCase):
-    def test_site_without_its_database_is_not_ready_until_the_advice_is_followed(self) -> None:
+    def test_site_without_its_database_gets_one_if_the_advice_is_followed(self) -> None:
         output = self.init(plain_site(**{"db:setup": CREATE, "db:seed": SEED}))
-        self.assertIn("is not ready: it needs PostgreSQL", output)
+        self.assertIn("seems to need PostgreSQL", output)
         output = self.follow(output, "Next")
         self.assertIn("created 1 table", output)
         self.assertEqual(self.users(), [])
-        self.follow(output, "To run it")
+        self.follow(output, "A seed script")
         self.assertIn("nothing new", self.ood("update", HOST))
         self.assertNotIn("seed", self.update())
         self.assertEqual(self.users(), ["demo"])
 
-    def test_start_says_what_is_missing_and_changed_sources_are_no_obstacle(self) -> None:
-        self.init(plain_site(**{"db:setup": CREATE}))
-        output = self.ood("start", HOST, status=3)
-        self.assertIn("it needs PostgreSQL", self.ood("why", HOST))
+    def test_changed_sources_are_no_obstacle_to_a_missing_database(self) -> None:
+        output = self.init(plain_site(**{"db:setup": CREATE}))
         self.write({"version": "2"})
-        self.assertIn("has its present files", self.follow(output, "to create a database"))
+        self.assertIn("has its present files", self.follow(output, "Next"))
         self.ood("start", HOST)
         self.assertEqual(self.users("ada"), ["ada"])
 
@@ -138,7 +136,7 @@ class TablesTests(SiteCase):
 
     def test_seed_is_offered_if_the_start_migrates(self) -> None:
         files = plain_site(migrate=CREATE, prestart="npm run migrate", seed=SEED)
-        self.follow(self.init(files, "--database", "postgres"), "To run it")
+        self.follow(self.init(files, "--database", "postgres"), "A seed script")
         self.assertEqual(self.users(), ["demo"])
 
     def test_adding_a_database_publishes_no_other_sources_of_a_working_site(self) -> None:
@@ -155,11 +153,34 @@ class TablesTests(SiteCase):
         files = plain_site(migrate=CREATE, start=start, dev="nodemon server.js")
         self.assertIn("created 1 table", self.init(files, "--database", "postgres"))
 
-    def test_migration_that_starts_from_scratch_runs_only_once(self) -> None:
-        files = plain_site(migrate="psql -Xf tables.sql")
-        self.init({**files, "tables.sql": files["tables.txt"]}, "--database", "postgres")
+    def test_script_without_a_journal_runs_once_and_its_change_needs_a_decision(self) -> None:
+        sql = "CREATE TABLE IF NOT EXISTS users (name text); UPDATE users SET name = 'imported';"
+        files = plain_site(migrate="psql -Xf tables.sql") | {"tables.sql": sql}
+        self.init(files, "--database", "postgres")
         self.ood("start", HOST)
         self.assert_user_survives_update()
+        self.write({"tables.sql": "UPDATE users SET name = upper(name)"})
+        output = self.update(status=1)
+        self.assertIn('"npm run migrate" has changed (tables.sql)', output)
+        self.assertEqual(self.users(), ["ada"])
+        self.follow(output.replace(";", "\n"), "after a snapshot")
+        self.update()
+        self.assertEqual(self.users(), ["ADA"])
+
+    def test_guessed_script_that_fails_does_not_cost_the_app(self) -> None:
+        files = plain_site(migrate="exit 2")
+        files["server.js"] += "sql('CREATE TABLE IF NOT EXISTS users (name text)')"
+        self.assertIn("may do without this step", self.init(files, "--database", "postgres"))
+        self.ood("start", HOST)
+        self.assert_user_survives_update()
+
+    def test_script_with_a_journal_is_repeated_without_its_seed(self) -> None:
+        files = plain_site(migrate=f"{CREATE} && npm run seed", seed=SEED)
+        files["tables.txt"] = "CREATE TABLE users (name text); CREATE TABLE migrations (n int)"
+        self.init(files, "--database", "postgres")
+        self.write({"tables.txt": "UPDATE users SET name = upper(name)"})
+        self.update()
+        self.assertEqual(self.ood("run", HOST, "--", "psql", "-XAtc", "TABLE users"), "DEMO\n")
 
     def test_rows_that_a_release_command_drops_are_named_with_the_way_back(self) -> None:
         files = {**plain_site(), "Procfile": f"release: {CREATE}; {SEED}"}
@@ -188,11 +209,11 @@ class TablesTests(SiteCase):
         seed = SEED.replace("INSERT", "TRUNCATE users; INSERT")
         self.write(plain_site(build=seed))
         output = self.update()
-        self.assertIn("its script build drops or empties tables", output)
+        self.assertIn("Each build seems to drop or empty tables", output)
         self.follow(output.replace("--copy", "--yes --copy"), "earlier data back")
         self.assertEqual(self.users(), ["ada"])
         self.write({**plain_site(), "Procfile": f"release: {seed}\n"})
-        self.assertRegex(self.update(), "(?s)its release command drops.*earlier data back")
+        self.assertIn("earlier data back", self.update())
 
     def test_install_script_that_migrates_and_fails_can_be_undone(self) -> None:
         self.init(plain_site(**{"db:setup": CREATE}), "--database", "postgres")
@@ -272,7 +293,7 @@ class TablesTests(SiteCase):
     def test_setup_that_logs_in_as_the_developer_is_explained(self) -> None:
         files = plain_site(**{"db:setup": f"{CREATE} -U postgres"})
         output = " ".join(self.init(files, "--database", "postgres", status=3).split())
-        self.assertIn("it logs in as postgres, not as the site's user", output)
+        self.assertIn("it logs in as postgres, not as the app's user", output)
 
     def test_failed_schema_file_is_named_and_tried_again(self) -> None:
         own = "CREATE DATABASE shop\n  WITH OWNER = me;\n\\c shop\nCREATE TABLE users (name {});\n"
@@ -289,9 +310,9 @@ class TablesTests(SiteCase):
 
     def test_column_that_a_running_site_misses_is_named_until_it_exists(self) -> None:
         files = {**plain_site(), "schema.sql": "CREATE TABLE users (nick text)"}
-        files["server.js"] += "const store = 'connect-pg-simple';"
+        files["server.js"] += "const store = () => require('connect-pg-simple');"
         self.init(files, "--database", "postgres")
-        self.assertIn("writes to the column users.name, which", self.ood("start", HOST, status=3))
+        self.ood("start", HOST)
         self.assertEqual(get(self.service.http_port, HOST, "/users/ada").status, 500)
         cause = "not ready: its database lacks a column: name"
         wait_until(lambda: cause in self.ood("why", HOST), "the cause")
@@ -301,32 +322,16 @@ class TablesTests(SiteCase):
         self.assertNotIn("not ready", self.ood("why", HOST))
         self.assertEqual(self.users("ada"), ["ada"])
 
-    def test_table_that_is_spelled_otherwise_is_renamed_by_the_advice(self) -> None:
-        files = {**plain_site(), "schema.sql": 'CREATE TABLE "Users" (name text)'}
-        self.init(files, "--database", "postgres")
-        advice = self.ood("start", HOST, status=3).partition("or rename: ")[2]
-        _, statement, *rest = shlex.split(advice)
-        self.assertEqual(rest, ["|", "ood", "database", "shell", HOST])
-        self.ood("run", HOST, "--", "psql", "-Xc", statement)
-        self.ood("start", HOST)
-        self.assertEqual(self.users("ada"), ["ada"])
-
     def test_server_that_only_seems_to_create_its_tables_gets_them_by_an_update(self) -> None:
         files = plain_site(**{"db:setup": CREATE})
         files["package.json"]["dependencies"]["sequelize"] = "file:vendor/sequelize"
         files["vendor/sequelize/package.json"] = {"name": "sequelize", "version": "6.0.0"}
         files["server.js"] += "function unused() { db.sync() }"
-        self.init(files, "--database", "postgres")
-        output = self.follow(self.ood("start", HOST, status=3), "To have ood create them")
+        output = self.init(files, "--database", "postgres")
+        self.ood("start", HOST)
+        output = self.follow(output, "leaves the database empty")
         self.assertIn("created 1 table", output)
         self.assertEqual(self.users("ada"), ["ada"])
-
-    def test_release_command_that_creates_no_tables_leaves_the_site_not_ready(self) -> None:
-        schema = {"schema.sql": "CREATE TABLE users (name text)", "Procfile": "release: true\n"}
-        output = self.init({**plain_site(), **schema}, "--database", "postgres", status=3)
-        self.assertIn("ood then applies schema.sql", output)
-        self.write({"Procfile": ""})
-        self.assertIn("created 1 table", self.follow(output, "To try again"))
 
     def test_site_whose_own_migration_leaves_the_tables_to_it_is_only_warned_of(self) -> None:
         files = {**plain_site(), "Procfile": "release: node migrate.js\n"}
@@ -358,13 +363,6 @@ class TablesTests(SiteCase):
         files = plain_site(migrate=f"test $PORT -gt 0 && {CREATE}")
         self.assertIn("created 1 table", self.init(files, "--database", "postgres"))
 
-    def test_seed_that_a_migration_calls_runs_once(self) -> None:
-        files = plain_site(migrate=f"{CREATE} && npm run seed", seed=SEED)
-        files["tables.txt"] = "CREATE TABLE IF NOT EXISTS users (name text)"
-        self.init(files, "--database", "postgres")
-        self.assertIn("without its seed", self.update())
-        self.assertEqual(self.ood("run", HOST, "--", "psql", "-XAtc", "TABLE users"), "demo\n")
-
     def test_schema_waits_for_code_that_uses_the_database(self) -> None:
         files = {**plain_site(), "schema.sql": "CREATE TABLE users (name text)"}
         self.write({**files, "db.js": "new (require('pg').Pool)({ host: 'db.invalid' })"})
@@ -372,12 +370,9 @@ class TablesTests(SiteCase):
         self.write({"db.js": "new (require('pg').Pool)({ host: process.env.DB_HOST })"})
         self.assertIn("created 1 table", self.ood("update", HOST))
 
-    def test_site_without_any_schema_is_not_ready_until_it_has_tables(self) -> None:
-        self.init(plain_site())
-        output = self.ood("database", "add", HOST, "postgres")
-        self.assertIn("nothing in its sources that creates them", output)
-        self.assertIn("ood database shell", self.ood("start", HOST, status=3))
-        self.ood("run", HOST, "--", "sh", "-c", CREATE)
+    def test_app_without_any_schema_gets_a_suggestion_and_starts(self) -> None:
+        output = self.init(plain_site(), "--database", "postgres")
+        self.assertIn("ood found nothing that creates them", output)
         self.ood("start", HOST)
 
     def test_inferred_steps_leave_a_database_with_data_alone(self) -> None:
@@ -388,7 +383,7 @@ class TablesTests(SiteCase):
         self.update()
         self.ood("database", "add", HOST, "postgres")
         self.write(plain_site(**{"migrate:up": CREATE}))
-        self.assertIn("has tables from elsewhere", self.update())
+        self.assertIn("safe on an empty database", self.update())
         self.assertEqual(self.users(), ["demo"])
 
     def test_setup_is_not_run_on_a_database_that_the_user_has_chosen(self) -> None:

@@ -3,23 +3,17 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from pathlib import Path
+from shlex import quote
 
 from twisted.internet.task import deferLater
 
 from ood.data.contents.saving import Saver
-from ood.detect.core.project import BrokenPackageError, Project
-from ood.detect.core.scripts import start_command
-from ood.detect.databases.connections import REDIS
-from ood.detect.directory import Directory
-from ood.detect.orms.tools import Sources
-from ood.detect.schema.erasing import may_erase
-from ood.detect.schema.migrations import has_own_tables
-from ood.detect.schema.pitfalls import erasures, recovery
+from ood.detect.schema.facts import StartupFacts
 from ood.errors import OodError
 from ood.model.copies import Gap
 from ood.model.document import App
-from ood.model.release import placed
+from ood.model.engines import REDIS
+from ood.model.tables import has_own_tables
 
 SEEDING_SECONDS = 2.0
 """Time for a server that listens before it runs its seeds."""
@@ -30,18 +24,18 @@ class StartWatch:
 
     def __init__(self, saver: Saver, name: str) -> None:
         self._saver, self._name = saver, name
-        self._causes: list[str] | None = None
+        self._causes: list[str] = []
         self._before: dict[str, int] = {}
 
     async def begin(self, app: App) -> None:
         if app.running and app.is_program:
-            running = placed(str(self._saver.apps), self._name, app)
-            self._causes = await self._saver.in_thread(_causes, running)
-            self._before = {} if self._causes is None else await self._rows()
+            startup = (await self._saver.facts(self._name, app)).startup
+            self._causes = [erasing_start(startup)] if startup.erases else []
+            self._before = await self._rows() if startup.may_erase else {}
 
     async def result(self) -> tuple[list[str], list[Gap]]:
-        """Return notes and gaps. Rows in SQLite aren't counted, so its code decides."""
-        causes, is_lost = [*(self._causes or ())], not self._before
+        """Return notes, and a gap for a loss that was seen. Rows in SQLite aren't counted."""
+        causes, is_lost = [*self._causes], False
         if any(self._before.values()):
             await deferLater(self._saver.clock, SEEDING_SECONDS)
             now = await self._rows()
@@ -49,7 +43,7 @@ class StartWatch:
                 causes.append(f"since its start, rows are missing in {', '.join(tables)}")
                 is_lost = True
         hint = recovery(self._name)
-        if causes and is_lost:
+        if is_lost:
             return [], [Gap(app=self._name, text="; ".join(causes), hint=hint)]
         return [f"warning: {cause}; {hint}" for cause in causes], []
 
@@ -61,11 +55,17 @@ class StartWatch:
         return {table: rows for table, rows in found.items() if has_own_tables([table])}
 
 
-def _causes(running: App) -> list[str] | None:
-    """Return what a site's start certainly erases; None if it has no means to."""
-    sources = Sources(Project(Directory(Path(running.cwd), confined=True)))
-    with suppress(BrokenPackageError):
-        start = start_command(sources.project, running.interpreter, running.script or "")
-        if may_erase(sources, start):
-            return erasures(sources, start)
-    return None
+def erasing_start(startup: StartupFacts) -> str:
+    return f"it seems to drop or empty tables each time it starts ({startup.erases})"
+
+
+def recovery(app: str, restore: str = "") -> str:
+    """Say how an app whose start erases gets its data back, which comes with that release.
+
+    :param restore: the command that brings it; by default the user's last one.
+    """
+    stop, rest = f"ood stop {quote(app)}", f"ood update {quote(app)} && ood start {quote(app)}"
+    lead = "if that isn't intended, first correct its sources or variables"
+    if restore:
+        return f"{lead}. Then, for the earlier data: {stop} && {restore} && {rest}"
+    return f"{lead}. Then run {stop}, repeat this command, and run: {rest}"

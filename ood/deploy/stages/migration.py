@@ -1,134 +1,384 @@
-"""Runs the release command."""
+"""Runs the release command, and observes what it does to the app's data."""
 
 from __future__ import annotations
 
-from collections.abc import (
-    Mapping,
-    Sequence,
-)
-from contextlib import AbstractAsyncContextManager, nullcontext
+import os
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import replace
-from pathlib import Path
+from shlex import quote
 from typing import Any
 
-from ood.deploy.planning.request import _answers
-from ood.deploy.planning.situation import Situation
-from ood.deploy.releases.databases import FILE, Provided
-from ood.deploy.releases.releasecommands import ReleaseCommands
-from ood.deploy.releases.steps import Steps
-from ood.deploy.releases.tables import SiteTables
-from ood.deploy.releases.tools import Tools
-from ood.detect import detection
-from ood.detect.building.commands import COMMAND_FILE
-from ood.detect.building.managers import LIFECYCLE
-from ood.detect.core.plan import Server
-from ood.detect.core.project import Project
-from ood.detect.directory import Directory
-from ood.detect.facts import Facts
-from ood.detect.request import Start
-from ood.detect.schema.buildmigrations import may_migrate
-from ood.detect.schema.migrations import release_commands
-from ood.model.plan import Plan
-from ood.model.release import (
-    Tables,
+from msgspec import structs
+
+from ood.common.rights import check_rights
+from ood.deploy.core import drizzle
+from ood.deploy.core.commanderrors import UNEXPLAINED, UNSET, PrintedError
+from ood.deploy.core.migrationcommands import CLIENTS, at_each_start, at_first_start
+from ood.deploy.planning import migrationplan
+from ood.deploy.planning.advice import attributed, how_to_set
+from ood.deploy.planning.databases import Provided
+from ood.deploy.planning.migration import (
+    Database,
+    Decision,
+    decide,
+    main_database,
 )
+from ood.deploy.planning.situation import Situation
+from ood.deploy.releases.steps import Steps
+from ood.deploy.releases.tablewatch import TableWatch
+from ood.deploy.releases.tools import Tools
+from ood.detect.databases.diagnosis import advice, refused_login
+from ood.detect.facts import Facts
+from ood.detect.schema.facts import MIGRATES, RELEASE_COMMAND, SETS_UP, SchemaFacts, Step
+from ood.errors import ReleaseError
+from ood.model.engines import MONGODB, SQL, SQLITE
+from ood.model.plan import Plan
+from ood.model.release import MIGRATING, Tables
+from ood.model.tables import has_own_tables, is_journal, listed
+from ood.system.command import OWN_PROGRAMS
+from ood.text.encoding import without_colours
+
+VALIDATED = ("PORT", "HOST", "LOG_LEVEL")
+"""Variables of a server that migrations need too, if they load its validated settings."""
+UNUSED_PORT = "3000"
+"""Passes for a port; a release command opens none."""
+LOGIN_PARTS = ("url", "host", "port", "database", "user", "password")
+MONGODB_JOURNAL = "changelog"
+"""The collection in which migrate-mongo records its migrations."""
 
 
 class Migration:
     """:ivar in_build: whether install or build scripts may change the app's data.
-    :ivar is_due: whether there is anything to run.
-    :ivar record: None until it is validated.
+    :ivar is_due: whether there is anything to run; known once it is validated.
     """
 
     def __init__(self, tools: Tools, situation: Situation, steps: Steps) -> None:
         self._tools, self._situation, self._steps = tools, situation, steps
-        self.notes: Sequence[str] = ()
-        self.in_build = self.is_due = self.keeps_tools = False
-        self.record: Tables | None = None
+        self._schema = situation.facts.schema
+        self._watch = TableWatch(tools.databases, situation.name)
+        self._provided, self._database, self._decision = Provided(), Database(), Decision()
+        self._env: dict[str, str] = {}
+        self._observed: dict[str, str | bool] = {}  # fields of the record
+        self._is_wrappable = False
+        self.notes: list[str] = []
+        self.in_build = self._schema.build_migrates
+        self.is_due = False
 
     @property
     def plan(self) -> Plan:
-        return Plan()
+        return migrationplan.plan_of(self._situation, self._provided, self._decision)
+
+    @property
+    def record(self) -> Tables:
+        return structs.replace(self._decision.record, **self._observed)
 
     @property
     def needs_tools(self) -> bool:
         """Whether development dependencies must be installed."""
-        return self._situation.facts.databases.sql_engine != ""
+        steps = (*self._decision.steps, self._decision.at_start)
+        return self.keeps_tools or any(step and step.needs_tools for step in steps)
 
-    def before_start(self, facts: Facts) -> str:
-        """Return shell code that migrates the app's SQLite file, for ``CODE && exec SERVER``."""
-        return ""
+    @property
+    def keeps_tools(self) -> bool:
+        """Whether they must stay, for a command that is left to the administrator."""
+        offered = migrationplan.offered_steps(self._situation, self._decision)
+        return bool(self.record.failure) or any(step.needs_tools for step in offered)
 
     async def decide(self, provided: Provided) -> None:
         """Complete the plan for the databases that the app will have."""
+        self._provided, self._database = provided, main_database(provided)
+        if self._database.rows is None:
+            await self._count()
+        self._decide(self._situation.facts)
 
-    async def provision(self, provided: Provided, env: Mapping[str, str]) -> None:
-        """:param env: all variables that ood supplies."""
-        situation, steps, tools = self._situation, self._steps, self._tools
-        name, app, record, own = (
-            situation.name,
-            situation.app,
-            situation.current,
-            situation.configured,
-        )
-        migrates = provided.migrates or FILE in env.values()
-        at_start = record is None or record.found.get("script") == COMMAND_FILE
-        self._provided = provided = replace(
-            provided, env=env, migrates=migrates, migrates_at_start=at_start and not migrates
-        )
-        wanted = None if provided.is_bypassed else provided.env
-        self._tables = SiteTables(
-            name,
-            {**own, **app.env},
-            wanted,
-            tools.databases,
-            record,
-            is_added=situation.order.repeat,
-        )
-        self.notes = self._tables.notes
-        own.pop("PATH", None)  # the commands need the release's programs
-        current = (
-            None
-            if record is None
-            else Directory(tools.files.directory(name, record.name), confined=True)
-        )
-        self.commands = ReleaseCommands(
-            steps, provided, self._tables, tools.resolved(name, app, own), current
-        )
-        self._files = Directory(Path(steps.context.target), confined=True)
-        self._build = plan = detection.plan(
-            self._files,
-            {**_answers(situation), "directory": situation.facts.build.directory or "."},
-        )
-        scripts = [
-            (plan.base, LIFECYCLE),
-            *(
-                (one.directory, LIFECYCLE if one.arguments == ("install",) else one.arguments[-1:])
-                for one in plan.build
-            ),
-        ]
-        self._scripts = [
-            (Project(self._files, place), names)
-            for place, names in scripts
-            if may_migrate(Project(self._files, place), names)
-        ]
-        self.in_build = bool(self._scripts)
+    def _decide(self, facts: Facts) -> None:
+        self._situation = replace(self._situation, facts=facts)
+        self._decision = decide(self._situation, self._provided, self._database)
 
-    def watching_build(self) -> AbstractAsyncContextManager[None]:
-        return self.commands.in_build(*self._scripts[-1]) if self.in_build else nullcontext()
+    async def _count(self) -> Mapping[str, int] | None:
+        database = self._database
+        rows = None if database.is_bypassed else await self._watch.rows(database.engine)
+        self._database = replace(database, rows=rows)
+        return rows
+
+    async def provision(self) -> None:
+        for _, path, text in migrationplan.edits(self._situation):
+            await self._steps.replace(path, text)
+
+    @asynccontextmanager
+    async def watching_build(self) -> AsyncIterator[None]:
+        if not self.in_build:
+            yield
+            return
+        async with self._watch.losses("a script of its build", self._warn_of_loss):
+            yield
+
+    def before_start(self, facts: Facts) -> str:
+        """Return shell code that migrates the app's SQLite file, for ``CODE && exec SERVER``."""
+        self._is_wrappable = True
+        self._decide(facts)
+        if (step := self._decision.at_start) is None:
+            return ""
+        command = migrationplan.command_in(facts.build.directory, step)
+        if step.kind == SETS_UP:
+            return at_first_start(command)
+        return at_each_start(command, self._schema.migrations)
 
     async def validate(self, facts: Facts, found: Mapping[str, Any]) -> None:
-        """:param facts: with those of the build's output.
+        """Decide again, because the database may have got data during the build.
+
+        :param facts: with those of the build's output.
         :param found: the settings that serve the release.
+        :raises UndecidedMigrationError: the script that has created the tables has changed.
         """
-        self._start, self._found = facts.serving.start or Start(), found
-        self.is_due = self._provided.migrates or bool(
-            release_commands(Project(self._files, self._build.directory))
-        )
-        if not self.is_due:
-            await self.run()
+        await self._count()
+        self._database = replace(self._database, has_own_start=not self._is_wrappable)
+        self._decide(facts)
+        situation, decision = self._situation, self._decision
+        if decision.is_held:
+            raise migrationplan.refusal(situation, decision)
+        if decision.changes:
+            self.notes.append(migrationplan.unapplied(situation, decision))
+        self._warn_of_unfinished()
+        self._env = self._variables(found.get("env", {}))
+        self.is_due = bool(decision.steps or decision.namespaces or decision.sessions)
+        # A seed may put back as many rows as it has removed, so counting wouldn't show the loss.
+        erases = self._schema.build_erases or any(step.erases for step in decision.steps)
+        if erases and situation.current and not decision.is_empty:
+            self._warn_of_loss("a command of this deployment may have dropped or emptied tables")
+
+    def _variables(self, of_server: Mapping[str, str]) -> dict[str, str]:
+        """Return the variables that release commands get in addition to those of the build."""
+        situation, context = self._situation, self._steps.context
+        server = {"PORT": UNUSED_PORT, **of_server}
+        lacking = {*VALIDATED} - {*context.env, *situation.facts.variables.files}
+        own = {name: value for name, value in situation.configured.items() if name != "PATH"}
+        return {
+            **{name: value for name, value in server.items() if name in lacking},
+            **self._tools.resolved(situation.name, situation.app, own),
+            "HOME": context.home,
+        }
+
+    def _warn_of_unfinished(self) -> None:
+        current, step = self._situation.current, self._decision.skipped
+        if step and current and current.tables and current.tables.failure and self._database.rows:
+            database = f"{quote(self._situation.name)} {quote(self._database.engine)}"
+            self.notes.append(
+                f"warning: ood doesn't try {step.name} again, because the database has rows. If "
+                "the failed attempt has left them, tables may be missing. To start with an empty "
+                f"one: ood database remove {database} && ood database add {database}"
+            )
+
+    def _warn_of_loss(self, text: str) -> None:
+        self.notes.append(f"warning: {text}")
+        self._observed["has_losses"] = True
+
+    # -- running
 
     async def run(self) -> None:
-        start = Server(self._start.script, self._start.interpreter)
-        await self.commands.run(self._files, self._build, (), self._found.get("env", {}), start)
-        self.record, self.keeps_tools = self._tables.record, self.commands.keeps_tools
+        decision, before = self._decision, self._database.rows or {}
+        if decision.namespaces:
+            with suppress(ReleaseError):  # a user that was given by URL may lack the right
+                await self._execute(decision.namespaces)
+        try:
+            await self._run_steps()
+        except ReleaseError as error:
+            if not decision.is_trial:
+                raise
+            self._report_failure(_summary(error))
+        else:
+            if decision.steps and decision.is_empty:
+                self._confirm(before)
+        if decision.sessions and not self.record.failure:
+            await self._add_sessions(decision.sessions, before)
+
+    async def _add_sessions(self, step: Step, before: Mapping[str, int]) -> None:
+        dropped = before.keys() - (self._database.rows or {}).keys()
+        if self._decision.is_empty or any(f'"{table}"' in step.sql for table in dropped):
+            try:
+                await self._execute(step)
+            except ReleaseError as error:
+                self.notes.append(f"warning: {_summary(error)}")
+
+    async def _run_steps(self) -> None:
+        steps = self._decision.steps
+        converts = self._schema.converts_columns or any(drizzle.pushes(s.expanded) for s in steps)
+        actor = "the release command"
+        async with self._watch.losses(actor, self._warn_of_loss, with_types=converts):
+            for step in steps:
+                with attributed(self._situation, migrationplan.entry_of(self._situation, step)):
+                    recorded = _journal_rows(self._database.rows)
+                    output, printed = await self._execute(step)
+                    await self._count()
+                    if drizzle.pushes(step.expanded):
+                        self._check_push(step, output)
+                    else:
+                        self._check_journal(step, printed, recorded or 0)
+
+    async def _execute(self, step: Step) -> tuple[Sequence[str], PrintedError]:
+        steps, build, printed = self._steps, self._situation.facts.build, PrintedError()
+        places = dict.fromkeys((step.directory, build.directory, build.base))
+        programs = (os.path.join(steps.context.target, place, OWN_PROGRAMS) for place in places)
+        steps.context = steps.context.with_program_directories(*programs)
+        check_rights()
+        steps.has_migrated = True
+        steps.begin(f"{MIGRATING} ({step.name})")
+        try:
+            with _input(step.sql) as stdin:
+                output = await steps.run(
+                    ("sh", "-c", CLIENTS[step.engine] if step.sql else step.command),
+                    directory=step.directory,
+                    env={**self._env, **(self._login() if step.title else {})},
+                    stdin=stdin,
+                    watch=printed.take,
+                )
+        except ReleaseError as error:
+            raise self._explained(error, step) from None
+        return output, printed
+
+    def _login(self) -> dict[str, str]:
+        """Return the variables for ood's own commands."""
+        engine, databases = self._database.engine, self._tools.databases
+        if engine == SQLITE:
+            env = {**self._steps.context.env, **self._env}
+            return {"OOD_DATABASE_URL": env.get(self._provided.file, "")}
+        if databases is None or engine not in SQL or self._database.is_bypassed:
+            return {}
+        known = databases.placeholders(self._situation.name)
+        return {f"OOD_DATABASE_{key.upper()}": known[f"{{{engine}.{key}}}"] for key in LOGIN_PARTS}
+
+    # -- the result
+
+    @property
+    def _previous(self) -> SchemaFacts:
+        facts = self._situation.current_facts
+        return facts.schema if facts and not self._decision.is_empty else SchemaFacts()
+
+    def _check_push(self, step: Step, output: Sequence[str]) -> None:
+        if not drizzle.has_given_up(step.expanded, output):
+            return
+        if self._previous.models_digest == self._schema.models_digest != "":
+            # As with a table of sessions, which it wants to drop each time.
+            self.notes.append(f"{step.name} has changed nothing; the schema is the same as before")
+            return
+        error = ReleaseError(
+            f"{step.name} has not applied the schema: it has failed, or would drop data",
+            "to rename a table or column, change it by hand and update again; to accept another "
+            f"loss, use drizzle-kit push --force as {RELEASE_COMMAND} for one update",
+            tuple(output),
+        )
+        if not self._decision.is_empty:
+            raise error
+        self._report_failure(_summary(error))
+
+    def _check_journal(self, step: Step, printed: PrintedError, before: int) -> None:
+        """Examine a command that has exited with 0: many scripts print their error and go on."""
+        total, recorded = self._schema.numbered_migrations, _journal_rows(self._database.rows)
+        new = total - self._previous.numbered_migrations if step.kind == MIGRATES else 0
+        # After a rollback, the journal already has the new ones.
+        is_short = recorded is not None and new > 0 and recorded < min(before + new, total)
+        if printed.text and is_short:
+            raise ReleaseError(
+                f"{step.name} has not applied all migrations, although it ended with status 0: "
+                f"{printed.text}",
+                "correct the migration in its sources",
+            )
+        if printed.text:
+            self.notes.append(
+                f"warning: {step.name} has ended with status 0, but printed: {printed.text}"
+            )
+        elif is_short and (recorded or not self._decision.is_empty):
+            self.notes.append(
+                f"warning: {step.name} has recorded only {recorded} of its {total} migrations, "
+                "so the app may fail"
+            )
+
+    def _confirm(self, before: Mapping[str, int]) -> None:
+        """Record what the steps have made of an empty database."""
+        step, engine, rows = self._decision.steps[-1], self._database.engine, self._database.rows
+        if created := [table for table in rows or () if not (table in before or is_journal(table))]:
+            self.notes.append(f"created {len(created)} table{'s' * (len(created) > 1)}")
+        elif engine in SQL and rows is not None and not has_own_tables(rows):
+            if self._schema.release:
+                self.notes.append("the release command has created no tables")
+                self._observed["lacks_schema"] = self._schema.needs_tables
+            elif not self.record.failure:
+                self._report_failure(f"{step.name} has created no tables")
+        if not self._decision.is_trial or self.record.step:
+            return
+        has_journal = bool(step.orm)  # the tables in SQLite aren't seen
+        if rows is not None:
+            has_journal = any(map(is_journal, rows)) or (
+                engine == MONGODB and MONGODB_JOURNAL in rows
+            )
+        if has_journal and step.kind == MIGRATES and step.is_repeatable:
+            self._observed |= {"step": MIGRATES, "origin": step.origin}
+        elif created or rows is None:
+            self._observed |= {"step": SETS_UP, "origin": step.origin}
+
+    def _report_failure(self, reason: str) -> None:
+        """Let a new database do without its step; the next update tries again."""
+        if self._database.engine not in SQL or self._schema.server_creates:
+            self._observed["is_left_to_server"] = self._database.engine in SQL
+            self.notes.append(f"the app may do without this step: {reason}")
+            return
+        self._observed["failure"] = reason
+        again = f"To try again: ood update {quote(self._situation.name)}"
+        self.notes.append(f"its tables are not set up: {reason}. {again}")
+
+    def _explained(self, error: ReleaseError, step: Step) -> ReleaseError:
+        """Add the cause of a command's failure, if the app's databases or variables show it."""
+        situation, missing = self._situation, self._provided.missing
+        if missing:
+            hint = f"create its database, too: --database {quote(','.join(missing))}"
+            hint = hint if situation.is_first else advice(situation.name, missing[0])
+            return ReleaseError(error.message, hint, error.log)
+        found = (
+            self._provided.unreached
+            or refused_login(situation.facts.databases, self._database.engine, "\n".join(error.log))
+            or self._unset(error)
+        )
+        if step.client_user:
+            cause = f"it logs in as {step.client_user}, not as the app's user"
+            found = cause, "make it take its login from the app's variables"
+        if found is None:
+            return error
+        return ReleaseError(f"{error.message.rstrip('.')}; {found[0]}", found[1], error.log)
+
+    def _unset(self, error: ReleaseError) -> tuple[str, str] | None:
+        missing = self._situation.facts.variables.missing({*self._steps.context.env, *self._env})
+        if error.hint == UNEXPLAINED:
+            missing = tuple(one for one in missing if "migrat" in one.evidence.lower())
+        elif len(missing) < 2 or UNSET not in error.message:  # which names only the first
+            return None
+        if not (names := [variable.name for variable in missing]):
+            return None
+        remedy = f"to set one: {how_to_set(self._situation, f'env.{names[0]}', 'VALUE')}"
+        return f"it reads variables that are not set: {listed(names)}", remedy
+
+
+def _journal_rows(rows: Mapping[str, int] | None) -> int | None:
+    """Return the number of migrations that are recorded as applied; None without a journal."""
+    found = [n for table, n in (rows or {}).items() if is_journal(table) and "lock" not in table]
+    return sum(found) if found else None
+
+
+def _summary(error: ReleaseError) -> str:
+    """Return a failure's message, with the first line of output that names an error."""
+    message = without_colours(error.message).rstrip(".")
+    lines = (without_colours(line).strip().rstrip(".") for line in error.log)
+    errors = [line for line in lines if "error:" in line.lower() and line not in message]
+    return ": ".join((message, *errors[:1]))
+
+
+@contextmanager
+def _input(sql: str) -> Iterator[int | None]:
+    """Provide a descriptor from which a client reads SQL, if there is any."""
+    if not sql:
+        yield None
+        return
+    with open(os.memfd_create("schema"), "w+b") as file:
+        file.write(sql.encode(errors="replace"))
+        file.seek(0)
+        yield file.fileno()

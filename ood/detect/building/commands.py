@@ -96,8 +96,6 @@ class Start:
 
 
 NOTHING = Start(None)
-APPLIED = ".ood-applied-"
-"""Beginning of the file by which that command knows that its migrations have been applied."""
 
 
 def by_shell(command: str) -> Start:

@@ -28,7 +28,7 @@ WORDS_CHARACTERS_MAX = 300_000
 ENV_FILES_MAX = 20
 """Env files to list; code names one for each of a few environments."""
 
-_LOADS_ENV_FILE = re.compile(
+LOADS_ENV_FILE = re.compile(
     r"(?:^|[\s;&('\"])(?:\.|source|cat|grep) [^&;]{0,100}\.env\b"
     r"|\benv-cmd\b(?![^&;]{0,100}--no-override)|\bdotenvx? [^&;]{0,100}(?<![\w-])(?:-o|--over\w+)\b"
 )
@@ -52,7 +52,7 @@ def analyse_databases(project: Project, request: Request) -> DatabaseFacts:
         file=logins.of_file(),
         in_memory=next(_in_memory(index), "") if main in {"", SQLITE} else "",
         development_settings=next(_development_settings(index, orms), ""),
-        start_loads_env=bool(_LOADS_ENV_FILE.search(start)),
+        start_loads_env=bool(LOADS_ENV_FILE.search(start)),
         env_files=tuple(islice(_env_files(index), ENV_FILES_MAX)),
         words=_words(index) if main in SQL or connections else "",
     )

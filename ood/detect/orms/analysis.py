@@ -67,7 +67,7 @@ def _unknown_version(project: Project, provider: Provider) -> str:
     return ""
 
 
-def applies_migrations(orm: Orm, package: Project, request: Request, command: str) -> bool:
+def applies_migrations(orm: Orm, package: Project, command: str) -> bool:
     """Whether an expanded command, or a file that it runs, applies an ORM's migrations."""
     provider = PROVIDERS[orm.name]
     files = map(index_of(package).file, own_files(package, command))

@@ -2,15 +2,210 @@
 
 from __future__ import annotations
 
-from ood.detect.core.project import Project
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import suppress
+from itertools import chain, islice
+from shlex import join
+
+from msgspec.structs import replace
+
+from ood.detect.building import appjson
+from ood.detect.building.facts import COMMAND_FILE, BuildFacts
+from ood.detect.building.serving import RELEASE, processes
+from ood.detect.core.project import BrokenPackageError, Project, texts
+from ood.detect.core.scripts import COMMAND, sequence, start_command
 from ood.detect.databases.facts import DatabaseFacts
-from ood.detect.request import Request
-from ood.detect.schema.facts import SchemaFacts, StartupFacts
+from ood.detect.orms.analysis import applies_migrations, find_orms
+from ood.detect.orms.commands import running
+from ood.detect.orms.migrationfiles import count_migrations, migration_files
+from ood.detect.request import Request, Start
+from ood.detect.schema import server, sqlschema
+from ood.detect.schema.buildmigrations import migrating_builds
+from ood.detect.schema.erasing import erases, erasures
+from ood.detect.schema.facts import (
+    APPLIED,
+    MIGRATES,
+    RELEASE_COMMAND,
+    SETS_UP,
+    SchemaFacts,
+    StartupFacts,
+    Step,
+)
+from ood.detect.schema.program import INSERTS, Program
+from ood.detect.schema.steps import PackageSteps, describe, for_sqlite
+from ood.detect.source.index import Index, index_of
+from ood.detect.source.roles import CODE, Role
+from ood.detect.source.syntax import Node
+from ood.model.engines import SQL, SQLITE
+from ood.model.plan import DECLARED, NONE
+
+STEPS_MAX = 8
+"""Alternatives to report, and parts of a start command to examine; real projects have a few."""
+MIGRATIONS_MAX = 4_000
+"""Files to report; projects that are ten years old have a few hundred."""
+ERASURES_MAX = 50
+"""Statements to trace to the start of their server."""
+
+_RESHAPING = (
+    *("typeorm", "sequelize", "sequelize-typescript", "@sequelize/core", "@mikro-orm/core"),
+    *("@strapi/strapi", "sails"),
+)
+"""Packages with which a server can make its tables match its models, whatever that drops."""
+_PUSHES = re.compile(r"push|schema:|sync")
 
 
-def analyse_schema(project: Project, request: Request, databases: DatabaseFacts) -> SchemaFacts:
-    return SchemaFacts()
+def analyse_schema(
+    project: Project, request: Request, databases: DatabaseFacts, build: BuildFacts
+) -> SchemaFacts:
+    index, orms, packages = index_of(project), find_orms(project), _packages(project)
+    syncs = next((orm.syncs_at for orm in orms if orm.syncs_at), "")
+    creates, auth_tables = syncs or _first(server.creating(index)), _first(_auth_tables(index))
+    needs_tables = not creates and bool(orms or auth_tables or any(index.strings(INSERTS)))
+    steps = _commands(project)
+    if databases.uses_sqlite and not databases.file:
+        steps = for_sqlite(steps)
+    if all(step.client_user for step in steps) and not any(orm.has_migrations for orm in orms):
+        steps = [*_sql(project, databases, needs_tables=needs_tables), *steps]
+    migrations = [package.path(path) for package in packages for path in migration_files(package)]
+    seeds = (seed for package in packages for seed in PackageSteps(package, orms).seeds())
+    builds = [*migrating_builds(project, request, build)]
+    return SchemaFacts(
+        release=tuple(_release_commands(project, request)),
+        steps=(*steps, *islice(PackageSteps(project, orms).runners(), 1)),
+        namespaces=sqlschema.namespaces_step(index),
+        sessions=sqlschema.sessions_step(index),
+        seed=next(seeds, None),
+        migrations=tuple(migrations[-MIGRATIONS_MAX:]),
+        numbered_migrations=count_migrations(migrations),
+        models_digest="".join(orm.schema_digest for orm in orms),
+        needs_tables=needs_tables and request.reads_code,
+        server_creates=creates,
+        server_migrates=_first(server.migrating(index)),
+        server_syncs=syncs,
+        auth_tables=auth_tables,
+        converts_columns=any(orm.converts_columns for orm in orms),
+        unknown_version=next((orm.unknown_version for orm in orms if orm.unknown_version), ""),
+        build_migrates=bool(builds),
+        build_erases=next((evidence for evidence, program in builds if erases(program)), ""),
+    )
+
+
+def _first(nodes: Iterable[Node]) -> str:
+    return next((node.place for node in nodes), "")
+
+
+def _packages(project: Project) -> list[Project]:
+    """Return an app's package, and those of its workspace that it uses."""
+    others = index_of(project).resolver.workspace.values()
+    return [project, *(Project(project.files, project.path(directory)) for directory in others)]
+
+
+def _release_commands(project: Project, request: Request) -> Iterator[Step]:
+    """Yield the declared commands, in Dokku's order."""
+    declared = {
+        appjson.before_release(project): f'{project.path(appjson.FILE)}, "predeploy"',
+        processes(project).get(RELEASE, ""): f'{project.path("Procfile")}, "{RELEASE}"',
+    }
+    if RELEASE_COMMAND in request.commands:
+        declared = {request.commands[RELEASE_COMMAND]: RELEASE_COMMAND}
+    for command, evidence in declared.items():
+        if command not in {"", NONE}:
+            step = describe(project, command, evidence)
+            is_setting = evidence == RELEASE_COMMAND
+            yield replace(
+                step,
+                basis=DECLARED,
+                kind=MIGRATES if "migrat" in step.expanded else SETS_UP,
+                needs_tools=step.needs_tools or is_setting or not request.reads_code,
+            )
+
+
+def _commands(project: Project) -> list[Step]:
+    """Return the steps of the first package that has any."""
+    for package in _packages(project):
+        with suppress(BrokenPackageError):
+            steps = PackageSteps(package, find_orms(project))
+            if found := {one.command: one for one in chain(steps.migrations(), steps.setups())}:
+                return [*found.values()][:STEPS_MAX]
+    return []
+
+
+def _sql(project: Project, databases: DatabaseFacts, *, needs_tables: bool) -> Iterator[Step]:
+    """Yield the project's SQL for each engine, because the administrator may choose any."""
+    indexes, left = [index_of(project)], sqlschema.CHARACTERS_MAX
+    if project.directory and needs_tables:  # a server in a subdirectory may have it beside it
+        indexes.append(index_of(Project(project.files), nested=False))
+    engines: Sequence[str] = sorted(SQL, key=lambda engine: engine != databases.sql_engine)
+    for engine in (SQLITE, *engines) if databases.file and needs_tables else engines:
+        steps = (sqlschema.sql_step(index, engine, indexes[0]) for index in indexes)
+        if (step := next(filter(None, steps), None)) and (left := left - len(step.sql)) >= 0:
+            yield step
+    if databases.uses_sqlite and needs_tables:
+        for paths in islice(sqlschema.setup_scripts(indexes[0]), 1):
+            line = " && ".join(running(project, path) for path in paths)
+            command = join(("sh", "-c", line)) if paths[1:] else line
+            yield replace(describe(project, command, project.path(paths[0])), engine=SQLITE)
+
+
+def _auth_tables(index: Index) -> Iterator[Node]:
+    for call in index.calls("betterAuth"):
+        database = call.arguments[0].get("database") if call.arguments else None
+        if database and not index.file(call.path).mentions("Adapter"):
+            yield call
 
 
 def analyse_startup(project: Project, request: Request) -> StartupFacts:
-    return StartupFacts()
+    index, start = index_of(project), request.start or Start()
+    line = start_command(project, start.interpreter, start.script)
+    steps = _commands(project)
+    parts = COMMAND.findall(sequence(project, line))[:-1][:STEPS_MAX]
+    before = Program(project, " && ".join(part for part in parts if not _serves(project, part)))
+    found = [*_erasures(index)]
+    certain = islice((node for node, is_certain in found if is_certain), ERASURES_MAX)
+    place = _first(node for node in certain if server.runs_at_start(index, node))
+    is_read = request.reads_code and not any(index.file(p).is_left_out for p in index.named(CODE))
+    return StartupFacts(
+        migrates=_migrates(project, line, steps),
+        is_wrapped=f"flock {COMMAND_FILE} " in line,
+        built_commands={step.origin: step.command for step in reversed(steps)},
+        may_erase=not is_read or bool(found) or "seed" in line or erases(Program(project, line)),
+        may_reshape=not is_read or bool(_PUSHES.search(line)) or _has_reshaping_orm(index),
+        erases=place or ("its start command" if erases(before) else ""),
+        refuses_newer_journal=APPLIED not in line
+        and any(
+            applies_migrations(orm, project, line) or any(server.migrating(index))
+            for orm in find_orms(project)
+            if orm.refuses_newer_journal
+        ),
+    )
+
+
+def _serves(project: Project, command: str) -> bool:
+    return any(any(file.calls("listen")) for file in Program(project, command).code)
+
+
+def _erasures(index: Index) -> Iterator[tuple[Node, bool]]:
+    for file in index.files(roles=Role.OWN):
+        found = [] if count_migrations([file.path]) else [*erasures(index, file)]
+        if found and (index.role(file.path) in Role.RUNNING or server.is_served(index, file.path)):
+            yield from found
+
+
+def _migrates(project: Project, line: str, steps: Sequence[Step]) -> bool:
+    """Whether a start command does the job of a step; that of a declared one needs proof."""
+    migrations = [step for step in steps if step.kind == MIGRATES]
+    if any(step.expanded in line for step in migrations):
+        return True
+    if any(step.is_declared for step in migrations):
+        return any(applies_migrations(orm, project, line) for orm in find_orms(project))
+    return "migrat" in line
+
+
+def _has_reshaping_orm(index: Index) -> bool:
+    """Its options aren't examined, because variables may change them."""
+    manifests = map(index.project.settings, index.named(r"(?:^|/)package\.json\Z"))
+    tables = (
+        texts(one.get(key)) for one in manifests for key in ("dependencies", "devDependencies")
+    )
+    return any(table.keys() & _RESHAPING for table in tables)

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection
+from collections.abc import Iterator
 from contextlib import suppress
 from itertools import chain
 from shlex import quote
 
-from ood.detect.building import workspaces
-from ood.detect.core.project import BrokenPackageError, Project
-from ood.detect.core.scripts import expanded
-from ood.detect.databases.needs import DRIVERS
-from ood.detect.source.imports import loaded_files
+from ood.detect.building.facts import BUILD_COMMAND, INSTALL_COMMAND, BuildFacts
+from ood.detect.building.managers import LIFECYCLE
+from ood.detect.core.project import PACKAGE, BrokenPackageError, Project
+from ood.detect.databases.drivers import DRIVERS
+from ood.detect.request import Request
+from ood.detect.schema.program import Program
+from ood.model.plan import NONE
 
 _CHANGES = re.compile(
     r"migrat|seed|\b(?:push|psql|mysql|mariadb|mongosh|sqlite3|knex|sequelize|typeorm|mikro-orm)\b"
@@ -20,9 +22,8 @@ _CHANGES = re.compile(
     re.IGNORECASE,
 )
 _RUNS = re.compile(r"(?<![\w.-])(?:node|tsx|ts-node|vite-node|jiti|bun) ([^&;|\n]{1,500})")
-_SHELL_SCRIPT = re.compile(r"[\w./-]{1,200}\.sh\b")
 _CONNECTS = re.compile(
-    r"(?i)prisma|drizzle|knex|sequelize|typeorm|kysely|sqlite|libsql|migrat|\bpsql\b|DATABASE_UR"
+    r"(?i)prisma|drizzle|knex|sequelize|typeorm|kysely|sqlite|libsql|migrat|\bpsql\b"
 )
 _ORMS = (
     *("prisma", "@prisma/client", "drizzle-orm", "knex", "sequelize", "typeorm", "kysely"),
@@ -42,20 +43,30 @@ _HARMLESS = re.compile(
 """Commands that only make files. Where there is a database, any other may change it."""
 
 
-def may_migrate(project: Project, scripts: Collection[str]) -> bool:
-    """Whether one of these scripts of a project, or of its workspace's packages, may do so."""
-    packages = [project]
-    with suppress(BrokenPackageError):
-        members = workspaces.members(project, workspaces.patterns(project))
-        packages += (Project(project.files, project.path(member)) for member in members)
+def migrating_builds(
+    app: Project, request: Request, build: BuildFacts
+) -> Iterator[tuple[str, Program]]:
+    """Yield the commands of a build that may do so, each after its evidence."""
+    recipe = build.recipe
+    scripts = [*LIFECYCLE, *(word for one in recipe.builds for word in one.arguments)]
+    places = (build.base, app.directory, *recipe.members, *(one.directory for one in recipe.builds))
+    packages = [Project(app.files, place) for place in dict.fromkeys(places)]
     has_database = any(map(_uses_database, packages))
+    commands = [
+        (Project(app.files, place), key, request.commands[key])
+        for key, place in ((INSTALL_COMMAND, build.base), (BUILD_COMMAND, build.command_directory))
+        if request.commands.get(key, NONE) != NONE
+    ]
     for package in packages:
         with suppress(BrokenPackageError):  # none of its scripts can run
-            own = (script for script in scripts if script in package.scripts)
-            commands = (f"npm run {quote(script)}" for script in own)
-            if any(_may_migrate(package, line, has_database=has_database) for line in commands):
-                return True
-    return False
+            commands += (
+                (package, f'{package.path(PACKAGE)}, "{name}"', f"npm run {quote(name)}")
+                for name in package.scripts
+                if name in scripts
+            )
+    for package, evidence, command in commands:
+        if _may_migrate(program := Program(package, command), has_database=has_database):
+            yield evidence, program
 
 
 def _uses_database(project: Project) -> bool:
@@ -64,10 +75,8 @@ def _uses_database(project: Project) -> bool:
     return False
 
 
-def _may_migrate(project: Project, command: str, *, has_database: bool) -> bool:
-    line = expanded(project, command)
-    files = (project.script_file(name) for name in _SHELL_SCRIPT.findall(line))
-    line = expanded(project, "\n".join((line, *map(project.text, filter(None, files)))))
+def _may_migrate(program: Program, *, has_database: bool) -> bool:
+    line = program.line
     if _CHANGES.search(line):
         return True
     commands = map(str.strip, _SEPARATOR.split(line))
@@ -75,7 +84,9 @@ def _may_migrate(project: Project, command: str, *, has_database: bool) -> bool:
         return True
     words = (word.strip("'\"") for arguments in _RUNS.findall(line) for word in arguments.split())
     return any(
-        _CONNECTS.search(module.text)
-        or any(not drivers.isdisjoint(module.packages) for drivers in DRIVERS.values())
-        for module in loaded_files(project, words)
+        file.is_left_out
+        or any(file.strings(_CONNECTS))
+        or file.mentions("DATABASE_UR")
+        or any(found.package in chain(*DRIVERS.values()) for found in file.imports)
+        for file in program.index.loaded(*words)
     )

@@ -1,233 +1,171 @@
-"""Recognizes scripts that are called migrations, but start from an empty database each time."""
+"""Finds code that drops or empties tables. This causes snapshots and warnings, and keeps ood
+from repeating a script that it has only guessed.
+"""
 
 from __future__ import annotations
 
-import posixpath
 import re
-from collections.abc import Iterator, Mapping, Sequence
-from itertools import islice
+from collections.abc import Iterator
+from itertools import chain
 
-from ood.detect.core.project import Project
-from ood.detect.core.scripts import expanded, own_files
-from ood.detect.orms.tools import Sources, count_migrations
-from ood.detect.schema.atstart import tokens_at_start
-from ood.detect.source.imports import loaded_files
-from ood.detect.variables.passwords import file_variables
+from ood.detect.schema.program import SQL_FILE, Program, named_sql
+from ood.detect.schema.server import is_conditional
+from ood.detect.source.file import SourceFile
+from ood.detect.source.index import Index
+from ood.detect.source.roles import Role
+from ood.detect.source.scopes import definition_of
+from ood.detect.source.syntax import MEMBERS, Node
 
-FILES_MAX = 50
-"""Applied files to examine; a script with more of them keeps a journal."""
-
-_FORCED = re.compile(r"\bpush\b[^&;]*--(?:force|accept-data-loss)")
+_DATABASE_FILE = r"\.(?:db3?|sqlite3?)\b|(?i:\b(?:db|database|sqlite)_?(?:path|file|url))"
 _WIPING_COMMAND = re.compile(
     r"\b(?:(?:schema|db):drop|dropdb|db:wipe|:(?:fresh|refresh)|push\b[^&;]*--force-reset"
     r"|migrat\w+[: ](?:rollback|reset|undo|revert|down))\b"
+    rf"|\b(?:rm|rimraf|del(?:-cli)?|unlink) [^&;|\n]*(?:{_DATABASE_FILE}|\b(?:data|db|database)\b)"
 )
-_WIPING_CODE = re.compile(
-    r"\bDROP\s+(?:SCHEMA|DATABASE)\b|\.sync\(\s*\{[^}]{0,100}\bforce\s*:\s*true"
-    r"|\.synchronize\(\s*true|(?:\.dropDatabase|\.dropAllTables|sequelize\.drop)\(",
-    re.IGNORECASE,
+_RUNS_SEEDS = re.compile(r"\bseed:run\b|\bdb[: ]seed\b")
+
+_STATEMENT = re.compile(r"(?i)\b(?:DROP\s+(?:TABLE|SCHEMA|DATABASE)|DELETE\s+FROM|TRUNCATE\s)")
+_TABLE = r"[\w.\"`${}]{1,200}"
+_EMPTIES = re.compile(
+    rf"(?i)\bDROP\s+(?:SCHEMA|DATABASE)\b|\bDELETE\s+FROM\s+{_TABLE}\s*(?:[;']|\Z)"
+    rf"|\bTRUNCATE\s+(?:TABLE\b|ONLY\b|{_TABLE}\s*(?:[;,']|CASCADE|RESTART|\Z))"
 )
-_DATABASE_FILE = r"\.(?:db3?|sqlite3?)\b|(?i:\b(?:db|database|sqlite)_?(?:path|file|url))"
-_REMOVING_COMMAND = re.compile(
-    rf"\b(?:rm|rimraf|del(?:-cli)?|unlink) [^&;|\n]*(?:{_DATABASE_FILE}|\b(?:data|db|database)\b)"
-)
-_REMOVING_CODE = re.compile(r"\b(?:unlink|rm|rimraf|remove|emptyDir)(?:\.?[sS]ync)?\(")
-_STARTS_OVER = re.compile(
-    r"(?:\.migrate\s*\.(?:rollback|down)|\.migrateDown|\.undoLastMigration|\bNO_MIGRATIONS\)"
-    r"|(?:umzug|[mM]igrator(?:\(\))?)\.down)\(?(?s:.{0,999}?)"
-    r"\.(?:latest|migrateToLatest|runMigrations|up)\("
-)
-"""Code that undoes migrations, and then applies them."""
-_HAS_OPTIONS = re.compile(r"\bargv\b(?!\[[01]\])")
-_EMPTYING = re.compile(
-    r"\bDELETE\s+FROM\s+[\w.\"`\\${}]{1,200}(?![\w.\"`\\${}]|\s+\w)|\bTRUNCATE\s+[\w\"`$]"
-    r"|\.(?:deleteMany|truncate)\(\s*(?:\{\s*\})?\)|\(['\"]\w+['\"]\)\s*\.del(?:ete)?\(\)"
-    r"|\btruncate\s*:\s*true|\.destroy\(\s*\{\s*where\s*:\s*\{\s*\}",
-    re.IGNORECASE,
-)
-"""Code that deletes all rows of a table."""
-_DROPS = re.compile(
-    r"(?i:\bDROP\s*(?:TABLE|COLLECTION))|\.drop\(\)|\.(?:remove|delete)\(\s*\{\s*\}\s*[,)]"
-    r"|\.deleteMany\(\s*\{\s*\}\s*,"
-    r"|\b(?:db|tx)\.delete\([\w.]+\)(?!\s*\.where)|[rR]epo\w{0,9}\.clear\(\)"
-)
-"""Further ways to lose a table's rows, which a script with a journal may well use."""
-_MAY_FORCE = re.compile(
-    r"\.sync\(\s*(?:[\w.]+\s*[)?]|\{[^}]{0,200}\bforce\b(?!\s*:\s*false))"
-    r"|\bdropSchema\b(?!\s*:\s*false)|\.migrate\s*\.rollback\(|\.(?:refresh|clear)Database\("
-)
-"""Code that drops all tables if a variable says so."""
-_DROPPED = re.compile(r"\bDROP\s+TABLE\s+(?:IF\s+EXISTS\s+)?([^;]{1,500})", re.IGNORECASE)
+_DROPPED = re.compile(r"(?i)\bDROP\s+TABLE\s+(?:IF\s+EXISTS\s+)?([^;]{1,500})")
 _CREATED = re.compile(
-    r"\bCREATE\s+TABLE\s+(?:IF\s+NOT\s+EXISTS\s+)?(?:\W?\w+\W?\.)?\W{0,2}(\w+)", re.IGNORECASE
+    r"(?i)\bCREATE\s+TABLE\s+(?:IF\s+NOT\s+EXISTS\s+)?(?:\W?\w+\W?\.)?\W{0,2}(\w+)"
 )
-_BUILT = re.compile(r"""\.(drop|create)Table(?:If\w+)?\(\s*(?:["'`]([\w.]+)["'`])?""")
-"""The same through a query builder, with the table's name unless a variable has it."""
-_BY_VARIABLE = re.compile(r"""["`\\ ]*(?:\$\{|["'`]\s*\+)""")
-_KEEPS_JOURNAL = re.compile(
-    r"\bINSERT\s+INTO\s+\S{0,40}(?:migrat|version)|user_version|umzug", re.IGNORECASE
-)
-_CALLS_TOOL = re.compile(
-    r"\.(?:runMigrations|migrateToLatest|migrate\s*\.latest)\(|[mM]igrator\b|postgrator"
-)
-"""Code that leaves the files which it loads to a tool with a journal."""
-_LISTS_FILES = re.compile(r"\b(?:readdir|glob)(?:Sync)?\(|\*\.sql\b")
-_APPLIED = re.compile(r"\.sql\Z|(?:migrations?|seed(?:er)?s)/[^/]+\.[cm]?[jt]s\Z")
-_INSERTS = re.compile(r"\bINSERT\s+INTO\b", re.IGNORECASE)
-_WAY_BACK = re.compile(r"(?<![a-z])(?:down|undo|revert|rollback|tests?)(?![a-z])", re.IGNORECASE)
-_URL = re.compile(r"\b(?:postgres(?:ql)?|mysql|mariadb)://[^\s$]+(?:\s|\Z)")
-_ENV_FILE = re.compile(
-    r"(?:^|[\s;&('\"])(?:\.|source|cat|grep) [^&;]{0,100}\.env\b"
-    r"|\benv-cmd\b(?![^&;]{0,100}--no-override)|\bdotenvx? [^&;]{0,100}(?<![\w-])(?:-o|--over\w+)\b"
-)
-_COMMENT = re.compile(r"^[ \t]*(?://|--).*", re.MULTILINE)
-_SQL_FILE = re.compile(r"[\w./-]{1,200}\.sql\b")
-_DECIDES = re.compile(
-    r"(?i)\bSELECT\b|\bSHOW\s+TABLES|\bPRAGMA\s+table_|exists(?:Sync)?\(|hasTable|\bargv\b"
-    r"|require\.main|\breq(?:uest)?\b|reset|\bif\s*\((?!\s*!?err)"
-)
-"""Code that may run its SQL only on an empty database, or on request."""
+_COMMENT = re.compile(r"--.*")
+
+_WIPES = ("dropDatabase", "dropAllTables", "refreshDatabase", "clearDatabase", "dropCollection")
+_DROPS = ("dropTable", "dropTableIfExists")
+_CREATES = ("createTable", "createTableIfNotExists")
+_UNDOES = ("migrate.rollback", "migrate.down", "migrateDown", "undoLastMigration", "umzug.down")
+_DELETES = ("deleteMany", "truncate", "drop", "del", "delete", "deleteFrom", "remove", "destroy")
+_REMOVES = ("unlink", "unlinkSync", "rm", "rmSync", "rimraf", "removeSync")
 
 
-def forces_push(project: Project, command: str) -> bool:
-    """Whether a command pushes a schema, and agrees to the loss of data."""
-    return _FORCED.search(expanded(project, command)) is not None
+def erasures(index: Index, file: SourceFile) -> Iterator[tuple[Node, bool]]:
+    """Yield the code that may drop or empty a table, and whether it does whenever it runs."""
+    yield from ((call, True) for call in _wiping_calls(file))
+    yield from ((call, False) for call in file.calls(*_DROPS, *_UNDOES))
+    yield from ((value, _is_on(value)) for value in _switches(file) if value.type != "false")
+    yield from ((call, _has_emptying_seeds(index)) for call in file.calls("seed.run"))
+    for node, sql in _sql_in(index, file):
+        if _EMPTIES.search(sql) or _DROPPED.search(sql):
+            is_run = node.passed_to is not None or _recreates(sql)
+            yield node, is_run and bool(_EMPTIES.search(sql) or _recreates(_script(index, file)))
 
 
-def has_own_login(project: Project, command: str) -> bool:
-    """Whether a command has a database's URL, or replaces its variables by those of a file."""
-    line = expanded(project, command)
-    return bool(_URL.search(line) or (_ENV_FILE.search(line) and file_variables(project)))
-
-
-def loads_env_file(project: Project, command: str) -> bool:
-    """Whether a command replaces its variables by those of a file."""
-    return _ENV_FILE.search(expanded(project, command)) is not None
-
-
-def erases(sources: Sources, command: str) -> bool:
-    """Whether a command drops or empties tables each time that it runs."""
-    project = sources.project
-    line = expanded(project, command)
-    scripts = {path: project.text(path) for path in own_files(project, line)}
-    if _wipes(sources, line, scripts):
+def erases(program: Program) -> bool:
+    """Whether a command seems to drop or empty tables each time that it runs."""
+    index, line = program.index, program.line
+    if _WIPING_COMMAND.search(line) or (_RUNS_SEEDS.search(line) and _has_emptying_seeds(index)):
         return True
-    loaded = {module.path: module.text for module in loaded_files(project, scripts)}
-    if any(map(_CALLS_TOOL.search, loaded.values())):
+    if any(_starts_over(index.file(path)) for path in program.entries):
+        return True
+    paths = [*(file.path for file in program.code), *program.applied]
+    if program.keeps_journal:  # which records migrations, but not seeds
+        paths = [path for path in paths if "seed" in path.lower()]
+    files = [index.file(path) for path in paths if not path.endswith(".sql")]
+    texts = (_sql_file(index, path) for path in paths if path.endswith(".sql"))
+    sql = ";".join((line, *(_script(index, file) for file in files), *texts))
+    return bool(_EMPTIES.search(sql)) or _recreates(sql) or any(map(_wipes, files))
+
+
+def _wipes(file: SourceFile) -> bool:
+    return any(_wiping_calls(file)) or any(map(_is_on, _switches(file)))
+
+
+def _starts_over(file: SourceFile) -> bool:
+    """Whether a script removes its database or undoes its migrations, without being asked."""
+    arguments = (use.parent for use in file.references("argv"))
+    positions = (use and use.field("index") for use in arguments)
+    if any(position is None or position.text not in {"0", "1"} for position in positions):
         return False
-    listed = islice(_listed_files(sources, (line, *loaded.values())), FILES_MAX)
-    return _wipes(sources, line, loaded | {path: project.text(path) for path in listed})
+    if any(file.calls(*_REMOVES)):
+        names = file.root.find("identifier", "property_identifier", "string_fragment")
+        if any(re.search(_DATABASE_FILE, name.text) for name in names):
+            return True
+    undoing = chain(file.calls(*_WIPES, *_UNDOES), file.words("NO_MIGRATIONS"))
+    return not all(map(is_conditional, undoing)) or any(map(_is_on, _switches(file)))
 
 
-def named_sql(sources: Sources, code: str) -> dict[str, str]:
-    """Return the texts of the SQL files that code names, by path."""
-    names = {posixpath.basename(name) for name in _SQL_FILE.findall(code)}
-    files = [path for path in sources.paths if posixpath.basename(path) in names] if names else []
-    return {path: sources.project.text(path) for path in files[:FILES_MAX]}
+def _has_emptying_seeds(index: Index) -> bool:
+    seeds = (file for file in index.files(roles=Role.OWN) if "seed" in file.path.lower())
+    return any(_wipes(file) or _EMPTIES.search(_script(index, file)) for file in seeds)
 
 
-def keeps_journal(code: str) -> bool:
-    return bool(_KEEPS_JOURNAL.search(_COMMENT.sub("", code)) or _CALLS_TOOL.search(code))
+def _wiping_calls(file: SourceFile) -> Iterator[Node]:
+    yield from file.calls(*_WIPES)
+    names = [name for name in (*_DELETES, "clear") if file.mentions(f".{name}(")]
+    yield from filter(_deletes_all, file.calls(*names))
 
 
-def recreating(sources: Sources) -> Iterator[tuple[str, re.Match[str]]]:
-    """Yield the places at which a server drops the tables that it then creates, without looking."""
-    for path in islice(sources.containing(r"\.sql\b|(?i:DROP\s+TABLE)"), FILES_MAX):
-        code = sources.code[path]
-        if sources.is_script(path) or "migrat" in path.lower() or keeps_journal(code):
-            continue
-        if _DECIDES.search(code):
-            continue
-        for place, text in {path: code, **named_sql(sources, code)}.items():
-            plain = _COMMENT.sub("", text)
-            if _recreates(plain) and (match := _DROPPED.search(plain)):
-                yield place, match
+def _deletes_all(call: Node) -> bool:
+    """Whether a call of an ORM or query builder has no filter."""
+    receiver, first, name = call.receiver, call.argument(0), call.name
+    following = call.parent.name if call.parent and call.parent.type in MEMBERS else ""
+    if receiver is None or "where" in f"{call.dotted}.{following}":
+        return False
+    if first is None:
+        if name in {"del", "delete"}:  # knex(table).del()
+            return receiver.callee is not None and receiver.receiver is None
+        is_repository = name == "clear" and "repo" in receiver.name.lower()
+        return is_repository or name in {"deleteMany", "truncate", "drop"}
+    if first.type == "object":
+        selection = first.get("where") or first
+        return "truncate" in first.entries or (
+            selection.type == "object" and not selection.children
+        )
+    return name == "deleteFrom" or (name == "delete" and receiver.name in {"db", "tx"})
 
 
-def _erasing_in_server(sources: Sources) -> Iterator[tuple[str, re.Match[str]]]:
-    for path, code in sources.code.items():
-        found = [match for one in (_EMPTYING, _WIPING_CODE, _DROPS) for match in one.finditer(code)]
-        if found and not count_migrations([path]) and not sources.is_by_hand(path):
-            yield from ((path, match) for match in found)
+def _switches(file: SourceFile) -> Iterator[Node]:
+    """Yield the values that make an ORM drop all tables if they are true."""
+    yield from file.properties("dropSchema")
+    for call in file.calls("sync", "synchronize"):
+        if len(call.arguments) == 1 and (options := call.arguments[0]).string is None:
+            yield from filter(None, [options.get("force") if options.type == "object" else options])
 
 
-def may_erase(sources: Sources, start: str) -> bool:
-    """Whether a server or its start command has the means to empty a table, whenever it may."""
-    if "seed" in start or (start and erases(sources, start)):
-        return True
-    if any(_erasing_in_server(sources)):
-        return True
-    if not all(map(sources.is_by_hand, sources.containing(_MAY_FORCE))):
-        return True
-    servers = (p for p in sources.containing(r"\.sql\b|\.seed\b") if not sources.is_by_hand(p))
-    code = "\n".join(sources.code[path] for path in servers)
-    scripts = named_sql(sources, code).values()
-    return ".seed" in code or any(_EMPTYING.search(sql) or _DROPS.search(sql) for sql in scripts)
+def _is_on(value: Node) -> bool:
+    return definition_of(value).type == "true"
 
 
-def emptying_at_start(sources: Sources) -> Iterator[tuple[str, int]]:
-    """Yield the paths and lines at which a server empties a table each time it starts."""
-    matches = islice(_erasing_in_server(sources), FILES_MAX)
-    places = [
-        (path, found.string.count("\n", 0, found.start()) + 1, found[0]) for path, found in matches
-    ]
-    if not places:
-        return
-    modules = loaded_files(sources.project, sources.containing(r"\.listen\(|\bserve\("))
-    paths = (posixpath.normpath(module.path) for module in modules)
-    reached = tokens_at_start({path: sources.code[path] for path in paths if path in sources.code})
-    for path, line, text in places:
-        word = max(re.findall(r"[A-Za-z]+", text), key=len)
-        if any(word in token for token in reached.get((path, line), ())):
-            yield path, line
+def _sql_file(index: Index, path: str) -> str:
+    return _COMMENT.sub("", index.project.text(path)) if index.reads_code else ""
 
 
-def _wipes(sources: Sources, line: str, scripts: Mapping[str, str]) -> bool:
-    """:param scripts: the texts of the files that the command line runs, by path."""
-    code = "\n".join((line, *scripts.values()))
-    texts = {**scripts, **named_sql(sources, code)}
-    if _REMOVING_COMMAND.search(line) or any(map(_starts_over, scripts.values())):
-        return True
-    text = "\n".join((line, *texts.values()))
-    if _KEEPS_JOURNAL.search(_COMMENT.sub("", text)):  # it records migrations, but not seeds
-        text = "\n".join(texts[path] for path in texts if "seed" in path.lower())
-    text = _COMMENT.sub("", text)
-    found = _WIPING_COMMAND.search(line) or _WIPING_CODE.search(text) or _EMPTYING.search(text)
-    return bool(found) or _recreates(text)
+def _sql_in(index: Index, file: SourceFile) -> Iterator[tuple[Node, str]]:
+    for node in file.strings(_STATEMENT):
+        while node.parent and node.parent.operator == "+":
+            node = node.parent  # noqa: PLW2901 - the whole concatenation
+        if not (node.parent and node.parent.type == "jsx_attribute"):
+            yield node, _COMMENT.sub("", node.template())
+    for node in file.strings(SQL_FILE):
+        yield from ((node, _sql_file(index, path)) for path in named_sql(index, node.template()))
 
 
-def _starts_over(code: str) -> bool:
-    """Whether a script removes a database's file or undoes its migrations, without being asked."""
-    code = _COMMENT.sub("", code)
-    removes = _REMOVING_CODE.search(code) and re.search(_DATABASE_FILE, code)
-    return not _HAS_OPTIONS.search(code) and bool(removes or _STARTS_OVER.search(code))
+def _script(index: Index, file: SourceFile) -> str:
+    """Return the statements of a file that create, drop or empty tables, in their order."""
+    found = [*_sql_in(index, file)]
+    known = {node for node, _ in found}
+    found += [(node, node.template()) for node in file.strings(_CREATED) if node not in known]
+    for call in file.calls(*_DROPS, *_CREATES):
+        if table := call.argument(0):
+            verb = "DROP" if call.name in _DROPS else "CREATE"
+            found.append((table, f"{verb} TABLE {table.template()}"))
+    return ";".join(sql for _, sql in sorted(found, key=lambda one: one[0].raw.start_byte))
 
 
-def _listed_files(sources: Sources, code: Sequence[str]) -> Iterator[str]:
-    """Yield the files in the directories that code goes through.
-
-    Code that inserts rows while it does so records what it has applied.
-    """
-    listing = (text for text in code if _LISTS_FILES.search(text) and not _INSERTS.search(text))
-    words = {word for text in listing for word in re.findall(r"[\w-]+", text)}
-    for path in sorted(sources.named(_APPLIED)):
-        if posixpath.basename(posixpath.dirname(path)) in words and not _WAY_BACK.search(path):
-            yield path
-
-
-def has_emptying_seeds(sources: Sources) -> bool:
-    seeds = (text for path, text in sources.code.items() if "seed" in path.lower())
-    return any(map(_EMPTYING.search, seeds))
-
-
-def _recreates(text: str) -> bool:
-    text = _BUILT.sub(lambda call: f" {call[1]} TABLE {call[2] or '${}'};", text)
-    last_created = {match[1].lower(): match.start() for match in _CREATED.finditer(text)}
-    before, *created = re.split(r"(?i)\bCREATE\s+TABLE\b", text, maxsplit=1)
-    if created and any(map(_BY_VARIABLE.match, _DROPPED.findall(before))):  # as in a loop
+def _recreates(sql: str) -> bool:
+    """Whether SQL drops a table, and then creates it."""
+    last_created = {match[1].lower(): match.start() for match in _CREATED.finditer(sql)}
+    before, *created = re.split(r"(?i)\bCREATE\s+TABLE\b", sql, maxsplit=1)
+    if created and any("${" in tables for tables in _DROPPED.findall(before)):  # as in a loop
         return True
     return any(
         last_created.get(name.lower(), 0) > match.start()
-        for match in _DROPPED.finditer(text)
-        for name in re.findall(r"\w+", re.split(r"(?i)\bCREATE\b", match[1])[0])
+        for match in _DROPPED.finditer(sql)
+        for name in re.findall(r"\w+", match[1])
     )

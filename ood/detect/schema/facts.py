@@ -15,7 +15,9 @@ ADAPTS = "adapts"
 SETS_UP = "unknown"
 """That of one that is only safe on an empty database. Releases store these three values."""
 
-SQLITE = "sqlite"
+RELEASE_COMMAND = "releaseCommand"
+APPLIED = ".ood-applied-"
+"""Prefix of the files by which a start command knows that it has migrated."""
 
 
 class Step(msgspec.Struct, frozen=True, kw_only=True):
@@ -25,6 +27,7 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
     :ivar engine: the one that ``sql`` is written for.
     :ivar title: stands for SQL, or for a script of ood's that needs ``OOD_DATABASE_URL``.
     :ivar orm: the one whose migrations or schema it applies.
+    :ivar script: its name in package.json.
     :ivar unseeded: the command without the seeds that it calls; empty if it calls none.
     :ivar inputs: checksums of the scripts and files that say what it does, by name.
     :ivar pending: whether its command is only certain after the build.
@@ -46,6 +49,7 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
     basis: str = INFERRED
     evidence: str = ""
     orm: str = ""
+    script: str = ""
     unseeded: str = ""
     inputs: Mapping[str, str] = {}
     pending: bool = False
@@ -59,7 +63,17 @@ class Step(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def name(self) -> str:
-        return self.title or self.command
+        """For messages, which readers without access to settings see, too."""
+        return RELEASE_COMMAND if self.evidence == RELEASE_COMMAND else self.title or self.command
+
+    @property
+    def origin(self) -> str:
+        """Identifies it across releases, in which its command may change."""
+        return self.orm or self.script or self.evidence
+
+    @property
+    def is_repeatable(self) -> bool:
+        return self.kind != SETS_UP and not (self.erases or self.seeds)
 
     @property
     def is_declared(self) -> bool:
@@ -74,14 +88,16 @@ class SchemaFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar seed: adds example or initial data.
     :ivar migrations: their files.
     :ivar numbered_migrations: the least number of rows that those add to a journal.
+    :ivar models_digest: changes with the schema of its ORM.
     :ivar needs_tables: whether the code uses tables that the server doesn't seem to create.
     :ivar server_creates: where the server may create or migrate tables by itself.
-    :ivar server_syncs: where its ORM is told to.
+    :ivar server_migrates: where it may apply migrations.
+    :ivar server_syncs: where its ORM is set up to do either.
     :ivar auth_tables: where Better Auth is set up to use tables that no ORM has.
     :ivar converts_columns: whether its ORM may empty a column to change its type.
     :ivar unknown_version: an ORM whose commands ood doesn't know, such as ``prisma 9``.
     :ivar build_migrates: whether an install or build script may change the app's data.
-    :ivar build_erases: the name of such a script that seems to drop or empty tables.
+    :ivar build_erases: such a script that seems to drop or empty tables.
     """
 
     release: tuple[Step, ...] = ()
@@ -91,8 +107,10 @@ class SchemaFacts(msgspec.Struct, frozen=True, kw_only=True):
     seed: Step | None = None
     migrations: tuple[str, ...] = ()
     numbered_migrations: int = 0
+    models_digest: str = ""
     needs_tables: bool = False
     server_creates: str = ""
+    server_migrates: str = ""
     server_syncs: str = ""
     auth_tables: str = ""
     converts_columns: bool = False
@@ -108,7 +126,8 @@ class StartupFacts(msgspec.Struct, frozen=True, kw_only=True):
     """What an app's start does to its data. The defaults are for code that wasn't read.
 
     :ivar migrates: whether its start command applies its migrations.
-    :ivar built_command: that of a pending step, now that the build's output is known.
+    :ivar is_wrapped: whether ood has put a step before that command.
+    :ivar built_commands: those of the steps by origin, now that the build's output is known.
     :ivar may_erase: whether it has the means to empty a table.
     :ivar may_reshape: whether it has the means to drop a column.
     :ivar erases: where it seems to drop or empty tables at each start.
@@ -116,7 +135,8 @@ class StartupFacts(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     migrates: bool = False
-    built_command: str = ""
+    is_wrapped: bool = False
+    built_commands: Mapping[str, str] = {}
     may_erase: bool = True
     may_reshape: bool = True
     erases: str = ""

@@ -1,0 +1,46 @@
+"""The shell commands with which ood applies SQL, and migrates SQLite as an app starts."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from shlex import join, quote
+from zlib import crc32
+
+from ood.detect.building.facts import COMMAND_FILE
+from ood.detect.schema.facts import APPLIED
+from ood.model.engines import MARIADB, POSTGRES, SQLITE
+
+_FILL_SQLITE = (
+    "import os, sqlite3, sys; new = sqlite3.connect(':memory:')\n"
+    "file = sqlite3.connect(os.environ['OOD_DATABASE_URL'], uri=True)\n"
+    "if not file.execute('SELECT 1 FROM sqlite_master').fetchall():\n"
+    " new.executescript(sys.stdin.buffer.read().decode()); new.backup(file)"
+)
+"""Applies all of its input or nothing, and only to a file without tables."""
+
+CLIENTS = {
+    POSTGRES: "psql --no-psqlrc --quiet --single-transaction --set ON_ERROR_STOP=1 --file -",
+    MARIADB: 'MYSQL_PWD="$OOD_DATABASE_PASSWORD" mariadb --no-defaults -h "$OOD_DATABASE_HOST" '
+    '-P "$OOD_DATABASE_PORT" -u "$OOD_DATABASE_USER" "$OOD_DATABASE_DATABASE"',
+    SQLITE: join(("python3", "-I", "-c", _FILL_SQLITE)),
+}
+"""Commands that read SQL from their standard input."""
+
+
+def at_each_start(command: str, migrations: Sequence[str]) -> str:
+    """Run a command in one worker at a time, because tools refuse to wait for each other.
+
+    It may fail once it has applied these migrations: knex and Kysely refuse a database that a
+    later release has migrated, as after a rollback.
+    """
+    names = "\n".join(migrations).encode(errors="replace")
+    mark = f'"$HOME/{APPLIED}{crc32(names):08x}"'
+    lenient = f" && (touch {mark} || true) || test -e {mark}" if names else ""
+    return f"flock {COMMAND_FILE} {command}{lenient}"
+
+
+def at_first_start(command: str) -> str:
+    """Run a command once in the life of an app's data; its failure doesn't stop the server."""
+    mark = f'"$HOME/{APPLIED}once"'
+    script = f"test -e {mark} || {{ touch {mark} && {command}; }} || true"
+    return f"flock {COMMAND_FILE} sh -c {quote(script)}"

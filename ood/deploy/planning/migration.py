@@ -1,0 +1,289 @@
+"""Decides which commands prepare an app's data for a release.
+
+A declared step runs at every deployment. An inferred one only sets up an empty database, unless
+it was seen to keep a journal. If such a one-time script changes, the administrator has to decide.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+
+from msgspec import structs
+
+from ood.deploy.planning.databases import Provided
+from ood.deploy.planning.situation import Situation
+from ood.detect.schema.facts import MIGRATES, RELEASE_COMMAND, SETS_UP, SchemaFacts, Step
+from ood.model.engines import MONGODB, POSTGRES, SQL, SQLITE
+from ood.model.plan import NONE
+from ood.model.release import Tables
+from ood.model.tables import has_own_tables, is_journal
+
+NOT_EMPTY = "it is only known to be safe on an empty database"
+ELSEWHERE = "it may change a database other than the one that ood has for the app"
+FOREIGN_TABLES = "the app's tables were created in another way"
+LEFT_TO_SERVER = "the server seems to create its tables itself"
+MAY_REPLACE = "it may replace the data in the app's SQLite file"
+
+
+@dataclass(frozen=True)
+class Database:
+    """The database that holds an app's tables.
+
+    :ivar engine: empty if ood can't tell which one that is.
+    :ivar is_bypassed: whether the app's variables or code lead to another one.
+    :ivar has_own_start: whether a shell starts the app, so that ood adds nothing to its start.
+    :ivar rows: their numbers by table; None if they can't be counted.
+    """
+
+    engine: str = ""
+    is_bypassed: bool = False
+    has_own_start: bool = False
+    rows: Mapping[str, int] | None = None
+
+
+@dataclass(frozen=True, kw_only=True)
+class Decision:
+    """:ivar steps: run in this order before the release goes live.
+    :ivar is_trial: whether they are a guess, so that their failure is only reported.
+    :ivar namespaces: precedes them.
+    :ivar sessions: follows them, if the database is new or they have dropped that table.
+    :ivar at_start: runs before the server, which alone knows where its SQLite file is.
+    :ivar skipped: a step that isn't run, for ``reason``.
+    :ivar changes: its inputs that have changed, or else new migrations that nothing applies.
+    :ivar is_held: whether the update has to wait for the administrator's decision.
+    :ivar is_empty: whether the database is new, and has no data.
+    :ivar record: as far as it is known before the steps have run.
+    """
+
+    steps: tuple[Step, ...] = ()
+    is_trial: bool = False
+    namespaces: Step | None = None
+    sessions: Step | None = None
+    at_start: Step | None = None
+    skipped: Step | None = None
+    reason: str = ""
+    changes: tuple[str, ...] = ()
+    is_held: bool = False
+    is_empty: bool = False
+    record: Tables = field(default_factory=Tables)
+
+
+def main_database(provided: Provided) -> Database:
+    """Choose among an app's databases; only one that is yet to be created has its ``rows``."""
+    servers = [engine for engine in provided.engines if engine in SQL]
+    servers = servers or [engine for engine in provided.engines if engine == MONGODB]
+    if not servers and (provided.file or provided.sqlite):
+        return Database(SQLITE)
+    if len(servers) != 1:
+        return Database()
+    (engine,) = servers
+    if engine in provided.elsewhere:
+        return Database(engine, is_bypassed=True)
+    return Database(engine, rows={} if engine in provided.new else None)
+
+
+def decide(situation: Situation, provided: Provided, database: Database) -> Decision:
+    return _Policy(situation, provided, database).decide()
+
+
+class _Policy:
+    def __init__(self, situation: Situation, provided: Provided, database: Database) -> None:
+        self._situation, self._provided, self._database = situation, provided, database
+        self._schema = situation.facts.schema
+        current, facts = situation.current, situation.current_facts
+        self._before = facts.schema if facts and not facts.failure else None
+        self._is_managed = bool(provided.engines or provided.file)
+        self._is_new = (
+            current is None
+            or situation.order.repeat
+            or (database.engine in SQL and not current.is_prepared_for(database.engine))
+        )
+        self._earlier = self._history()
+        self._previous = self._before and self._choose(self._before)
+        self._step = self._choose(self._schema)
+
+    # -- the state of the app
+
+    def _history(self) -> Tables:
+        """Return the last release's record, completed for releases from before plans."""
+        situation = self._situation
+        last = situation.current or next(iter(situation.records), None)  # of a deleted app
+        if last is None:
+            return Tables()
+        tables = last.tables or Tables()
+        step = (self._before or self._schema).step_for(self._database.engine)
+        if last.plan.entries or step is None:
+            return tables
+        if self._is_managed:
+            is_unrecorded = last.tables is None and bool(step.script or step.is_declared)
+        else:
+            facts = situation.current_facts
+            is_unrecorded = facts is not None and facts.startup.is_wrapped
+        kind = (
+            step.kind if is_unrecorded and step.kind != SETS_UP and not step.erases else tables.step
+        )
+        return structs.replace(tables, step=kind, origin=step.origin if kind else "")
+
+    def _choose(self, schema: SchemaFacts) -> Step | None:
+        """Prefer the migrations that the app has used so far, and then declared ones."""
+        used = self._earlier.origin if self._earlier.step == MIGRATES else None
+        migrations = [step for step in schema.steps if step.kind == MIGRATES]
+        preferred = (
+            *(step for step in migrations if step.origin == used),
+            *(step for step in migrations if step.is_declared),
+        )
+        return preferred[0] if preferred else schema.step_for(self._database.engine)
+
+    def _is_empty(self) -> bool:
+        rows, earlier = self._database.rows, self._earlier
+        if self._database.engine == SQLITE:
+            return self._situation.is_first and not self._situation.records
+        if rows is None:
+            return False
+        if self._is_new:
+            return not any(count for table, count in rows.items() if not is_journal(table))
+        return (earlier.lacks_schema or earlier.is_left_to_server) and not has_own_tables(rows)
+
+    def _is_routine(self, step: Step) -> bool:
+        """Whether updates have repeated this step, and it hasn't begun to erase or seed since."""
+        earlier, previous = self._earlier, self._previous
+        is_same = (earlier.step, earlier.origin) == (step.kind, step.origin)
+        is_as_safe = step.is_repeatable or (
+            previous is not None and step.erases <= previous.erases and step.seeds <= previous.seeds
+        )
+        return is_same and step.kind != SETS_UP and is_as_safe
+
+    # -- the decision
+
+    def decide(self) -> Decision:
+        earlier, database, engines = self._earlier, self._database, self._provided.engines
+        if self._provided.is_bypassed and self._is_new:  # left to a release whose code uses it
+            engines = tuple(engine for engine in engines if engine not in SQL)
+        record = Tables(engines=engines, step=earlier.step, origin=earlier.origin)
+        setting = self._situation.commands.get(RELEASE_COMMAND)
+        if setting == NONE:
+            return Decision(record=record)
+        decision = Decision(steps=self._schema.release, is_empty=self._is_empty(), record=record)
+        if setting is not None:
+            return decision
+        if self._situation.facts.startup.migrates:
+            return self._with_extras(decision)
+        if database.engine == SQLITE and not self._is_managed:
+            decision = self._at_start(decision)
+        elif self._is_managed and not decision.steps:
+            decision = self._with_release(decision)
+        return self._with_extras(self._with_changes(decision))
+
+    def _with_release(self, decision: Decision) -> Decision:
+        step = self._step
+        if step is None:
+            is_needed = self._database.engine in SQL and self._schema.needs_tables
+            return _recording(decision, lacks_schema=decision.is_empty and is_needed)
+        if reason := self._objection(step, is_empty=decision.is_empty):
+            decision = replace(decision, skipped=step, reason=reason)
+            return _recording(decision, is_left_to_server=reason == LEFT_TO_SERVER)
+        if step.is_declared or not decision.is_empty:
+            decision = replace(decision, steps=(self._built(_unseeded(step)),))
+            return _recording(decision, step=step.kind, origin=step.origin)
+        decision = replace(decision, steps=(self._built(step),), is_trial=True)
+        return decision if self._is_routine(step) else _recording(decision, step="", origin="")
+
+    def _objection(self, step: Step, *, is_empty: bool) -> str:
+        """Return the reason not to run a step; empty if there is none."""
+        earlier, is_added = self._earlier, self._situation.order.repeat
+        if self._is_routine(step) and not is_added:
+            return ""
+        if step.is_declared:
+            return "" if is_empty else self._objection_to_declared(step)
+        if self._database.is_bypassed or step.has_own_login:
+            return ELSEWHERE
+        if not is_empty or not self._situation.infers:
+            return NOT_EMPTY
+        is_trusted = self._schema.server_syncs and not (earlier.step or earlier.failure)
+        return LEFT_TO_SERVER if is_trusted and not (step.script and step.kind == MIGRATES) else ""
+
+    def _objection_to_declared(self, step: Step) -> str:
+        """An app that has done without a step doesn't begin to use it on foreign tables."""
+        if self._situation.current is None:
+            return ""
+        if self._database.is_bypassed:
+            return "" if self._earlier.step else ELSEWHERE
+        rows = self._database.rows or {}
+        if step.kind != MIGRATES:  # a push would drop the tables that it doesn't know
+            return FOREIGN_TABLES if any(rows.values()) else ""
+        was_unused = self._previous and self._previous.is_declared and not self._earlier.step
+        is_foreign = has_own_tables(rows) and not any(map(is_journal, rows))
+        return FOREIGN_TABLES if was_unused and is_foreign else ""
+
+    def _at_start(self, decision: Decision) -> Decision:
+        step, situation, earlier = self._step, self._situation, self._earlier
+        if step is None or self._schema.server_migrates or self._schema.server_syncs:
+            return decision
+        if "startCommand" in situation.commands:  # it is run as it is written
+            return decision if decision.steps else self._with_release(decision)
+        if self._database.has_own_start:
+            return (
+                decision if decision.steps else replace(decision, skipped=step, reason=MAY_REPLACE)
+            )
+        may_begin = decision.is_empty and situation.infers and step.is_repeatable
+        is_declared = step.is_declared and (self._previous is None or bool(earlier.step))
+        has_journal = bool(step.orm) and step.kind == MIGRATES
+        if self._is_routine(step) or is_declared or (may_begin and has_journal):
+            decision = replace(decision, at_start=self._built(_unseeded(step)))
+            return _recording(decision, step=step.kind, origin=step.origin)
+        if decision.steps:
+            return decision
+        if may_begin or (earlier.step, earlier.origin) == (SETS_UP, step.origin):
+            # Later releases keep it, in case the first one is never started.
+            once = structs.replace(self._built(_unseeded(step)), kind=SETS_UP)
+            decision = replace(decision, at_start=once)
+            decision = _recording(decision, step=SETS_UP, origin=step.origin)
+        reason = MAY_REPLACE if decision.is_empty else NOT_EMPTY
+        return decision if may_begin else replace(decision, skipped=step, reason=reason)
+
+    def _with_changes(self, decision: Decision) -> Decision:
+        """Add the changes to the schema that this release would go live without."""
+        schema, step, order = self._schema, decision.skipped, self._situation.order
+        is_applied = decision.steps or (decision.at_start and step is None)
+        is_own = self._is_managed or self._database.engine == SQLITE
+        is_update = not (decision.is_empty or order.repeat or order.security)
+        if self._before is None or is_applied or not (is_own and is_update):
+            return decision
+        if step is None or schema.server_syncs:
+            new = (
+                () if schema.server_migrates else {*schema.migrations} - {*self._before.migrations}
+            )
+            return replace(decision, changes=tuple(sorted(new)))
+        before = self._previous.inputs if self._previous else {}
+        changes = tuple(name for name in step.inputs if before.get(name) != step.inputs[name])
+        # ood's own commands and a forced sync are nothing to make a release command of.
+        is_script = not step.title and not (step.orm and step.kind == SETS_UP)
+        is_held = bool(changes and self._earlier.step) and is_script and not schema.server_creates
+        if self._earlier.step and changes:
+            decision = _recording(decision, step=SETS_UP, origin="")
+        return replace(decision, changes=changes, is_held=is_held)
+
+    def _with_extras(self, decision: Decision) -> Decision:
+        database, schema = self._database, self._schema
+        if database.engine != POSTGRES or database.rows is None:
+            return decision
+        if decision.is_empty and not database.rows:
+            decision = replace(decision, namespaces=schema.namespaces)
+        # Tools may refuse a database that has a table, so the app's own come first.
+        is_late = self._situation.facts.startup.migrates or decision.record.lacks_schema
+        if (decision.is_empty or decision.steps) and not is_late:
+            decision = replace(decision, sessions=schema.sessions)
+        return decision
+
+    def _built(self, step: Step) -> Step:
+        command = step.pending and self._situation.facts.startup.built_commands.get(step.origin)
+        return structs.replace(step, command=command, pending=False) if command else step
+
+
+def _unseeded(step: Step) -> Step:
+    return structs.replace(step, command=step.unseeded or step.command)
+
+
+def _recording(decision: Decision, **fields: str | bool) -> Decision:
+    return replace(decision, record=structs.replace(decision.record, **fields))

@@ -1,0 +1,219 @@
+"""Describes the decision on an app's migrations: as its plan, a warning or a refusal."""
+
+from __future__ import annotations
+
+import posixpath
+from collections.abc import Iterator
+from shlex import join, quote
+
+from ood.deploy.core import drizzle
+from ood.deploy.planning.databases import Provided
+from ood.deploy.planning.migration import LEFT_TO_SERVER, MAY_REPLACE, Decision
+from ood.deploy.planning.orms import unknown_version
+from ood.deploy.planning.situation import Situation
+from ood.detect.schema.facts import RELEASE_COMMAND, SETS_UP, Step
+from ood.errors import ReleaseError
+from ood.model.plan import DECLARED, EDIT, NONE, RELEASE, SKIP, Entry, Plan, Suggestion
+from ood.model.tables import listed
+from ood.system.command import OWN_PROGRAMS
+
+_AUTH_MIGRATE = "npx --yes --package auth -c 'node $(command -v auth) migrate --yes'"
+"""The sandbox doesn't execute what npx has downloaded, so Node has to read it."""
+
+
+class UndecidedMigrationError(ReleaseError):
+    """An update has to wait for a setting; building it again wouldn't help."""
+
+
+def plan_of(situation: Situation, provided: Provided, decision: Decision) -> Plan:
+    suggestions = (
+        *_about_erasing(situation),
+        *_about_skipped(situation, decision),
+        *_about_new_database(situation, decision),
+        *_about_foreign(situation, provided),
+    )
+    return Plan(entries=tuple(_entries(situation, decision)), suggestions=suggestions)
+
+
+def entry_of(situation: Situation, *steps: Step, name: str = "") -> Entry:
+    setting = situation.declared(RELEASE_COMMAND)
+    return Entry(
+        kind=RELEASE,
+        name=name,
+        value=" && ".join(step.title or _command(situation, step) for step in steps) or NONE,
+        basis=steps[0].basis if steps else DECLARED,
+        evidence=setting.evidence if setting else "; ".join(step.evidence for step in steps),
+        setting=RELEASE_COMMAND,
+        pending=any(step.pending for step in steps),
+    )
+
+
+def edits(situation: Situation) -> Iterator[tuple[Entry, str, str]]:
+    """Yield entry, path and new text of the files that make a push ask for confirmation.
+
+    Without an answer, it still refuses to drop data.
+    """
+    schema = situation.facts.schema
+    if situation.commands.get(RELEASE_COMMAND) == NONE:
+        return
+    if not any(drizzle.pushes(step.expanded) for step in (*schema.release, *schema.steps[:1])):
+        return
+    for prompt in filter(None, (orm.push_prompt for orm in situation.facts.orms)):
+        entry = Entry(
+            kind=EDIT,
+            name="push-prompt",
+            value=f"turns off strict in {prompt.path}",
+            basis=DECLARED,
+            evidence=prompt.evidence,
+            setting=SKIP,
+        )
+        if entry.key not in situation.skipped:
+            yield entry, prompt.path, prompt.text
+
+
+def _entries(situation: Situation, decision: Decision) -> Iterator[Entry]:
+    yield from (entry for entry, _, _ in edits(situation))
+    if decision.namespaces:
+        yield entry_of(situation, decision.namespaces, name="first")
+    if decision.steps or situation.declared(RELEASE_COMMAND):
+        yield entry_of(situation, *decision.steps)
+    if decision.sessions:
+        yield entry_of(situation, decision.sessions, name="if missing")
+    if step := decision.at_start:
+        when = "at the first start" if step.kind == SETS_UP else "at each start"
+        yield entry_of(situation, step, name=when)
+
+
+def offered_steps(situation: Situation, decision: Decision) -> list[Step]:
+    """Return the steps that the administrator is invited to run in this release."""
+    setup = decision.skipped if decision.reason == MAY_REPLACE else None
+    return [step for step in (setup, _seed(situation, decision)) if step]
+
+
+def refusal(situation: Situation, decision: Decision) -> UndecidedMigrationError:
+    step = decision.skipped
+    assert step is not None, "only that holds an update"
+    caution = "; it seems to drop or empty tables" if step.erases else ""
+    return UndecidedMigrationError(
+        f'"{step.name}" has changed ({listed(decision.changes)}), and ood can\'t tell whether '
+        f"it is safe to run on the app's data{caution}",
+        f"to run it at every deployment, after a snapshot: {_adopting(situation, step)}; "
+        f"to change the tables yourself: {_setting(situation, NONE)}; then update again",
+    )
+
+
+def unapplied(situation: Situation, decision: Decision) -> str:
+    return (
+        "warning: ood has not applied these changes to the database, so the app may fail: "
+        f"{listed(decision.changes)}. Apply them yourself, or set {RELEASE_COMMAND}. "
+        f"To return to the previous release: ood rollback {quote(situation.name)}"
+    )
+
+
+def _about_erasing(situation: Situation) -> Iterator[Suggestion]:
+    schema = situation.facts.schema
+    release = next((step for step in schema.release if step.erases), None)
+    for actor, evidence in (
+        ("Each start of the app", situation.facts.startup.erases),
+        ("Each build", schema.build_erases),
+        ("The release command", entry_of(situation, release).evidence if release else ""),
+    ):
+        if evidence:
+            text = f"{actor} seems to drop or empty tables."
+            yield Suggestion(text=text, evidence=evidence, warning=True)
+
+
+def _about_skipped(situation: Situation, decision: Decision) -> Iterator[Suggestion]:
+    step, schema = decision.skipped, situation.facts.schema
+    if schema.unknown_version and not (decision.steps or situation.declared(RELEASE_COMMAND)):
+        yield unknown_version(situation.name, schema.unknown_version)
+    if step is None or not (situation.infers or step.is_declared or decision.is_held):
+        return
+    text, command = f'ood doesn\'t apply "{step.name}", because {decision.reason}.', ""
+    if decision.is_held:
+        text = f'"{step.name}" has changed, so an update needs the setting {RELEASE_COMMAND}.'
+    elif decision.reason == LEFT_TO_SERVER:
+        text += " If its first start leaves the database empty:"
+        command = f"ood update {quote(situation.name)}"
+    elif decision.reason == MAY_REPLACE and schema.needs_tables:
+        if not step.title:
+            text, command = f"{text} To create the tables:", _running(situation, step)
+    elif step.title or not step.is_repeatable:
+        return
+    else:
+        text, command = f"{text} If every deployment should:", _adopting(situation, step)
+    yield Suggestion(text=text, command=command, evidence=step.evidence, warning=decision.is_held)
+
+
+def _about_new_database(situation: Situation, decision: Decision) -> Iterator[Suggestion]:
+    schema, name = situation.facts.schema, quote(situation.name)
+    if decision.is_empty and schema.auth_tables:
+        yield Suggestion(
+            text="Better Auth needs tables of its own.",
+            command=f"ood run {name} -- {_AUTH_MIGRATE}",
+            evidence=schema.auth_tables,
+        )
+    elif decision.record.lacks_schema:
+        yield Suggestion(
+            text="The app seems to need tables, and ood found nothing that creates them.",
+            command=f"ood database shell {name} < FILE",
+        )
+    for step in (step for step in decision.steps if step.adds_accounts):
+        text = "Its SQL adds accounts whose passwords are in the sources; change them."
+        yield Suggestion(text=text, evidence=step.evidence, warning=True)
+    if seed := _seed(situation, decision):
+        needs_start = situation.facts.startup.migrates or not decision.steps
+        yield Suggestion(
+            text="A seed script may add initial data, or accounts with known passwords.",
+            command=f"ood start {name} && " * needs_start + _running(situation, seed),
+            evidence=seed.evidence,
+        )
+
+
+def _seed(situation: Situation, decision: Decision) -> Step | None:
+    has_tables = decision.steps or decision.at_start or situation.facts.startup.migrates
+    is_seeded = any("seed" in step.expanded for step in decision.steps)
+    is_wanted = decision.is_empty and has_tables and not is_seeded and situation.infers
+    return situation.facts.schema.seed if is_wanted else None
+
+
+def _about_foreign(situation: Situation, provided: Provided) -> Iterator[Suggestion]:
+    schema, name = situation.facts.schema, quote(situation.name)
+    if schema.release or situation.declared(RELEASE_COMMAND) or situation.facts.startup.migrates:
+        return
+    for engine, variable in provided.foreign.items():
+        if step := schema.step_for(engine):
+            piped = (
+                f"ood run {name} -- printenv {quote(variable)} | ood database add {name} --url -"
+            )
+            yield Suggestion(
+                text=f'ood doesn\'t apply "{step.name}", and has no backup of the database, '
+                "because it doesn't know its URL.",
+                command=piped if variable else f"ood database add {name} --url-file FILE",
+                evidence=step.evidence,
+                warning=True,
+            )
+
+
+def command_in(directory: str, step: Step) -> str:
+    """Return a step's command for a shell in another directory of the sources."""
+    if step.directory == directory:
+        return step.command
+    place = posixpath.relpath(f"/{step.directory}", f"/{directory}")
+    return join(("sh", "-c", f"cd {quote(place)} && PATH={OWN_PROGRAMS}:$PATH {step.command}"))
+
+
+def _command(situation: Situation, step: Step) -> str:
+    return command_in(situation.facts.build.directory, step)
+
+
+def _running(situation: Situation, step: Step) -> str:
+    return f"ood run {quote(situation.name)} -- {_command(situation, step)}"
+
+
+def _setting(situation: Situation, value: str) -> str:
+    return join(("ood", "config", "-a", situation.name, "-s", RELEASE_COMMAND, value))
+
+
+def _adopting(situation: Situation, step: Step) -> str:
+    return _setting(situation, _command(situation, step))

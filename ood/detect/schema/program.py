@@ -1,0 +1,98 @@
+"""The scripts, code and SQL files that a shell command runs."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterator
+from functools import cached_property
+from itertools import islice
+from zlib import crc32
+
+from ood.detect.core.project import Project
+from ood.detect.core.scripts import expanded, own_files
+from ood.detect.source.file import SourceFile
+from ood.detect.source.index import Index, index_of
+from ood.detect.source.roles import CODE
+
+FILES_MAX = 500
+"""Files of each kind to examine for one command."""
+
+SQL_FILE = re.compile(r"\.sql\b")
+INSERTS = re.compile(r"(?i)\bINSERT\s+INTO\b")
+
+_WORD = re.compile(r"[\w.-]+")
+_SHELL_FILE = re.compile(r"[\w./-]{1,200}\.sh\b")
+_COMPILED = re.compile(r"\b(?:dist|build|lib)/([\w./-]{1,200}?)(?:\.[cm]?js)?(?![\w./-])")
+_APPLIED = re.compile(r"\.sql\Z|(?:migrations?|seed(?:er)?s)/[^/]+\.[cm]?[jt]s\Z")
+_WAY_BACK = re.compile(r"(?i)(?<![a-z])(?:down|undo|revert|rollback|tests?)(?![a-z])")
+_RECORDS = re.compile(r"(?i)\bINSERT\s+INTO\s+\S{0,40}(?:migrat|version)|user_version")
+_TOOLS = (
+    "runMigrations",
+    "migrateToLatest",
+    "migrate.latest",
+    "Umzug",
+    "Postgrator",
+    "getMigrator",
+)
+_LISTS = ("readdir", "readdirSync", "glob", "globSync")
+
+
+class Program:
+    """:ivar line: the command with the package scripts and shell scripts that it calls."""
+
+    def __init__(self, project: Project, command: str) -> None:
+        self.project, self.index = project, index_of(project)
+        line = expanded(project, command)
+        scripts = filter(None, map(project.text, _SHELL_FILE.findall(line)))
+        self.line = expanded(project, "\n".join((line, *scripts)))
+
+    @cached_property
+    def entries(self) -> list[str]:
+        """The code files that it names; for a compiled one, its source."""
+
+        def source(compiled: re.Match[str]) -> str:
+            paths = (f"src/{compiled[1]}.ts", f"{compiled[1]}.ts")
+            return next(filter(self.project.has, paths), compiled[0])
+
+        line = _COMPILED.sub(source, self.line)
+        bare = map(self.project.script_file, re.findall(r"\bnode ([\w-]+)(?!\S)", line))
+        paths = (*own_files(self.project, line), *filter(None, bare))
+        return [posixpath.normpath(path) for path in paths if CODE.search(path)]
+
+    @cached_property
+    def code(self) -> list[SourceFile]:
+        return [*islice(self.index.loaded(*self.entries), FILES_MAX)]
+
+    @cached_property
+    def applied(self) -> list[str]:
+        """The SQL files that it names, and the files in the directories that it goes through."""
+        texts = [text.template() for file in self.code for text in file.strings(SQL_FILE)]
+        listing = (file for file in self.code if any(file.calls(*_LISTS)))
+        places = [text.name for file in listing for text in file.root.find("string")]
+        words = {*_WORD.findall(" ".join((*places, self.line if "*" in self.line else "")))}
+        listed = (
+            path
+            for path in sorted(self.index.named(_APPLIED))
+            if posixpath.basename(posixpath.dirname(path)) in words and not _WAY_BACK.search(path)
+        )
+        return [*named_sql(self.index, " ".join((self.line, *texts))), *listed][-FILES_MAX:]
+
+    @cached_property
+    def keeps_journal(self) -> bool:
+        return any(
+            any(file.strings(_RECORDS))
+            or any(file.calls(*_TOOLS))
+            or (any(file.calls(*_LISTS)) and any(file.strings(INSERTS)))
+            for file in self.code
+        )
+
+
+def named_sql(index: Index, text: str) -> Iterator[str]:
+    """Yield the SQL files whose names a text has."""
+    names = {*_WORD.findall(text)}
+    return (path for path in index.named(r"\.sql\Z") if posixpath.basename(path) in names)
+
+
+def checksum(text: str) -> str:
+    return f"{crc32(text.encode(errors='replace')):08x}"

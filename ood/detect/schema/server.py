@@ -1,0 +1,116 @@
+"""Tells the code that a server runs from that which developers run by hand."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Iterator
+from itertools import chain
+
+from ood.detect.core.scripts import expanded, own_files
+from ood.detect.schema.sqltext import CREATES_TABLE
+from ood.detect.source.index import Index
+from ood.detect.source.roles import Role
+from ood.detect.source.scopes import definition_of
+from ood.detect.source.syntax import Node
+
+CALLERS_MAX = 200
+"""Calls to follow from a statement towards the start of its server."""
+
+_MIGRATORS = ("migrate", "migrate.latest", "runMigrations", "migrateToLatest", "Umzug", "umzug.up")
+_SYNCS = ("synchronize", "updateSchema", "createSchema", "schema.update", "schema.create")
+_MODE = re.compile(r"(?i)NODE_ENV|(?:is_?)?(?:dev|prod)(?:elopment|uction)?|\w*_(?:SYNC|INIT)\w*")
+_CALLS_BACK = frozenset(
+    {"then", "once", "listen", "connect", "serialize", "transaction", "$transaction", "forEach"}
+)
+"""Functions that call their argument soon; others keep it for requests, events or timers."""
+_HOOKS = frozenset({"onModuleInit", "onApplicationBootstrap"})
+"""Methods that NestJS calls."""
+_AMBIGUOUS = frozenset({"", "get", "post", "put", "patch", "delete", "all", "use", "set", "clear"})
+"""Names that packages' methods share with the app's own."""
+
+
+def is_served(index: Index, path: str) -> bool:
+    """Whether a file is a server, or is imported by the app's code."""
+    if path.endswith("bin/www") or any(index.file(path).calls("listen", "serve")):
+        return True
+    started = {*own_files(index.project, expanded(index.project, "npm start"))}
+    return path in started or any(
+        file.path in started or index.role(file.path) is Role.APP for file in index.importers(path)
+    )
+
+
+def migrating(index: Index) -> Iterator[Node]:
+    """Yield the places where a server may apply migrations, in production."""
+    nodes = chain(
+        index.calls(*_MIGRATORS),
+        (value for value in index.properties("migrationsRun") if value.type == "true"),
+        # An ORM's options only say where the migrations are.
+        (text for text in index.strings("(?i)migrat") if text.passed_to),
+    )
+    return (node for node in nodes if _runs_in_production(index, node))
+
+
+def creating(index: Index) -> Iterator[Node]:
+    """Like :func:`migrating`, with all other ways to create tables."""
+    nodes = chain(
+        index.strings(CREATES_TABLE),
+        index.strings(r"\.sql\b"),
+        index.calls("createTable", "createTableIfNotExists", *_SYNCS),
+        filter(_takes_only_options, index.calls("sync")),
+    )
+    return chain(migrating(index), (node for node in nodes if _runs_in_production(index, node)))
+
+
+def _takes_only_options(call: Node) -> bool:
+    return all(argument.type == "object" for argument in call.arguments)
+
+
+def _runs_in_production(index: Index, node: Node) -> bool:
+    if index.role(node.path) is Role.CONFIG or not is_served(index, node.path):
+        return False
+    return all(_in_production(test) in {holds, None} for test, holds in node.conditions())
+
+
+def _in_production(test: Node) -> bool | None:
+    """Evaluate a test for the environment's mode; None if it is about anything else."""
+    if test.operator == "!" and (inner := test.field("argument")):
+        value = _in_production(inner)
+        return None if value is None else not value
+    names = [node.name for node in (test.children if test.operator else [test])]
+    if not any(map(_MODE.fullmatch, names)):
+        return None
+    return any("prod" in name.lower() for name in names) != test.operator.startswith("!=")
+
+
+def runs_at_start(index: Index, statement: Node) -> bool:
+    """Whether a server reaches code at each start. Functions are matched by their names."""
+    waiting = [statement]
+    for node, _ in zip(waiting, range(CALLERS_MAX), strict=False):  # it grows meanwhile
+        if is_conditional(node) or not is_served(index, node.path):
+            continue
+        function = node.function
+        if function is None or function.name in _HOOKS:
+            return True
+        name = function.name
+        if name == "exports":
+            name = posixpath.basename(node.path).partition(".")[0]
+        files = () if name in _AMBIGUOUS else index.files(name)
+        uses = (function, *(use for file in files for use in file.references(name)))
+        waiting += filter(None, map(_invocation, uses))
+    return False
+
+
+def is_conditional(node: Node) -> bool:
+    """Whether code depends on anything but a constant, or the absence of an error."""
+    return any(ancestor.type == "catch_clause" for ancestor in node.ancestors()) or any(
+        not (definition_of(test).type == "true" if holds else test.name.startswith("err"))
+        for test, holds in node.conditions()
+    )
+
+
+def _invocation(function: Node) -> Node | None:
+    if (parent := function.parent) and parent.callee == function:
+        return parent
+    call = function.passed_to
+    return call if call and call.name in _CALLS_BACK else None
