@@ -77,6 +77,15 @@ class QueryTests(TestCase):
         found = [(test.text, holds) for test, holds in call.conditions()]
         self.assertEqual(found, [("c", True), ("b", False), ("a", False)])
 
+    def test_imports_are_found_anywhere_but_in_comments_and_texts(self) -> None:
+        for code, expected in (
+            ("import {\na\n} from 'a'\nimport 'b'", ("a", "b")),
+            ("function f() {\nrequire(\n'a')\n}", ("a",)),
+            ("/*\nrequire('a')\n*/", ()),
+            ("f(`\nimport 'a'\n`)", ()),
+        ):
+            self.assertEqual(SourceFile("a.js", code + "\nf()" * 50).specifiers, expected, code)
+
     def test_imports_follow_aliases_and_workspaces_but_not_types(self) -> None:
         main = "import './a.js'; import '%/b'; export * from '@x/db'; import type T from './t'"
         files = {

@@ -37,13 +37,9 @@ def background_work(project: Project, script: str) -> str:
 
 
 def _may_serve(file: SourceFile) -> bool:
-    if file.is_left_out or not all(found.specifier for found in file.imports):
+    if file.is_left_out or not all(file.specifiers):
         return True
     names = file.root.find("identifier", "property_identifier") if file.mentions("Server") else ()
     if any(file.words("listen")) or any(name.text.endswith("Server") for name in names):
         return True
     return any(file.references("serve", "server"))
-
-
-def opens_no_port(project: Project, script: str) -> bool:
-    return bool(background_work(project, script))

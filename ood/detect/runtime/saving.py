@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from dataclasses import dataclass, field
 
 from ood.detect.core.project import PACKAGE, BrokenPackageError, Project
-from ood.detect.runtime.facts import NO_OVERLAP_NOTE as NO_OVERLAP_NOTE
 from ood.detect.runtime.paths import written_path
 from ood.detect.runtime.scaling import SINGLE_WORKER
 from ood.detect.source.file import SourceFile
@@ -52,7 +51,7 @@ def saving_of(project: Project, script: str) -> Saving | None:
 
 
 def _reads(file: SourceFile) -> bool:
-    return any(file.calls(*_READS)) or any(name.endswith(".json") for name, _ in file.imports)
+    return any(file.calls(*_READS)) or any(name.endswith(".json") for name in file.specifiers)
 
 
 def _paths(file: SourceFile, functions: list[str]) -> list[Node]:

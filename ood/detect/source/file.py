@@ -24,6 +24,8 @@ _GRAMMARS = {"ts": tree_sitter_typescript.language_typescript}
 _GRAMMARS |= dict.fromkeys(("mts", "cts"), tree_sitter_typescript.language_typescript)
 _GRAMMARS |= {"tsx": tree_sitter_typescript.language_tsx}
 _WORD_BYTES = frozenset(b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_$")
+_IMPORT_WORDS = [re.compile(rf"{word}\s*[(\"'/].*") for word in ("import", "from", "require")]
+"""Lines that may end an import. One pattern for all three would be slower."""
 
 
 class Import(NamedTuple):
@@ -36,13 +38,13 @@ class Import(NamedTuple):
 
     @property
     def package(self) -> str:
-        """The package that the specifier names; empty for a path."""
-        if self.specifier.startswith((".", "/", "#", "@/", "~", "$")):
-            return ""
         return package_of(self.specifier)
 
 
 def package_of(specifier: str) -> str:
+    """Return the package that a specifier names; empty for a path or an alias."""
+    if specifier.startswith((".", "/", "#", "@/", "~", "$")):
+        return ""
     return "/".join(specifier.split("/")[: 2 if specifier.startswith("@") else 1])
 
 
@@ -64,7 +66,7 @@ class SourceFile:
 
     def mentions(self, *words: str) -> bool:
         """Whether the text has one of the words anywhere, which takes no parsing."""
-        return any(word in self.text for word in words)
+        return any(map(self.text.__contains__, words))
 
     @cached_property
     def _code(self) -> bytes:
@@ -160,6 +162,14 @@ class SourceFile:
         calls = (call for call in self.calls("require", "import") if call.receiver is None)
         found += (Import(name.string or "", call) for call in calls for name in call.arguments[:1])
         return tuple(found)
+
+    @cached_property
+    def specifiers(self) -> tuple[str, ...]:
+        """Those of :attr:`imports`. They are usually at the top, so the rest isn't parsed."""
+        ends = (match.end() for word in _IMPORT_WORDS for match in word.finditer(self.text))
+        head = SourceFile(self.path, self.text[: max(ends, default=0)])
+        is_enough = len(head.text) < len(self.text) / 2 and not head.root.raw.has_error
+        return tuple(found.specifier for found in (head if is_enough else self).imports)
 
 
 def specifier_of(statement: Node) -> str:

@@ -46,7 +46,7 @@ def needs_development(project: Project, starts: Iterable[str]) -> bool:
 def imported_packages(project: Project, *starts: str) -> set[str]:
     """Return the packages and built-in modules that the files import, directly or not."""
     files = index_of(project).loaded(*starts)
-    return {found.package for file in files for found in file.imports} - {""}
+    return {package_of(name) for file in files for name in file.specifiers} - {""}
 
 
 def _own_files(start: str) -> Iterator[str]:

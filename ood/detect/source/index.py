@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import cached_property, lru_cache
+from itertools import chain
 
 from ood.detect.core.project import PACKAGE, Files, Project, texts
 from ood.detect.source.file import Import, SourceFile
@@ -65,6 +66,7 @@ class Index:
         self._files: dict[str, SourceFile] = {}
         self._roles: dict[str, Role] = {}
         self._importers: dict[str, list[SourceFile]] = {}
+        self._mentions: dict[str, list[SourceFile]] = {}
         self._characters = CHARACTERS_MAX
 
     # -- files
@@ -138,9 +140,21 @@ class Index:
 
     def files(self, *words: str, roles: Role = Role.RUNNING) -> Iterator[SourceFile]:
         """Yield the code files that mention one of the words; without words, all of them."""
-        for file in self._code:
-            if (not words or file.mentions(*words)) and self._has_role(file, roles):
-                yield file
+        found = {file for word in words for file in self._mentioning(word)}
+        files = filter(found.__contains__, self._code) if words else self._code
+        return (file for file in files if self._has_role(file, roles))
+
+    def _mentioning(self, word: str) -> list[SourceFile]:
+        if word not in self._mentions:
+            is_possible = all(part in self._vocabulary for part in word.split())
+            files = self._code if is_possible else ()
+            self._mentions[word] = [file for file in files if word in file.text]
+        return self._mentions[word]
+
+    @cached_property
+    def _vocabulary(self) -> str:
+        """The code without repetitions, which quickly rules out most of the words searched for."""
+        return " ".join(set(chain.from_iterable(file.text.split() for file in self._code)))
 
     # -- roles
 
@@ -240,7 +254,7 @@ class Index:
         yield from (name for name in workspace if path.startswith(f"{workspace[name]}/"))
 
     def _imported_by(self, file: SourceFile) -> Iterator[str]:
-        paths = (self.resolver.resolve(file.path, found.specifier) for found in file.imports)
+        paths = (self.resolver.resolve(file.path, specifier) for specifier in file.specifiers)
         return filter(None, paths)
 
     def loaded(self, *starts: str) -> Iterator[SourceFile]:

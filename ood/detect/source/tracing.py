@@ -21,6 +21,7 @@ from ood.detect.source.scopes import (
     assignments,
     binding_of,
     declared_in,
+    definition_of,
     file_of,
     uses_of,
 )
@@ -46,6 +47,8 @@ STEPS_MAX = 50_000
 """Expressions and members to evaluate, which takes about a second."""
 SEARCH_STEPS = 200
 """Cost of a search through all files."""
+CALLERS_MAX = 12
+"""Calls in which to look for the value of a parameter."""
 DEPTH_MAX = 40
 """Nested evaluations: a value that passes through five files needs about twenty."""
 
@@ -178,14 +181,16 @@ class Flow:
         return merged((found, self.values(binding.default)))
 
     def _callers(self, function: Node) -> Iterator[Node]:
-        """Yield the calls of a function's name, except for methods of unknown objects."""
+        """Yield the calls of a function's name, without namesakes and unknown objects' methods."""
         name = function.name
         if name == "constructor":
             name = next((each.name for each in function.ancestors() if each.field("body")), "")
         if name and self._spend(SEARCH_STEPS):
-            for call in self.index.calls(name, roles=Role.OWN):
-                owner = call.receiver
-                if owner is None or records(self.values(owner)):
+            for call in islice(self.index.calls(name, roles=Role.OWN), CALLERS_MAX):
+                known = definition_of(call.callee or call)
+                if known.type in FUNCTIONS and known != function:
+                    continue
+                if call.receiver is None or records(self.values(call.receiver)):
                     yield call
 
     # -- members
