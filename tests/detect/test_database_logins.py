@@ -158,6 +158,13 @@ class DatabaseVariableTests(SynchronousTestCase):
         found = site(example, "mongoose").access("mongodb").env
         self.assertEqual(found, {"STORE": "{mongodb.url}"})
 
+    def test_url_is_also_set_for_a_command_or_a_package_that_reads_it(self):
+        files = {"app.js": f"new (require('pg').Pool)({FROM_ENV})"}
+        script = {"Procfile": 'release: psql "$DATABASE_URL" -f schema.sql'}
+        self.assertNotIn("DATABASE_URL", site(files).access("postgres").env)
+        for facts in (site(files | script), site(files, "node-pg-migrate")):
+            self.assertLessEqual({*LOGIN, "DATABASE_URL"}, {*facts.access("postgres").env})
+
     def test_dialect_is_set(self):
         code = "new (require('sequelize'))('a', 'b', 'c', { dialect: process.env.MOTOR })"
         self.assertEqual(traced(code, "postgres"), {"MOTOR": "postgres"})

@@ -72,8 +72,6 @@ class Provided:
     is_bypassed: bool = False
     elsewhere: tuple[str, ...] = ()
     sqlite: bool = False
-    migrates: bool = False
-    migrates_at_start: bool = False
     urls: Mapping[str, str] = field(default_factory=dict)
     foreign: Mapping[str, str] = field(default_factory=dict)
     unreached: tuple[str, str] | None = None
@@ -135,7 +133,6 @@ class DatabaseDecision:
             engines=engines,
             new=self._new,
             env=env,
-            migrates=bool(env),
             file=next((name for name in env if self._given.get(name, env[name]) == FILE), ""),
             missing=missing,
             unused=tuple(one for one in engines if self._fixed(one) or self._is_overridden(one)),

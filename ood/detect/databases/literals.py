@@ -63,8 +63,8 @@ def _literals(engine: str, connections: Sequence[Connection]) -> Iterator[Litera
 
 
 def _place(connections: Sequence[Connection]) -> str:
-    logins = filter(None, (each.written_url or each.options for each in connections))
-    return next((login.place for login in logins), "")
+    places = (login.place for each in connections if (login := each.written_url or each.options))
+    return next(places, "")
 
 
 def _is_at_default_address(connection: Connection) -> bool:

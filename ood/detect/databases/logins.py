@@ -169,7 +169,7 @@ class Logins:
         elif listed.isdisjoint(urls) and {chosen[name].part for name in parts & listed} == {
             *_PARTS
         }:
-            spare, kept = urls, parts
+            spare, kept = {url.name for each in connections for url in each.variables("url")}, parts
         else:
             return set()
         reads = ({one.name for one in each.variables(*each.parts)} for each in connections)

@@ -7,11 +7,12 @@ from collections.abc import Iterator, Mapping
 from itertools import chain, islice
 from typing import NamedTuple
 
+from ood.detect.core.project import PACKAGE
 from ood.detect.source.environment import reads_in
 from ood.detect.source.index import Index
 from ood.detect.source.roles import Role
 from ood.detect.variables.envfiles import example_files
-from ood.model.engines import DIALECTS, MARIADB, MONGODB, POSTGRES, REDIS
+from ood.model.engines import DIALECTS, MARIADB, MONGODB, POSTGRES, REDIS, usual_variable
 from ood.text.dotenv import assignments
 
 NAMES_MAX = 300
@@ -42,7 +43,16 @@ _END = "|".join((*(f"(?P<{part}>{ends})" for part, ends in PARTS.items()), "TYPE
 _PLAIN = re.compile(rf"(?:(?:{_ANY_WORD})_?){{1,2}}(?:{_END})")
 _CANDIDATE = re.compile(rf"(?:[A-Z0-9]+_)*?(?:{_ANY_WORD})_?(?:{_END})")
 _NAME = re.compile(r"[A-Z][A-Z0-9_]{4,60}")
-_SETTINGS = re.compile(r"(?i)(?:config|settings|database|compose).*\.(?:json|ya?ml)\Z|^app\.json\Z")
+_SETTINGS = re.compile(
+    r"(?i)(?:config|settings|database|compose).*\.(?:json|ya?ml)\Z"
+    r"|^(?:app\.json|package\.json|Procfile)\Z|\.sh\Z"
+)
+"""Files besides code that may read variables."""
+_READ_DATABASE_URL = (
+    *("connect-pg-simple", "db-migrate", "dbmate"),
+    *("graphile-migrate", "graphile-worker", "node-pg-migrate"),
+)
+"""Packages that read the conventional variable by themselves."""
 _RESERVED = re.compile(
     r"PORT|HOME|PATH|NODE_\w+|LD_\w+|OOD_\w+|(?:\w+_)?(?:TEST|TESTING|SHADOW)(?:_\w+)?",
     re.IGNORECASE,
@@ -73,6 +83,8 @@ def mentions(index: Index) -> dict[str, Mention]:
     project, found = index.project, dict[str, Mention]()
     for name, mention in islice(_in_sources(index), NAMES_MAX):
         found.setdefault(name, mention)
+    if project.uses(*_READ_DATABASE_URL):
+        found.setdefault(usual_variable(POSTGRES), Mention(project.path(PACKAGE)))
     for file in example_files(project) if index.reads_code else ():
         for name, value, line, _ in assignments(project.text(file)):
             known = found.get(name, Mention(f"{project.path(file)}:{line}"))
