@@ -7,7 +7,6 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.core.project import Project
-from ood.detect.databases.needs import SiteDatabases
 from ood.detect.detection import plan
 from tests.detect.support import Tree, package
 from tests.detect.test_generic import served
@@ -88,21 +87,3 @@ class PackageTests(SynchronousTestCase):
 
 
 class DataTests(SynchronousTestCase):
-    def test_only_data_paths_outside_the_project_are_found(self) -> None:
-        image = (
-            "FROM node\nWORKDIR /app\nENV FILES=/data/up STATE=/srv/state/a.db BASE_PATH=/shop\n"
-            'ENV OWN=/app/own UP=/data/../etc\nVOLUME ["/srv/state", "/app/own"]'
-        )
-        code = "process.env.SQLITE_DB_LOCATION || '/etc/a/a.db'; process.env.ROUTE || '/data'"
-        found = SiteDatabases(Project(Tree({"Dockerfile": image, "index.js": code}))).data_paths()
-        wanted = {"FILES": "/data/up", "STATE": "/srv/state/a.db"}
-        self.assertEqual(found, {**wanted, "SQLITE_DB_LOCATION": "/etc/a/a.db"})
-
-    def test_url_variable_of_prisma_7_is_read_from_its_config_file(self) -> None:
-        """Prisma 7's URL variable is read from its config file instead of the schema."""
-        for url in ('env("MY_DB")', "process.env.MY_DB", "process.env['MY_DB']"):
-            files = {
-                "prisma/schema.prisma": 'datasource db { provider = "sqlite" }',
-                "prisma.config.ts": f"datasource: {{ url: {url} }}",
-            }
-            self.assertEqual(SiteDatabases(Project(Tree(files))).variable_of_file(), "MY_DB")

@@ -12,6 +12,7 @@ from ood.plugins.ood_databases import SYSTEMD
 from tests.support.databases import NO_POSTGRES
 from tests.support.http import get
 from tests.support.ood import RunningOod
+from tests.support.sources import write_sources
 
 SERVER = """
 const { execFileSync } = require('node:child_process')
@@ -25,7 +26,10 @@ MIGRATION = """release: psql "$DATABASE_URL" -Xc "CREATE TABLE IF NOT EXISTS not
 FAILS = "release: exit 3\n"
 RUINS = """release: psql "$DATABASE_URL" -Xc "DELETE FROM notes"; exit 3
 """
-SCHEMA = 'datasource db { provider = "postgresql" url = env("DATABASE_URL") }'
+DRIVER = {
+    "package.json": {"dependencies": {"pg": "file:vendor/pg"}},
+    "vendor/pg/package.json": {"name": "pg", "version": "8.0.0"},
+}
 AS = ("--user", "nobody") if os.geteuid() == 0 else ()
 """Avoids creating a user, which would be kept along with the site's data."""
 THIS_MACHINES = "root's databases would be in this machine's own server"
@@ -40,7 +44,7 @@ class DatabaseTests(SynchronousTestCase):
         self.service.start()
         self.source = self.service.directory / "source"
         self.source.mkdir()
-        (self.source / "schema.prisma").write_text(SCHEMA)
+        write_sources(self.source, DRIVER)
         (self.source / "server.js").write_text(SERVER)
         (self.source / "Procfile").write_text(MIGRATION)
 

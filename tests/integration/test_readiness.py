@@ -100,7 +100,9 @@ class ReadinessTests(SiteCase):
     def test_rollback_names_the_migration_that_stays_and_the_way_to_the_old_tables(self) -> None:
         files = plain_site(migrate="psql -Xf $(ls migrations/* | tail -1)")
         first = {"migrations/1.sql": "CREATE TABLE users (name text)"}
-        self.init(files | first, "--database", "postgres")
+        self.init(
+            files | first, "--database", "postgres", "-s", "releaseCommand", "npm run migrate"
+        )
         self.ood("start", HOST)
         self.users("ada")
         code = files["server.js"].replace("users (name)", "users (nick)")
