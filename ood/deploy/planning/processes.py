@@ -40,7 +40,7 @@ def _as_app(situation: Situation, process: Process, urls: Mapping[str, str]) -> 
     init = join(("ood", "init", other, source, *kind, *start))
     commands = (f"{init} --database none", *_sharing(situation, other, urls)) if urls else (init,)
     return Suggestion(
-        text=f'The {process.name} "{process.command}" is a separate app.',
+        text=f'The process {process.name} ("{process.command}") is a separate app.',
         command=" && ".join(commands),
         evidence=process.evidence,
     )

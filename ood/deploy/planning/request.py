@@ -86,8 +86,10 @@ def keeps_conventions(situation: Situation) -> bool:
 
 def _answers(situation: Situation) -> dict[str, str]:
     app, answers = situation.app, dict(situation.order.answers)
-    if is_settled(situation) or app.directory:
-        answers.setdefault(DIRECTORY, app.directory or ".")
+    if app.directory:
+        answers[DIRECTORY] = app.directory
+    elif is_settled(situation):
+        answers.setdefault(DIRECTORY, ".")
     if SCRIPT in answers or own_start(situation) or serves_files(situation):
         answers[STAYS] = "yes"
     if keeps_conventions(situation):

@@ -36,6 +36,7 @@ from ood.detect.core.project import PACKAGE
 from ood.detect.runtime.facts import RuntimeFacts
 from ood.errors import ReleaseError
 from ood.model.apptypes import STATIC, WORKER
+from ood.model.document import BY_HAND
 from ood.model.plan import (
     DECLARED,
     EDIT,
@@ -127,11 +128,17 @@ class Serving:
     def _path(self, name: str) -> str:
         return posixpath.join(self._build.directory, name)
 
+    def _is_set(self, key: str) -> bool:
+        """Whether a setting is declared, if only with its default."""
+        return (
+            bool(self._situation.declared(key)) or self._situation.app.origins.get(key) == BY_HAND
+        )
+
     def _set(self, key: str, value: Any, evidence: str, basis: str = DECLARED) -> None:
         if isinstance(value, list):
             value = [*dict.fromkeys((*self.settings.get(key, ()), *value))]
         self.settings[key] = value
-        if key == "shared" or not self._situation.declared(key):
+        if key == "shared" or not self._is_set(key):
             self._entries.append(
                 Entry(
                     kind=SETTING,
@@ -151,7 +158,7 @@ class Serving:
     def _expect_as_before(self) -> None:
         current, known = self._situation.current, {entry.key for entry in self._entries}
         for entry in current.plan.entries if current else ():
-            is_off = entry.key in self._situation.skipped or self._situation.declared(entry.name)
+            is_off = entry.key in self._situation.skipped or self._is_set(entry.name)
             if entry.key.startswith(_AFTER_BUILD) and entry.key not in known and not is_off:
                 self._entries.append(structs.replace(entry, pending=True))
 
@@ -323,15 +330,15 @@ class Serving:
         situation, had = self._situation, self._earlier.get("type") == WORKER
         evidence = self._evidence(runtime.worker, had=had)
         for_visitors = self.pages or any(map(situation.declared, UNSUPPORTED_KEYS[WORKER]))
-        if not evidence or for_visitors:
+        is_other = self._is_set("type") and situation.app.type != WORKER
+        if not evidence or for_visitors or is_other:
             return False
         if had or situation.app.release is None or situation.app.type == WORKER:
             self._set("type", WORKER, f"{evidence}; it opens no port", INFERRED)
             return True
-        if not situation.declared("type"):
-            self._suggest(
-                "The app seems to open no port.", setting(situation, "type", WORKER), evidence
-            )
+        self._suggest(
+            "The app seems to open no port.", setting(situation, "type", WORKER), evidence
+        )
         return False
 
     def _add_state(self, runtime: RuntimeFacts) -> None:
@@ -343,7 +350,7 @@ class Serving:
             self._set("overlap", False, f"{evidence}; it saves data from its memory", INFERRED)
             if files := runtime.saved_files if situation.infers else self._earlier.get("shared"):
                 self._set("shared", [*files], evidence, INFERRED)
-        elif not situation.declared("overlap"):
+        elif not self._is_set("overlap"):
             text = (
                 "The app seems to save data from its memory, which overlapping workers would lose."
             )

@@ -124,7 +124,8 @@ def _results(
 def is_production(project: Project, start: Start) -> bool:
     """Whether a start has steps or variables of its own, and runs no development tool."""
     server = start.serving
-    if not isinstance(server, Server):
+    script = start.evidence.partition('"')[2] or "start"  # one named "production" may only build
+    if not isinstance(server, Server) or not script.startswith("start"):
         return False
     if server.interpreter == "node":
         return bool(server.env)
