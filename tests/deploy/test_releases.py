@@ -35,9 +35,11 @@ from ood.interfaces import IReleases
 from ood.model.document import App, Settings
 from ood.model.release import Order
 from ood.system.accounts import find
-from ood.system.command import ResolvedCommand
+from ood.system.command import NodeRuntime, ResolvedCommand
 from ood.system.runner import Runner
+from tests import FOR_REGISTRY
 from tests.procmon.support import alive, until
+from tests.support.apps import require_registry
 from tests.support.pipeline import deployed
 from tests.support.registry import Registry
 
@@ -799,6 +801,72 @@ def sleepers() -> list[int]:
     """Return the pids of the sleep processes that these tests' scripts started."""
     line = ["sleep", str(LONG)]
     return [one.pid for one in psutil.process_iter(["cmdline"]) if one.info["cmdline"] == line]
+
+
+class PackageTests(ReleasesCase):
+    """A release has the packages that its developer would get."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.app = App(port=3001, source=str(self.site), env=FOR_REGISTRY)
+
+    async def assert_only_tools_are_pruned(self, **values: Any) -> None:
+        require_registry()
+        self.package(
+            dependencies={"debug": "2.6.9"},
+            devDependencies={"semver": "6.3.1", "ms": "2.0.0"},
+            scripts={
+                "postinstall": "echo 'exports.patch = 1111' >> node_modules/debug/src/node.js"
+            },
+            **values,
+        )
+        release = await self.made(source=str(self.site))
+        command = ("node", "-p", "require('debug').patch")
+        self.assertEqual(subprocess.check_output(command, cwd=release), b"1111\n")
+        self.assertEqual([*release.glob("node_modules/**/semver*")], [])
+
+    @run
+    async def test_pruning_keeps_patches_with_npm(self) -> None:
+        await self.assert_only_tools_are_pruned()
+
+    @run
+    async def test_pruning_keeps_patches_with_yarn(self) -> None:
+        await self.assert_only_tools_are_pruned(packageManager="yarn@1.22.22")
+
+    @run
+    async def test_pruning_keeps_patches_with_pnpm(self) -> None:
+        await self.assert_only_tools_are_pruned(packageManager="pnpm@9.15.9")
+
+    @run
+    async def test_failure_to_prune_is_a_warning(self) -> None:
+        scripts = {"build": "echo { > dep/package.json"}
+        self.package(dependencies={}, devDependencies={"dep": "file:dep"}, scripts=scripts)
+        await self.made(source=str(self.site))
+        (record,) = self.releases.listed("app", None)
+        self.assertIn("warning: removing build dependencies failed", "".join(record.notes))
+
+    @run
+    async def test_npm_12_installs_a_shrinkwrap_file_with_a_git_dependency(self) -> None:
+        require_registry()
+        self.write("part/package.json", json.dumps({"name": "part", "version": "1.0.0"}))
+        self.package(dependencies={"ms": "^2.0.0", "part": f"git+file://{self.directory}/part"})
+        script = """
+            git -C part init && git -C part add .
+            git -C part -c user.name=a -c user.email=a@example.com commit -m a
+            mkdir bin && cp "$(node -p process.execPath)" bin && npm install --prefix lib npm@12
+            cd site && npm install --package-lock-only --allow-git=all ms@2.0.0
+            mv package-lock.json npm-shrinkwrap.json
+        """
+        subprocess.run(("sh", "-ec", script), cwd=self.directory, check=True, capture_output=True)
+        runtime = NodeRuntime(str(self.directory / "bin/node"))
+        self.releases = ReleaseStore(
+            reactor, MonotonicClock(reactor), self.apps, rescue, runtime=runtime
+        )
+        self.releases.startService()
+        self.addCleanup(self.releases.stopService)
+        packages = await self.made(source=str(self.site)) / "node_modules"
+        self.assertEqual(json.loads((packages / "ms/package.json").read_text())["version"], "2.0.0")
+        self.assertTrue((packages / "part/package.json").exists())
 
 
 class KeepingTests(ReleasesCase):

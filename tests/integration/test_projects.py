@@ -6,6 +6,7 @@ Each is fetched from the npm registry, installed and built, so these are the slo
 from __future__ import annotations
 
 import json
+import shlex
 import shutil
 import tempfile
 from collections.abc import Mapping
@@ -18,6 +19,7 @@ from tests import FOR_REGISTRY
 from tests.support.apps import SOURCES, require_registry
 from tests.support.http import get
 from tests.support.sharedservice import shared_service
+from tests.support.sources import write_sources
 
 BUILD_SECONDS = 1800
 """The largest apps have thousands of packages."""
@@ -147,6 +149,67 @@ class VariantProjectTests(ProjectCase):
 
 class LargeProjectTests(ProjectCase):
     """Projects that take minutes."""
+
+
+class CommandTests(SynchronousTestCase):
+    """The settings that replace detected commands."""
+
+    SERVER = """require("http").createServer((_, response) =>
+        response.end(process.argv.slice(2).join(" "))).listen(process.env.PORT)"""
+
+    def setUp(self) -> None:
+        self.service = shared_service(self, FOR_REGISTRY)
+        self.site = Path(tempfile.mkdtemp(prefix="ood-project-", dir="/tmp"))
+        self.addCleanup(shutil.rmtree, self.site)
+        self.site.chmod(0o755)
+        self.addCleanup(self.service.run, "delete", "a.example", "--purge")
+        write_sources(self.site, {"server.js": self.SERVER})
+
+    def ood(self, line: str) -> None:
+        self.service.ood(*shlex.split(line))
+
+    def page(self) -> str:
+        return get(self.service.http_port, "a.example", "/").body.decode()
+
+    def test_failed_build_names_the_setting_that_replaces_it(self) -> None:
+        write_sources(self.site, {"package.json": {"scripts": {"build": "false"}}})
+        failed = self.service.run("init", "a.example", str(self.site))
+        self.assertIn('comes from package.json, "build"', failed.stderr)
+        self.assertIn("-s buildCommand COMMAND", failed.stderr)
+        self.ood(f"init a.example {self.site} -s buildCommand none")
+
+    def test_commands_need_no_package_file_and_find_installed_programs(self) -> None:
+        commands = {
+            "installCommand": "install -D say node_modules/.bin/say",
+            "buildCommand": "mkdir pages && say built > pages/index.html",
+            "startCommand": "node server.js $(cat pages/index.html) $(say started)",
+        }
+        write_sources(self.site, {"ood.json": commands, "say": "#!/bin/sh\necho $1"})
+        self.ood(f"init a.example {self.site}")
+        self.ood("start a.example")
+        self.assertEqual(self.page(), "built started")
+        self.ood("config -a a.example -s startCommand none")
+        write_sources(self.site, {"ood.json": {**commands, "root": "pages"}})
+        self.ood("update a.example")
+        self.assertEqual(self.page(), "built\n")
+
+    def test_own_start_script_gets_its_arguments_once(self) -> None:
+        write_sources(self.site, {"package.json": {"scripts": {"eu": "node server.js --eu"}}})
+        self.ood(f"init a.example {self.site}")
+        self.ood("config -a a.example -s interpreter npm -s script eu")
+        self.ood("deploy a.example")
+        self.ood("start a.example")
+        self.assertEqual(self.page(), "--eu")
+
+    def test_start_command_replaces_the_script_only_in_releases(self) -> None:
+        self.ood(f"init a.example --cwd {self.site} --script server.js --args own")
+        self.ood("start a.example")
+        self.ood("config -a a.example -s startCommand 'node built.js released'")
+        self.ood("config -a a.example -s buildCommand 'cp server.js built.js'")
+        self.ood("deploy a.example")
+        self.assertEqual(self.page(), "released")
+        self.ood("rollback a.example cwd")
+        self.assertEqual(self.page(), "own")
 
 
 def _case_for(project: str) -> type[ProjectCase]:

@@ -165,6 +165,14 @@ def _detected(situation: Situation, recipe: Recipe, command: Build, kind: str, n
     return Task(entry, command)
 
 
+def may_have_frontend(situation: Situation) -> bool:
+    """Whether the current release has one, or is too old to tell."""
+    if situation.current is None or situation.is_first:
+        return False
+    found, earlier = situation.current.found, situation.current.plan
+    return "frontend" in found or not earlier.entries or bool(earlier.entry(f"{EDIT}:pages"))
+
+
 def edit_entry(name: str, value: str, evidence: str, basis: str = INFERRED) -> Entry:
     return Entry(kind=EDIT, name=name, value=value, basis=basis, evidence=evidence, setting=SKIP)
 

@@ -261,7 +261,7 @@ class Serving:
             self.settings[DIRECTORY] = build.directory
         if self._facts.site or serves_files(self._situation):
             return
-        self._add_pages()
+        self._add_pages(is_built=runtime is not None)
         self._add_examples()
         if self._facts.needs_md4:
             self._set("nodeArgs", [OLD_OPENSSL], "the package etag")
@@ -284,7 +284,9 @@ class Serving:
         own = self._situation.declared("shared")
         return tuple(dict.fromkeys((*(own.value if own else ()), *self._earlier.get("shared", ()))))
 
-    def _add_pages(self) -> None:
+    def _add_pages(self, *, is_built: bool) -> None:
+        if is_built and not self.pages:
+            return
         facts, frontend, app = self._facts, self._build.frontend, self._situation.app
         if facts.pages:
             self._set("frontend", facts.pages, "pages that the server doesn't send", INFERRED)

@@ -49,6 +49,9 @@ function removeLinks(directory) {
       if (!target || (all.has(target) && !needed.has(target))) fs.unlinkSync(entry);
     } else if (status.isDirectory() && /^(@.*|\.(bin|pnpm|bun)|node_modules)$/.test(name)) {
       removeLinks(entry);
+    } else if (status.isFile() && directory.endsWith("/.bin")) { // pnpm's are shell scripts
+      const target = /"\$basedir\/(\.\.\/[^"]+)"/.exec(fs.readFileSync(entry, "latin1"));
+      if (target && !fs.existsSync(path.join(directory, target[1]))) fs.unlinkSync(entry);
     }
   }
 }

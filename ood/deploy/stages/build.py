@@ -15,6 +15,7 @@ from ood.deploy.planning.build import (
     check_buildable,
     check_inside,
     job_for,
+    may_have_frontend,
     sources_plan,
     unknown_manager,
 )
@@ -39,7 +40,7 @@ from ood.detect.core.plan import Copy
 from ood.detect.core.project import PACKAGE
 from ood.detect.directory import Directory
 from ood.detect.request import BUILT, Request, Start
-from ood.errors import ReleaseError
+from ood.errors import MissingProgramError, ReleaseError
 from ood.model.plan import (
     Plan,
     merged,
@@ -116,8 +117,7 @@ class Build:
         situation, steps, connection = self._situation, self._steps, self._connection
         context, steps.context = steps.context, steps.context.with_variables(connection.build_env)
         if self._frontend is not None:
-            self._frontend = await self._carry_out(self._frontend, runtime)
-            await self._remove_packages(self._frontend.recipe)  # the server may install there, too
+            await self._build_frontend(self._frontend, runtime)
             steps.context = context
         self._job = await self._carry_out(self._job, runtime)
         if connection.address is not None:
@@ -136,6 +136,22 @@ class Build:
             facts = structs.replace(facts, start=Start(found["script"], found["interpreter"]))
         build = structs.replace(self.facts.build, edits=())  # whole files, which nobody needs later
         self.facts = structs.replace(self.facts, build=build, serving=facts)
+
+    async def _build_frontend(self, job: Job, runtime: NodeRuntime) -> None:
+        try:
+            self._frontend = await self._carry_out(job, runtime)
+        except MissingProgramError:
+            raise
+        except ReleaseError as error:
+            self._drop_frontend(error)
+        await self._remove_packages(job.recipe)  # the server may install there, too
+
+    def _drop_frontend(self, error: ReleaseError) -> None:
+        """A front end is a guess, so its failure only stops the update of an app that has one."""
+        if may_have_frontend(self._situation):
+            raise error
+        self._frontend = None
+        self.notes.append(f"warning: deployed without its front end: {error.message}; {error.hint}")
 
     async def _carry_out(self, job: Job, runtime: NodeRuntime) -> Job:
         """Return the job that has succeeded."""
@@ -162,14 +178,12 @@ class Build:
             await self._tools.analyzer.analyse(request, steps.context.account)
         )
         facts = self.facts.serving
-        lacks_pages = frontend and facts.server and not (facts.pages or facts.handed_pages)
-        if self._type_errors is not None and (lacks_pages or not (facts.server or facts.site)):
+        if self._type_errors is not None and not (facts.server or facts.site):
             raise self._type_errors
-        if frontend and lacks_pages:
-            raise ReleaseError(
-                f"the front end in {frontend.recipe.directory or '.'} has built no index.html",
-                f"to build the app another way: {how_to_set(situation, BUILD_COMMAND, 'COMMAND')}",
-            )
+        if frontend and facts.server and not (facts.pages or facts.handed_pages):
+            reason = f"the build in {frontend.recipe.directory or '.'} has left no index.html"
+            hint = f"to build it another way: {how_to_set(situation, BUILD_COMMAND, 'COMMAND')}"
+            self._drop_frontend(self._type_errors or ReleaseError(reason, hint))
         if facts.needs_md4:
             try:  # Node 16 and older still have that hash, and reject the option
                 await steps.run(("node", OLD_OPENSSL, "--version"))
