@@ -19,7 +19,7 @@ from tests.deploy.test_releases import ReleasesCase, run
 from tests.support.sources import write_sources
 
 POOL = "new (require('pg').Pool)({ connectionString: process.env.%s })\n"
-SIGN = "require('jsonwebtoken').sign({}, %s)"
+
 DRIVER = {"backend/package.json": {"dependencies": {"pg": "8"}}}
 """Makes a site need PostgreSQL, without a package to install."""
 
@@ -134,24 +134,14 @@ class ProvidingTests(ReleasesCase):
         self.assertEqual((await self.deployed({})).missing_databases, ())
 
     @run
-    async def test_update_that_is_the_first_to_need_a_secret_gets_one_that_lasts(self) -> None:
+    async def test_update_that_is_the_first_to_declare_a_secret_gets_one_that_lasts(self) -> None:
         first = await self.deployed({})
-        secret = (await self.deployed({"server.js": SIGN % "process.env.CLAVE"})).found["env"]
+        manifest = {"env": {"CLAVE": {"generator": "secret"}}}
+        secret = (await self.deployed({"app.json": manifest})).found["env"]
         self.assertRegex(secret["CLAVE"], "^[0-9a-f]{64}$")
         self.assertEqual((await self.deployed({})).found["env"], secret)
         self.app = structs.replace(self.app, release=first.name)
         self.assertEqual((await self.deployed({})).found["env"], secret)
-
-    @run
-    async def test_update_does_not_replace_a_secret_that_was_in_the_sources(self) -> None:
-        for before, after in (
-            ({"server.js": SIGN % "'k7'"}, {"server.js": SIGN % "process.env.A || 'k7'"}),
-            ({"server.js": SIGN % "process.env.B", ".env": "B=k7"}, {".env": ""}),
-        ):
-            await self.deployed(before)
-            record = await self.deployed(after)
-            self.assertNotIn("env", record.found)
-            self.assertIn("it reads the secret", " ".join(record.notes))
 
     @run
     async def test_users_variable_for_a_new_database_reaches_the_first_release_command(
@@ -174,7 +164,7 @@ class ProvidingTests(ReleasesCase):
     @run
     async def test_variable_of_the_sites_own_file_is_not_called_unset(self) -> None:
         files = {"server.js": "process.env.A; process.env.B", "ood.json": {"env": {"A": "a"}}}
-        self.assertIn("not set: B.", " ".join((await self.release(files, "postgres")).notes))
+        self.assertIn("not set: B.", repr((await self.release(files, "postgres")).plan.suggestions))
 
     @run
     async def test_placeholder_for_a_database_that_does_not_exist_is_no_address(self) -> None:

@@ -6,9 +6,6 @@ import json
 from collections.abc import Sequence
 from typing import Any
 
-from ood.detect.core.project import Project
-from ood.detect.variables.examplevalues import ExampleValues
-
 
 class Tree:
     """Files by name. Content that isn't a string is stored as JSON."""
@@ -56,9 +53,3 @@ def program(name: str, file: str) -> dict[str, Any]:
         f"node_modules/{name}/package.json": {"bin": {own: f"./{file}"}},
         f"node_modules/{name}/{file}": "#!/usr/bin/env node",
     }
-
-
-def adopted(project: Project, code: list[str]) -> dict[str, str]:
-    """Return the values that ood takes from a project's examples, given its files of code."""
-    sources = {f"{number}.js": text for number, text in enumerate(code)}
-    return ExampleValues(project, sources, (), ()).adopted

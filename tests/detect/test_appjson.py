@@ -23,19 +23,6 @@ class AppJsonTests(SynchronousTestCase):
         self.assertEqual("say", appjson.after_release(project))
         self.assertEqual(["@daily"], [job.schedule for job in appjson.jobs(project)])
 
-    def test_env_list_says_which_variables_to_set_or_generate(self) -> None:
-        """Heroku's env list says which variables the user must set and which to generate."""
-        variables = {
-            "TOKEN": {"required": True, "description": "of the bot"},
-            "PORTION": {"required": True, "value": "1"},
-            "SALT": {"required": True, "generator": "secret"},
-            "NAME": {"description": "x"},
-            "PLAIN": "1",
-        }
-        project = Project(Tree({"app.json": {"env": variables}}), "")
-        self.assertEqual([("TOKEN", "of the bot")], [*appjson.needed_variables(project)])
-        self.assertEqual(("SALT",), appjson.generated_secrets(project))
-
     def test_unrelated_files_are_ignored(self) -> None:
         """Unrelated app.json files, such as React Native's, are ignored."""
         for content in (

@@ -13,14 +13,11 @@ from ood.detect.core.plan import BuildPlan, Question, Result, Server
 from ood.detect.core.project import Project
 from ood.detect.detection import detectors, plan, result
 from ood.detect.runtime.saving import Saving, saving_of
-from ood.detect.variables.names import (
+from ood.detect.variables.envfiles import (
     absent_files,
-    addresses_in,
-    needed_variables,
-    secrets_in,
 )
 from ood.errors import SiteWithApi
-from tests.detect.support import Tree, adopted, package, program
+from tests.detect.support import Tree, package, program
 
 LOCK = {"package-lock.json": {}}
 
@@ -620,88 +617,6 @@ class WorkspaceTests(SynchronousTestCase):
 
 class VariableTests(SynchronousTestCase):
     """Environment variables that a program needs."""
-
-    def test_variables_read_without_a_default_are_needed(self) -> None:
-        """Variables read without a default are needed, unless already set or standard."""
-        files = {
-            ".env": "# ours\nexport IN_FILE=1\n",
-            "index.js": "require('./db'); listen(process.env.PORT); use(process.env['SECRET'])",
-            "db.js": "const { API_KEY, TOKEN: t } = process.env; go(process.env.DATABASE_URL, "
-            "process.env.IN_FILE, process.env.SET, process.env.POOL || 5, process.env.SSL === '1',"
-            "process.env.NAME ?? 'x')",
-        }
-        found = needed_variables(Project(Tree(files)), "index.js", ["SET"])
-        self.assertEqual(found, ("SECRET", "DATABASE_URL", "API_KEY", "TOKEN"))
-
-    def test_variables_of_getters_and_schemas_are_needed_unless_they_have_a_default(self) -> None:
-        code = (
-            "configService.get(\n'A',\n); configService.get('B', { infer: true });"
-            "configService.get('C', 1); env.get('D').default(1); process.env.TESTING_URL;"
-            "Joi.object({ E1: Joi.number().port().required(), F1: Joi.string() })"
-        )
-        found = needed_variables(Project(Tree({"index.js": code})), "index.js", ())
-        self.assertEqual(found, ("A", "B", "E1"))
-
-    def test_dotenv_safe_needs_every_variable_of_the_example(self) -> None:
-        files = {"package.json": package("dotenv-safe"), ".env.example": "CACHE=false\nSET=1"}
-        files["index.js"] = "process.env.CACHE === 'true'"
-        self.assertEqual(needed_variables(Project(Tree(files)), "index.js", ["SET"]), ("CACHE",))
-
-    def test_blank_or_placeholder_example_values_are_needed(self) -> None:
-        """Blank or placeholder values in .env.example are needed too, whoever reads them."""
-        files = {
-            ".env": "JWT_SECRET=1",
-            ".env.example": 'PORT=1\nCLIENT=sqlite\nAPP_KEYS="toBeModified1,toBeModified2"\n'
-            "# NOTES=\nSALT=changeme\nJWT_SECRET=changeme\nMAIL_TO=\nSET=<here>\nPOOL=''\n",
-            "node_modules/cms/cli.js": "process.env.OF_THE_PACKAGE",
-        }
-        found = needed_variables(Project(Tree(files)), "node_modules/cms/cli.js", ["SET"])
-        self.assertEqual(found, ("APP_KEYS", "SALT", "MAIL_TO", "POOL"))
-
-    def test_site_url_variables_are_told_from_api_url_variables(self) -> None:
-        """Variables for the site's own URL are distinguished from those for its API."""
-        example = "SITE_URL=http://localhost:3000 # here\nBASE_URL=http://localhost:5000/api\n"
-        files = {".env": "APP_URL=x", ".env.example": f'{example}APP_URL="http://localhost:1"'}
-        found = addresses_in(Project(Tree({**files, "package.json": package("next-auth")})))
-        self.assertEqual(found, ("SITE_URL", "NEXTAUTH_URL"))
-
-    def test_secret_whose_absence_turns_logins_off_stays_unset(self) -> None:
-        default = "const APP_SECRET = env('APP_SECRET', '');"
-        for code, wanted in (
-            (f"{default} if (config.APP_SECRET === '') return 'guest'", ()),
-            (f"{default} if (APP_SECRET === '') {{\n  throw new Error('a') }}", ("APP_SECRET",)),
-            ("sign(process.env.APP_SECRET || '')", ("APP_SECRET",)),
-            ("sign(process.env.APP_SECRET || 'keyboard cat')", ("APP_SECRET",)),
-        ):
-            self.assertEqual(secrets_in(Project(Tree({})), ["APP_SECRET"], [code]), wanted, code)
-
-    def test_example_values_fill_in_defaults_except_secrets_and_paths(self) -> None:
-        """Example values fill in missing defaults, except secrets and local paths or URLs."""
-        example = {
-            "COOKIE_NAME": "'session' # any",
-            "TOKEN_LIFE": "7d",
-            "LIMIT": "5",
-            "SORT": "name",
-            "ROUNDS": "10",
-            "SIZE": "10",
-            "ADMIN_PASSWORD": "admin",
-            "USE_MAIL": "true",
-            "CLIENT_URL": "http://localhost:8080",
-            "UNUSED": "1",
-            "LOGS": "/var/log/x",
-        }
-        code = (
-            "required: ['COOKIE_NAME'],\n ROUNDS: Joi.number().default(9)\n "
-            "SIZE: {\n  type: 'number',\n  default: 9 }\n"
-            "use(process.env.TOKEN_LIFE, process.env.LIMIT || 9, env.ADMIN_PASSWORD, env.LOGS);"
-            "if (process.env.SORT) sort(process.env.SORT)"
-        )
-        text = "".join(f"{name}={value}\n" for name, value in example.items())
-        for name in (".env.example", ".env-sample", "example.env"):
-            found = adopted(Project(Tree({name: text})), [code])
-            self.assertEqual(found, {"COOKIE_NAME": "session", "TOKEN_LIFE": "7d"}, name)
-        own = {".env.example": text, ".env": "COOKIE_NAME=x\nTOKEN_LIFE=1d"}
-        self.assertEqual(adopted(Project(Tree(own)), [code]), {})
 
     def test_missing_env_files_are_found(self) -> None:
         """Missing env files are found, since Node and env-cmd won't run without them."""

@@ -6,7 +6,6 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.building import workspaces
 from ood.detect.core.project import Project
-from ood.detect.variables import names as variables
 from tests.detect.support import Tree
 
 
@@ -21,8 +20,3 @@ class SpellingTests(SynchronousTestCase):
         ):
             project = Project(Tree({"pnpm-workspace.yaml": text}))
             self.assertEqual(workspaces.patterns(project), ("apps/*", "lib"), text)
-
-    def test_any_number_of_blank_lines_is_skipped_quickly(self) -> None:
-        """Any number of blank lines is skipped without holding up the service."""
-        project = Project(Tree({".env": " A=1" + "\n" * 500_000}))
-        self.assertEqual(variables.own_variables(project), {"A": "1"})
