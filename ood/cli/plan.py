@@ -23,7 +23,7 @@ from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
 from ood.cli.sourceoptions import given_variables, source_options, with_setting
 from ood.model.logins import DATABASE
-from ood.model.plan import SKIP, SKIPPABLE, Plan
+from ood.model.plan import COMMANDS, SKIP, SKIPPABLE, Plan
 from ood.model.release import PLANNING
 
 UNNAMED = "APP"
@@ -162,9 +162,10 @@ def _show(
 
 def _show_overrides(output: Output, plan: Plan, setter: str) -> None:
     output.say()
-    if keys := dict.fromkeys(entry.setting for entry in plan.entries if entry.setting != SKIP):
-        output.advise(f"To change an entry: {setter} -s KEY VALUE")
-        output.sentence(f"{INDENT}KEY: {', '.join(keys)}")
+    settings = (entry.setting for entry in plan.entries if entry.setting != SKIP)
+    keys = dict.fromkeys((*settings, *COMMANDS))
+    output.advise(f"To change an entry: {setter} -s KEY VALUE")
+    output.sentence(f"{INDENT}KEY: {', '.join(keys)}")
     if optional := [entry.key for entry in plan.entries if entry.kind in SKIPPABLE]:
         output.advise(f"To leave entries out: {setter} -s {SKIP} ENTRY,ENTRY")
         output.sentence(f"{INDENT}ENTRY: {', '.join(optional)}")

@@ -120,7 +120,7 @@ def _with_changed_entry(order: Order, entry: Entry) -> Order:
         return _without(order, entry)
     if entry.setting == SKIP:
         return order
-    return _with_asked_setting(order, entry.setting, is_secret=entry.kind in {SECRET, DATABASE})
+    return _with_asked_setting(order, entry.setting, is_secret=entry.kind == SECRET)
 
 
 def _with_asked_setting(order: Order, key: str, *, is_secret: bool = False) -> Order:

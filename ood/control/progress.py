@@ -9,6 +9,7 @@ from ood.errors import (
     without_logins,
 )
 from ood.model.plan import Plan, PlanChanges, changes, merged
+from ood.model.planmasking import masked
 from ood.model.release import (
     OnStep,
     Step,
@@ -57,7 +58,7 @@ class DeploymentProgress:
 
     def plan(self, new: PlanChanges) -> None:
         if new != PlanChanges():
-            self._send(new)
+            self._send(masked(new))
 
     def _send(self, plan: PlanChanges | msgspec.UnsetType = msgspec.UNSET, **what: str) -> None:
         elapsed_ms = round((self._clock.seconds() - self._began) * 1000)

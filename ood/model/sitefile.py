@@ -30,7 +30,7 @@ PACKAGE_KEY = "ood"
 
 WITHIN_RELEASE = frozenset({"node", "npm", "none"})
 """Interpreters that ood provides, or that are part of the release."""
-_SECRET = re.compile(r"SECRET|TOKEN|KEY|PASS|PWD|CREDENTIAL|PRIVATE|DSN|SALT", re.IGNORECASE)
+SECRET_NAME = re.compile(r"SECRET|TOKEN|KEY|PASS|PWD|CREDENTIAL|PRIVATE|DSN|SALT", re.IGNORECASE)
 """Names of variables with secret values."""
 _PASSWORD = re.compile(r"://[^/@\s]*:[^/@\s]+@")
 """A URL with a password."""
@@ -160,7 +160,9 @@ def exported(name: str, values: Mapping[str, Any]) -> tuple[dict[str, Any], list
     config = {key: values[key] for key in APP_KEYS if key in values}
     config = {key: value for key, value in config.items() if not _why_forbidden(name, key, value)}
     env = config.pop("env", {})
-    secret = [one for one, value in env.items() if _SECRET.search(one) or _PASSWORD.search(value)]
+    secret = [
+        one for one, value in env.items() if SECRET_NAME.search(one) or _PASSWORD.search(value)
+    ]
     omitted = [f"env.{one}" for one in secret]
     if config.pop("basicAuth", None):
         omitted.append("basicAuth")

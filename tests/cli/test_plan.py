@@ -70,6 +70,15 @@ class PlanTests(CliCase):
         self.assertIn("ood config -a shop.example -s KEY VALUE\n  KEY: startCommand", result.out)
         self.assertEqual(self.controller.document, before)
 
+    def test_credentials_in_a_command_are_masked(self) -> None:
+        command = "API_KEY='a b' TOKEN=$(cat t) A=1 node b.js --password=c redis://me:d@db"
+        self.ood("init", "blog", "/srv/blog", "-s", "startCommand", command)
+        for options in (["--current"], ["-s", "startCommand", command]):
+            self.assertIn(
+                "API_KEY=*** TOKEN=$(cat t) A=1 node b.js --password=*** redis://me:***@db",
+                self.ood("plan", "blog", *options).out,
+            )
+
     def test_source_needs_no_app(self) -> None:
         for words, name in ((["/srv/blog"], "APP"), (["blog", "/srv/blog"], "blog")):
             plan = self.ood("plan", *words, "--json").value

@@ -14,6 +14,7 @@ from ood.api.problems import WebRequest
 from ood.api.requests import json_body, read_query
 from ood.errors import ConflictError, Fault, InvalidError, NotFoundError
 from ood.model.plan import Plan
+from ood.model.planmasking import masked
 from ood.model.release import Order
 
 _dry_run = partial(
@@ -27,11 +28,15 @@ _dry_run = partial(
 )
 
 
+def _result(plans: Mapping[str, Plan]) -> object:
+    return {"result": {"plans": {name: masked(plan) for name, plan in plans.items()}}}
+
+
 class PlanHandlers(AppCommands):
     @operation("GET /apps/{app}/plan", "Plan", place=Place.DATA_OR_ANY)
     async def get_plan(self, _request: WebRequest, app: str) -> object:
         """The plan of an app's current release; empty if it has no release."""
-        return self._controller.plan(app)
+        return masked(self._controller.plan(app))
 
     @_dry_run("POST /apps/{app}/plan", place=Place.DATA)
     async def plan_deployment(self, request: WebRequest, app: str) -> object:
@@ -62,5 +67,5 @@ class PlanHandlers(AppCommands):
         stream = ProgressStream[dict[str, Plan]](request, **read_query(request, DETACHED_QUERY))
         with self._open(stream.follower):
             begin = partial(self._controller.preview, app, order, config)
-            await stream.run(begin, lambda plans: {"result": {"plans": plans}})
+            await stream.run(begin, _result)
         return b""

@@ -55,6 +55,9 @@ class UnfinishedBuilds:
         home = self._apps / name
         for kind, pattern in ((CACHE, f"{CACHE}-*"), (reuse.DIRECTORY, reuse.DIRECTORY)):
             for directory in home.glob(pattern):
+                with suppress(OSError):
+                    directory.rmdir()  # if it is empty, as after a dry run
+                    continue
                 await remove_tree(self._runner, self._directory / name / kind)
                 with suppress(OSError):  # they only save time
                     directory.rename(self._make(name) / kind)

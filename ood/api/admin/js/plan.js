@@ -9,6 +9,7 @@ import { button, customCell, dialog, field, grid, textInput } from "./ui.js";
 const SKIP = "skipDetected";
 const STEPS = ["install", "build", "release", "start"];
 export const SKIPPABLE = ["database", "variable", "secret", "edit"];
+const SECRET_IN_USE = "Sessions and encrypted data may depend on a secret that is in use.";
 
 const keyOf = ({ kind, name }) => (name ? `${kind}:${name}` : kind);
 
@@ -40,8 +41,9 @@ function withAllSteps(entries) {
 function changeDialog({ kind, setting, value }, settings, save) {
   const isVariable = setting.startsWith("env.");
   const input = isVariable ? h("input", { type: kind === "variable" ? "text" : "password", autocomplete: "new-password" }) : textInput(value);
-  if (!isVariable) input.value = settings[setting] ?? "";
-  const doc = isVariable ? "It replaces the value that ood provides."
+  const own = settings[setting] ?? "";
+  if (!isVariable) input.value = typeof own === "object" ? JSON.stringify(own) : own;
+  const doc = isVariable ? `It replaces the value that ood provides. ${kind === "secret" ? SECRET_IN_USE : ""}`
     : `${STEPS.includes(kind) ? "A shell command; none skips the step. " : ""}Leave it empty to let ood decide.`;
   dialog({
     title: `Change ${setting}`, ok: "Save", fields: [field(setting, setting, input, doc)],
@@ -55,6 +57,7 @@ export function planView(name, { entries, suggestions }, settings, save, canChan
   const skipped = settings[SKIP] ?? [];
   const listButton = (label, key, list) => button(label, () => dialog({
     title: `${label} ${key}?`, ok: label, submit: () => save(SKIP, list),
+    body: h("p", "It takes effect with the next deployment.", key.startsWith("secret:") && list.includes(key) && ` ${SECRET_IN_USE}`),
   }), { "aria-label": `${label} ${key}` });
   const controls = (entry) => [
     entry.setting !== SKIP && button("Change", () => changeDialog(entry, settings, save), { "aria-label": `Change ${keyOf(entry)}` }),

@@ -1,0 +1,32 @@
+"""Hides credentials that are written into the commands of a plan."""
+
+from __future__ import annotations
+
+import re
+from typing import TypeVar
+
+from msgspec import structs
+
+from ood.errors import without_logins
+from ood.model.plan import Entry, Plan, PlanChanges
+from ood.model.sitefile import SECRET_NAME
+
+P = TypeVar("P", bound=Plan)
+
+_ASSIGNMENT = re.compile(r"""\b(\w+)=('[^']*'|"[^"$`]*"|[^\s"'$`;&|{][^\s;&|$`]*)""")
+"""A variable or option with a literal value. Masking a substitution would hide a command."""
+
+
+def masked(plan: P) -> P:
+    """Return a plan for display; the stored one has to stay comparable with the next."""
+    fields = {"entries": tuple(map(_masked, plan.entries))}
+    if isinstance(plan, PlanChanges):
+        fields["removed"] = tuple(map(_masked, plan.removed))
+    return structs.replace(plan, **fields)
+
+
+def _masked(entry: Entry) -> Entry:
+    value = _ASSIGNMENT.sub(
+        lambda match: f"{match[1]}=***" if SECRET_NAME.search(match[1]) else match[0], entry.value
+    )
+    return structs.replace(entry, value=without_logins(value))
