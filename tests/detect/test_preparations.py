@@ -6,7 +6,6 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.detect.core.project import Project
 from ood.detect.detection import plan
 from tests.detect.support import Tree, package
 from tests.detect.test_generic import served
@@ -84,6 +83,3 @@ class PackageTests(SynchronousTestCase):
         for code, frontend in (("use(login, express.static('web'))", ""), ("'web'", "web")):
             files = {"package.json": SERVER, "index.js": code, "web/index.html": ""}
             self.assertEqual(plan(Tree(files)).frontend, frontend)
-
-
-class DataTests(SynchronousTestCase):
