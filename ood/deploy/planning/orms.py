@@ -36,11 +36,13 @@ def explaining_failed_migration(situation: Situation) -> Iterator[None]:
         if found and orm:
             name = found[1] or found[2]
             command = f"{orm.resolve} --rolled-back {quote(name)}"
-            error.hint = (
-                f"Prisma applies no more migrations to this database until {name} is resolved. "
-                "Correct it and undo any changes that it has left, then run this and deploy "
-                f"again: {_run_in(situation, orm.directory, command)}"
-            )
+            raise ReleaseError(
+                f"the migration {name} has failed, and Prisma applies no others until it is "
+                "resolved. Correct it, undo any changes that it has left, and run this before you "
+                f"deploy again: {_run_in(situation, orm.directory, command)}",
+                "",
+                error.log,
+            ) from None
         raise
 
 

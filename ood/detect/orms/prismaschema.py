@@ -74,7 +74,7 @@ def _search(package: Package) -> Schema | None:
     others = {*_files(package, folder)} - {files[0]}
     path = folder if folder and others and others.isdisjoint(files) else files[0]
     return Schema(
-        path, is_implicit=False, basis=DECLARED if folder == "prisma/schema" else INFERRED
+        path, is_implicit=False, basis=DECLARED if len(files) == 1 else INFERRED
     )
 
 
