@@ -110,7 +110,9 @@ class ContractTests(OrmCase):
         super().setUp()
 
     def test_contract_is_emitted_and_migrated(self) -> None:
-        shutil.copytree(Path(__file__).parents[1] / "apps" / "prisma8", self.source, dirs_exist_ok=True)
+        shutil.copytree(
+            Path(__file__).parents[1] / "apps" / "prisma8", self.source, dirs_exist_ok=True
+        )
         package = {
             "scripts": {"start": "node server.js"},
             "dependencies": {"@prisma/orm-postgres": "8.0.1"},

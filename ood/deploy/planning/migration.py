@@ -112,7 +112,8 @@ class _Policy:
         if last is None:
             return Tables()
         tables = last.tables or Tables()
-        step = (self._before or self._schema).step_for(self._database.engine)
+        schema = self._before or self._schema
+        step = schema.step_for(self._database.engine) or schema.former
         if last.plan.entries or step is None:
             return tables
         if self._is_managed:
@@ -131,9 +132,13 @@ class _Policy:
         migrations = [step for step in schema.steps if step.kind == MIGRATES]
         preferred = (
             *(step for step in migrations if step.origin == used),
+            *(step for step in [schema.former] if step and self._has_used(step)),
             *(step for step in migrations if step.is_declared),
         )
         return preferred[0] if preferred else schema.step_for(self._database.engine)
+
+    def _has_used(self, step: Step) -> bool:
+        return (self._earlier.step, self._earlier.origin) == (step.kind, step.origin)
 
     def _is_empty(self) -> bool:
         rows, earlier = self._database.rows, self._earlier
@@ -147,12 +152,11 @@ class _Policy:
 
     def _is_routine(self, step: Step) -> bool:
         """Whether updates have repeated this step, and it hasn't begun to erase or seed since."""
-        earlier, previous = self._earlier, self._previous
-        is_same = (earlier.step, earlier.origin) == (step.kind, step.origin)
+        previous = self._previous
         is_as_safe = step.is_repeatable or (
             previous is not None and step.erases <= previous.erases and step.seeds <= previous.seeds
         )
-        return is_same and step.kind != SETS_UP and is_as_safe
+        return self._has_used(step) and step.kind != SETS_UP and is_as_safe
 
     # -- the decision
 

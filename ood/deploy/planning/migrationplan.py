@@ -125,7 +125,10 @@ def _about_erasing(situation: Situation) -> Iterator[Suggestion]:
 
 def _about_skipped(situation: Situation, decision: Decision) -> Iterator[Suggestion]:
     step, schema = decision.skipped, situation.facts.schema
-    if schema.unknown_version and not (decision.steps or situation.declared(RELEASE_COMMAND)):
+    is_own = schema.release or any(
+        one and one.script for one in (*decision.steps, decision.at_start)
+    )
+    if schema.unknown_version and not (is_own or situation.declared(RELEASE_COMMAND)):
         yield unknown_version(situation.name, schema.unknown_version)
     if step is None or not (situation.infers or step.is_declared or decision.is_held):
         return
@@ -153,7 +156,7 @@ def _about_new_database(situation: Situation, decision: Decision) -> Iterator[Su
             command=f"ood run {name} -- {_AUTH_MIGRATE}",
             evidence=schema.auth_tables,
         )
-    elif decision.record.lacks_schema:
+    elif decision.record.lacks_schema and not schema.unknown_version:
         yield Suggestion(
             text="The app seems to need tables, and ood found nothing that creates them.",
             command=f"ood database shell {name} < FILE",

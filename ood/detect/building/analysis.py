@@ -32,6 +32,7 @@ from ood.detect.core.plugins import plugin_directories
 from ood.detect.core.project import PACKAGE, Files, Project
 from ood.detect.core.scripts import expanded
 from ood.detect.orms.analysis import missing_generators
+from ood.detect.orms.prisma import GENERATES
 from ood.detect.request import Request, Start
 from ood.detect.source.index import index_of
 from ood.model.plan import NONE
@@ -102,7 +103,9 @@ def _recipe(files: Files, plan: BuildPlan, request: Request, adapter: str) -> Re
     project = Project(files, Project(files).path(plan.directory))
     if manager is None:
         return Recipe(directory=project.directory)
-    builds = [*_generators(project, plan, request), *plan.build]
+    builds = [*_generators(project, plan), *plan.build]
+    # A start command may generate a client that the build needs, too.
+    builds.sort(key=lambda build: not GENERATES.search(" ".join(build.arguments)))
     if adapter:
         builds.insert(0, Build((*ADD.get(manager.name, ("add",)), adapter), project.directory))
     fallback = None
@@ -123,15 +126,14 @@ def _recipe(files: Files, plan: BuildPlan, request: Request, adapter: str) -> Re
     )
 
 
-def _generators(project: Project, plan: BuildPlan, request: Request) -> Iterator[Build]:
+def _generators(project: Project, plan: BuildPlan) -> Iterator[Build]:
     """Yield the commands for ORMs' clients that no script of the project generates."""
     assert plan.manager is not None
     lines = [workspaces.commands(project, *managers.LIFECYCLE)]
     for build in plan.build:
         line = shlex.join((plan.manager.name, *build.arguments))
         lines.append(expanded(Project(project.files, build.directory), line))
-    request = replace(request, directory=project.directory, base=plan.base)
-    for orm in missing_generators(project, request, "\n".join(lines)):
+    for orm in missing_generators(project, "\n".join(lines)):
         if orm.generate is not None:
             arguments = managers.program_arguments(plan.manager, (*shlex.split(orm.generate.line),))
             yield Build(arguments, orm.directory, evidence=orm.generate.evidence)

@@ -20,6 +20,7 @@ from ood.detect.core.plan import Server, Serving, Site
 from ood.detect.core.project import Project, texts
 from ood.detect.core.scripts import DEPTH_MAX as EXPANDED_DEPTH
 from ood.detect.core.scripts import expanded
+from ood.detect.orms.prisma import GENERATES
 from ood.detect.source.index import index_of
 from ood.model.placeholders import PORT
 
@@ -59,10 +60,11 @@ _BUILDS = re.compile(
 """Commands before the start of a server that belong to the build."""
 BUNDLES = re.compile(
     r"(?:npx |(?:pnpm|yarn)(?: exec)? )?((?:(?:next|nuxt|vite|astro|nest|remix|react-router|ng"
-    r"|parcel|react-scripts|vue-cli-service) build|prisma generate)"
+    r"|parcel|react-scripts|vue-cli-service) build|prisma (?:generate|contract emit))"
     r"(?: (?!-w\b|--watch)[\w./=:-]+)*)"
 )
 """The same in any package: a build tool's own command, which is the first group."""
+_GENERATOR = re.compile(rf"""(^|[;&(]| -c ['"])( *){GENERATES.pattern} *(?:&&|;) *""")
 _THERE = r"(?: (?:--prefix|--cwd|--dir|-C)[= ][\w./-]+)?"
 _BUILDS_PACKAGE = re.compile(rf"(?:npm|pnpm|yarn|bun){_THERE}(?: run)? build[\w:.-]*{_THERE}")
 _INSTALLS = re.compile(
@@ -157,7 +159,12 @@ def without_builds(project: Project, command: str) -> str:
         return command
     kept = _other_steps(project, before, 0)
     only_cleans = all(step in kept or step.startswith(("rm ", "rimraf ")) for step in before)
-    return command if only_cleans else " && ".join((*kept, last))
+    return without_generators(command if only_cleans else " && ".join((*kept, last)))
+
+
+def without_generators(command: str) -> str:
+    """Remove the steps that generate an ORM's client, which every build does."""
+    return _GENERATOR.sub(r"\1\2", command)
 
 
 def _other_steps(project: Project, steps: list[str], depth: int) -> list[str]:

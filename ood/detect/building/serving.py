@@ -16,6 +16,7 @@ from ood.detect.building.commands import (
     start_of_script,
     with_env,
     without_builds,
+    without_generators,
 )
 from ood.detect.building.devservers import mentions_development
 from ood.detect.building.dockerfile import image
@@ -209,7 +210,7 @@ def starts(project: Project, *, development: bool = True) -> Iterator[Start]:
 def _start_of_container(project: Project, line: str) -> Start:
     """Return what a Dockerfile starts; many are made for a developer's mounted sources."""
     parts = [part for part in line.split("&&") if not _INSTALLS.fullmatch(part.strip())]
-    command = "&&".join(parts).strip()
+    command = without_generators("&&".join(parts).strip())
     if (start := start_of_command(project, command)) is not None:
         return start
     if command == "npm start" and "start" not in project.scripts:

@@ -49,6 +49,7 @@ class Orm(msgspec.Struct, frozen=True, kw_only=True):
     :ivar directory: that of its package, relative to the root of the sources.
     :ivar unknown_version: such as ``prisma 9``, if ood doesn't know that major version. There are
         no commands then.
+    :ivar former: then the ``migrate`` or ``push`` of known versions, for apps that have used it.
     :ivar engine: postgres, mariadb, mongodb, sqlite, or the tool's name for another one.
     :ivar url_variables: those from which the tool's configuration takes the database's URL.
     :ivar required_variables: all without which that configuration doesn't load.
@@ -72,6 +73,7 @@ class Orm(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     directory: str = ""
     unknown_version: str = ""
+    former: Command | None = None
     engine: Found | None = None
     url_variables: tuple[Found, ...] = ()
     required_variables: tuple[Found, ...] = ()

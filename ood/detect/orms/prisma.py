@@ -34,7 +34,6 @@ _TARGETS = {
     for name in ("postgres", "mysql", "mariadb", "sqlite", "mongo")
 }
 """The packages of version 8, one for each engine."""
-_CONTRACTS_SINCE = 8
 _PREVIOUS_CLI = "@prisma/prisma7"
 """Keeps applying the migrations of a project that is moving to version 8."""
 
@@ -103,9 +102,8 @@ def _cli(project: Project) -> tuple[str, str]:
     if project.uses(_PREVIOUS_CLI):
         return "prisma7", _PREVIOUS_CLI
     version = version_of(project, "prisma")
-    if not range_of(project, "prisma") or (version and version[0] >= _CONTRACTS_SINCE):
-        return "", ""
-    return "prisma", f"prisma@{version[0]}" if version else "prisma"
+    program = "prisma" if range_of(project, "prisma") else ""
+    return program, f"prisma@{version[0]}" if version else program
 
 
 def _with_contract(orm: Orm, package: Package, configuration: SourceFile) -> Orm:

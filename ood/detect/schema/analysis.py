@@ -70,6 +70,7 @@ def analyse_schema(
     migrations = [package.path(path) for package in packages for path in migration_files(package)]
     seeds = (seed for package in packages for seed in PackageSteps(package, orms).seeds())
     builds = [*migrating_builds(project, request, build)]
+    former = (step for package in packages for step in PackageSteps(package, orms).former())
     return SchemaFacts(
         release=tuple(_release_commands(project, request)),
         steps=(*steps, *islice(PackageSteps(project, orms).runners(), 1)),
@@ -86,6 +87,7 @@ def analyse_schema(
         auth_tables=auth_tables,
         converts_columns=any(orm.converts_columns for orm in orms),
         unknown_version=next((orm.unknown_version for orm in orms if orm.unknown_version), ""),
+        former=next(former, None),
         build_migrates=bool(builds),
         build_erases=next((evidence for evidence, program in builds if erases(program)), ""),
     )

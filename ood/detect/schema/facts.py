@@ -96,6 +96,7 @@ class SchemaFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar auth_tables: where Better Auth is set up to use tables that no ORM has.
     :ivar converts_columns: whether its ORM may empty a column to change its type.
     :ivar unknown_version: an ORM whose commands ood doesn't know, such as ``prisma 9``.
+    :ivar former: its step in earlier versions, only for an app that has used that.
     :ivar build_migrates: whether an install or build script may change the app's data.
     :ivar build_erases: such a script that seems to drop or empty tables.
     """
@@ -115,6 +116,7 @@ class SchemaFacts(msgspec.Struct, frozen=True, kw_only=True):
     auth_tables: str = ""
     converts_columns: bool = False
     unknown_version: str = ""
+    former: Step | None = None
     build_migrates: bool = True
     build_erases: str = ""
 

@@ -182,6 +182,11 @@ class PackageSteps:
                 yield replace(step, basis=INFERRED) if is_guess else step
         yield from map(self._of_script, filter(_SETUP_SCRIPTS.fullmatch, self._plain_scripts()))
 
+    def former(self) -> Iterator[Step]:
+        for orm in self._orms:
+            if orm.former:
+                yield self._of_orm(orm, orm.former, MIGRATES if orm.has_migrations else ADAPTS)
+
     def runners(self) -> Iterator[Step]:
         """Yield the files that developers run by hand to create tables, without a script."""
         project, index = self._project, index_of(self._project)
