@@ -11,6 +11,7 @@ from tempfile import TemporaryDirectory
 
 from ood.errors import OodError
 from ood.model.plan import KINDS, Entry, Plan
+from tests.integration.orms import ORMS
 from tests.plans.deployments import Deployments
 from tests.support.sources import write_sources
 
@@ -59,6 +60,8 @@ def _run(app: Deployments, title: str, body: str) -> str:
         case ["copy", directory]:
             packages = shutil.ignore_patterns("node_modules")
             shutil.copytree(APPS / directory, app.sources, ignore=packages, dirs_exist_ok=True)
+        case ["orm", name]:
+            write_sources(app.sources, ORMS[name])
         case [path]:
             write_sources(app.sources, {path: body})
         case _:
