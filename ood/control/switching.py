@@ -33,6 +33,7 @@ from ood.errors import (
 from ood.model.conflicts import check_change
 from ood.model.document import App, Document
 from ood.model.nodeversions import NodeChoice
+from ood.model.plan import NONE
 from ood.model.release import (
     Order,
     Release,
@@ -214,7 +215,8 @@ class Switching:
         async with self._guards.ahead(name, release):
             if app.running:
                 candidate = msgspec.structs.replace(change(self._store.document), node_choice=node)
-                await self._machines.restart(name, candidate)
+                if candidate.is_program or candidate.start_command != NONE:  # files need no start
+                    await self._machines.restart(name, candidate)
             try:
                 await self._store.update(recorded)
             except OodError:

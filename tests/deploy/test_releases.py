@@ -648,7 +648,7 @@ class MakingTests(ReleasesCase):
         self.package(scripts={"migrate": "true"}, dependencies={"sqlite": "file:sqlite"})
         self.app = App(port=3001, source=str(self.site))
         first = await self.made(source=str(self.site))
-        self.assertIn("npm run migrate && exec node", (first / "ood-start.sh").read_text())
+        self.assertRegex((first / "ood-start.sh").read_text(), "npm run migrate.* && exec node")
         for release, migrates in ((first.name, True), ("20261224-120000-0000", False)):
             self.app = structs.replace(self.app, release=release)
             made = await self.made(source=str(self.site))

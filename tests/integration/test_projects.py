@@ -192,6 +192,8 @@ class CommandTests(SynchronousTestCase):
         write_sources(self.site, {"ood.json": {**commands, "root": "pages"}})
         self.ood("update a.example")
         self.assertEqual(self.page(), "built\n")
+        self.ood("rollback a.example")
+        self.assertEqual(self.page(), "built started")
 
     def test_own_start_script_gets_its_arguments_once(self) -> None:
         write_sources(self.site, {"package.json": {"scripts": {"eu": "node server.js --eu"}}})

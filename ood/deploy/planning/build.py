@@ -120,9 +120,8 @@ def job_for(
         arguments, lock = install_arguments(manager, whole=whole), manager.because
         command = Build(arguments, recipe.base, evidence=posixpath.join(recipe.base, lock))
         install = _detected(situation, recipe, command, INSTALL, name)
-    fallback = recipe.fallback and job_for(
-        situation, recipe.fallback, needs_tools=needs_tools, name=name
-    )
+    other = recipe.fallback
+    fallback = job_for(situation, other, needs_tools=needs_tools, name=name) if other else None
     return Job(recipe, install, builds, bool(manager) and whole and not is_declared, fallback)
 
 

@@ -78,7 +78,8 @@ class Build:
         """
         situation, facts = self._situation, self.facts.build
         self._job = job_for(situation, facts.recipe, needs_tools=needs_tools)
-        self._frontend = facts.frontend and job_for(situation, facts.frontend.recipe, name=FRONTEND)
+        pages = facts.frontend
+        self._frontend = job_for(situation, pages.recipe, name=FRONTEND) if pages else None
         self._advice = (
             []
             if is_settled(situation)

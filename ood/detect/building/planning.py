@@ -17,7 +17,6 @@ from ood.detect.building.choosing import (
 from ood.detect.building.dockerfile import image
 from ood.detect.building.facts import CONVENTIONS, DIRECTORY, STAYS
 from ood.detect.building.startbuilds import start_builds
-from ood.detect.core.framework import Framework
 from ood.detect.core.plan import (
     Build,
     BuildPlan,
@@ -214,7 +213,7 @@ def _own_build(
         unchecked = managers.program_arguments(manager, own) if own else ()
         return (Build(managers.run_arguments(script), project.directory, unchecked),)
     command: tuple[str, ...] = ()
-    builder = detector.builder if isinstance(detector, Framework) else ""
+    builder = getattr(detector, "builder", "")  # plugins may lack it
     has_builder = not builder or project.uses(builder) or Project(project.files).uses(builder)
     if detector is not None and has_builder:
         built = next(detector.results(project), None) is not None
