@@ -38,10 +38,12 @@ from ood.system.accounts import find
 from ood.system.command import NodeRuntime, ResolvedCommand
 from ood.system.runner import Runner
 from tests import FOR_REGISTRY
+from tests.plans.deployments import Deployments
 from tests.procmon.support import alive, until
 from tests.support.apps import require_registry
 from tests.support.pipeline import deployed
 from tests.support.registry import Registry
+from tests.support.sources import write_sources
 
 OTHER_USER = "nobody"
 
@@ -801,6 +803,21 @@ def sleepers() -> list[int]:
     """Return the pids of the sleep processes that these tests' scripts started."""
     line = ["sleep", str(LONG)]
     return [one.pid for one in psutil.process_iter(["cmdline"]) if one.info["cmdline"] == line]
+
+
+class EarlierVersionTests(TestCase):
+    def test_app_from_before_plans_keeps_its_conventional_start(self) -> None:
+        home = Path(tempfile.mkdtemp(prefix="ood-"))
+        self.addCleanup(shutil.rmtree, home)
+        app = Deployments(home)
+        scripts = {"start": "node import.js && node app.js", "dev": "nodemon app.js"}
+        write_sources(app.sources, {"package.json": {"scripts": scripts}, "app.js": ""})
+        first = app.deploy()
+        self.assertEqual(first.found["script"], "start")
+        (record,) = home.glob(f"apps/*/releases/{first.name}.json")
+        earlier = {"plan": {}, "found": {"script": "app.js"}}
+        record.write_text(json.dumps(json.loads(record.read_text()) | earlier))
+        self.assertEqual([app.deploy().found["script"] for _ in range(2)], ["app.js"] * 2)
 
 
 class PackageTests(ReleasesCase):

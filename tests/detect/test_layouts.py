@@ -3,12 +3,14 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect import detection
+from ood.detect.building.analysis import analyse_build
 from ood.detect.building.backends import api_variables
 from ood.detect.building.examples import uncopied_modules
 from ood.detect.building.facts import STAYS
 from ood.detect.building.lettercase import corrected_imports
 from ood.detect.core.plan import Build
 from ood.detect.core.project import Project
+from ood.detect.request import SOURCES, Request
 from tests.detect.support import Tree, package
 
 
@@ -67,7 +69,8 @@ class BuildTests(SynchronousTestCase):
                 "svelte.config.js": "import adapter from '@sveltejs/adapter-auto'",
                 "pnpm-lock.yaml": "",
             }
-            first = detection.plan(Tree(files)).build[0].arguments
+            _, facts = analyse_build(Tree(files), Request(stage=SOURCES, root="", app="shop"))
+            first = facts.recipe.builds[0].arguments
             self.assertEqual(first[-1].partition("@sveltejs/adapter-node@")[2], added)
             self.assertEqual("--prod=false" in first, bool(added))
 

@@ -16,20 +16,6 @@ def before_release(project: Project) -> str:
     return _scripts(project).get("predeploy", "")
 
 
-def needed_variables(project: Project) -> Iterator[tuple[str, str]]:
-    """Yield the variables that the operator must supply, with their descriptions."""
-    for name, value in _object(project.settings(FILE).get("env")).items():
-        about = _object(value)
-        if about.get("required") is True and not about.get("value") and not about.get("generator"):
-            yield name, texts(about).get("description", "")
-
-
-def generated_secrets(project: Project) -> tuple[str, ...]:
-    """Return the variables that need a generated secret."""
-    variables = _object(project.settings(FILE).get("env")).items()
-    return tuple(name for name, one in variables if _object(one).get("generator") == "secret")
-
-
 def health_path(project: Project) -> str:
     """Return the path of the health check; empty without one."""
     checks = _object(project.settings(FILE).get("healthchecks")).get("web")
