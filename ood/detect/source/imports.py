@@ -1,35 +1,12 @@
-"""Detects whether a program imports development dependencies."""
+"""Finds the packages that a program imports, and whether any is a development dependency."""
 
 from __future__ import annotations
 
-import posixpath
-import re
 from collections.abc import Iterable, Iterator
-from typing import NamedTuple
 
-from ood.detect.core.project import BrokenPackageError, Project
+from ood.detect.core.project import Project
 from ood.detect.source.file import package_of
 from ood.detect.source.index import index_of
-
-TYPESCRIPT = (".ts", ".mts", "/index.ts")
-"""Suffixes that a TypeScript import omits, or replaces with a JavaScript extension."""
-
-FILES_MAX = 500
-"""Maximum number of a program's files to examine: bundles have a few dozen."""
-CHARACTERS_MAX = 8_000_000
-"""Amount of text to examine, which takes a few tenths of a second."""
-
-_IMPORT = re.compile(
-    r"""\b(?:require|import)\s*\(\s*["']([^"'\n]{1,200})["']|\b(?:from|import)\s*["']([^"'\n]{1,200})["']"""
-)
-
-
-class Module(NamedTuple):
-    """One of a program's own files, with the packages that it imports."""
-
-    path: str
-    text: str
-    packages: set[str]
 
 
 def needs_development(project: Project, starts: Iterable[str]) -> bool:
@@ -80,56 +57,3 @@ def hashes_with_md4(project: Project) -> bool:
     """Whether Express hashes ETags with MD4, as in 2014; OpenSSL 3 disables MD4 by default."""
     etag = project.installed("etag/index.js")
     return etag is not None and "md4" in project.text(etag)
-
-
-def loaded_files(
-    project: Project, starts: Iterable[str], missing: set[str] | None = None
-) -> Iterator[Module]:
-    """Yield a program's own files.
-
-    :param missing: collects the paths of imported project files that don't exist.
-    """
-    waiting = list(starts)
-    seen: set[str] = set()
-    characters = 0
-    while waiting and len(seen) < FILES_MAX and characters < CHARACTERS_MAX:
-        name = waiting.pop()
-        path = project.script_file(name) or _typescript(project, name)
-        if path is None and missing is not None:
-            missing.add(posixpath.normpath(name))
-        if path is None or path in seen:
-            continue
-        seen.add(path)
-        text = project.text(path)
-        characters += len(text)
-        names = [called or named for called, named in _IMPORT.findall(text)]
-        own = (name for name in names if name.startswith("."))
-        waiting += [posixpath.join(posixpath.dirname(path), name) for name in own]
-        waiting += [one for name in names if name.startswith("#") for one in _mapped(project, name)]
-        packages = {_package(name) for name in names if not name.startswith((".", "#"))}
-        yield Module(path, text, packages)
-
-
-def _mapped(project: Project, name: str) -> Iterator[str]:
-    """Yield the file that ``imports`` in package.json has for a name such as ``#lib/db``."""
-    try:
-        table = project.package.get("imports")
-    except BrokenPackageError:
-        return
-    for pattern, target in table.items() if isinstance(table, dict) else ():
-        file = target.get("default") if isinstance(target, dict) else target
-        head, star, tail = pattern.partition("*")
-        matches = name.startswith(head) and name.endswith(tail) if star else name == pattern
-        if matches and isinstance(file, str) and file.startswith("./"):
-            yield file.replace("*", name.removeprefix(head).removesuffix(tail))
-
-
-def _typescript(project: Project, name: str) -> str | None:
-    stem = posixpath.normpath(re.sub(r"\.[cm]?js$", "", name))
-    return next((stem + end for end in TYPESCRIPT if project.has(stem + end)), None)
-
-
-def _package(name: str) -> str:
-    """Return the package that a module belongs to."""
-    parts = name.split("/")
-    return "/".join(parts[: 2 if name.startswith("@") else 1])

@@ -66,7 +66,7 @@ class Index:
         self._files: dict[str, SourceFile] = {}
         self._roles: dict[str, Role] = {}
         self._importers: dict[str, list[SourceFile]] = {}
-        self._mentions: dict[str, list[SourceFile]] = {}
+        self._mentions: dict[str | re.Pattern[str], list[SourceFile]] = {}
         self._characters = CHARACTERS_MAX
 
     # -- files
@@ -218,8 +218,11 @@ class Index:
         return (node for file in self.files(*keys, roles=roles) for node in file.objects(*keys))
 
     def strings(self, pattern: str | re.Pattern[str], roles: Role = Role.RUNNING) -> Iterator[Node]:
-        for file in self._code:
-            yield from (node for node in file.strings(pattern) if self._has_role(file, roles))
+        compiled = re.compile(pattern)
+        if compiled not in self._mentions:
+            self._mentions[compiled] = [file for file in self._code if compiled.search(file.text)]
+        files = (file for file in self._mentions[compiled] if self._has_role(file, roles))
+        yield from (node for file in files for node in file.strings(compiled))
 
     def imports(self, *modules: str, roles: Role = Role.RUNNING) -> Iterator[Import]:
         """Yield the imports of these packages or specifiers."""
