@@ -55,7 +55,7 @@ APP, NEW_APP = AppName(), NewAppName()
 
 
 class KeyName(StringParamType):
-    """A key of the settings, or of an app if one precedes it."""
+    """A key of an app; for ``ood config`` without one, a key of the service's settings."""
 
     name = "key"
 
@@ -66,7 +66,8 @@ class KeyName(StringParamType):
         from ood.model.schema import APP_KEYS, SETTINGS_KEYS
 
         assert param is not None
-        table = APP_KEYS if ctx.params.get("app") else SETTINGS_KEYS
+        is_of_app = ctx.command.name != "config" or ctx.params.get("app")
+        table = APP_KEYS if is_of_app else SETTINGS_KEYS
         names = (key for key, one in table.items() if not one.internal)
         return [CompletionItem(name) for name in names if name.startswith(incomplete)]
 

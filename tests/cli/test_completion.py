@@ -40,6 +40,10 @@ class CompletionTests(CliCase):
         self.assertEqual(self.complete("ood config -a sh", 3), ["shop.example"])
         self.assertEqual(self.complete("ood start x", 2), [])
 
+    def test_plan_completes_apps_and_their_settings(self) -> None:
+        self.assertEqual(self.complete("ood plan sh", 2), ["shop.example"])
+        self.assertEqual(self.complete("ood plan shop.example -s buildC", 4), ["buildCommand"])
+
     def test_database_engines_are_completed(self) -> None:
         self.assertEqual(self.complete("ood database add shop.example p", 4), ["postgres"])
 

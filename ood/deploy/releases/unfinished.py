@@ -55,8 +55,7 @@ class UnfinishedBuilds:
         home = self._apps / name
         for kind, pattern in ((CACHE, f"{CACHE}-*"), (reuse.DIRECTORY, reuse.DIRECTORY)):
             for directory in home.glob(pattern):
-                with suppress(OSError):
-                    directory.rmdir()  # if it is empty, as after a dry run
+                if not await self._in_thread(_has_files, directory):  # as after a dry run
                     continue
                 await remove_tree(self._runner, self._directory / name / kind)
                 with suppress(OSError):  # they only save time
@@ -110,6 +109,12 @@ class UnfinishedBuilds:
                 directory = directory.rename(directory.with_name(f".{directory.name}"))
         with suppress(ReleaseError):  # the next cleanup removes the rest
             await remove_tree(self._runner, directory)
+
+
+def _has_files(directory: Path) -> bool:
+    with suppress(RecursionError):  # the app's user has made this tree
+        return any(files for _, _, files in os.walk(directory))
+    return False
 
 
 def _changed(path: Path) -> float:
