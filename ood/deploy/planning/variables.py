@@ -160,7 +160,7 @@ def _suggestions(
         if not variable.is_set(known) and not variable.is_set(dict(facts.of_commands))
         if not _is_declined(situation, variable.name)
     ]
-    switches = sorted(dict(facts.switches).keys() & {each.name for each in unset if each.required})
+    switches = sorted(dict(facts.switches).keys() & {each.name for each in unset})
     yield from _required(
         app, [each for each in unset if each.required and each.name not in switches]
     )
@@ -237,7 +237,7 @@ def _required(app: str, variables: list[Variable]) -> Iterator[Suggestion]:
         others.sort(key=lambda variable: variable.name)
         names = _listed([variable.name for variable in others])
         yield Suggestion(
-            text=f"The app reads variables that are not set: {names}.",
+            text=f"The app may need variables that are not set: {names}.",
             command=_set(app, others[0].name),
             evidence=others[0].evidence,
         )
