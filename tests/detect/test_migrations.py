@@ -446,3 +446,11 @@ class OtherFactsTests(SynchronousTestCase):
         self.assertEqual(schema_of(files).step_for("sqlite").command, "node tools/make.js")
         files["app.js"] += "; require('./tools/make')"
         self.assertIsNone(schema_of(files).step_for("sqlite"))
+
+    def test_file_that_loads_the_definitions_of_tables_is_run(self) -> None:
+        files = {"db/migrate.js": "require('./users')", "db/users.js": "q('CREATE TABLE a (b)')"}
+        self.assertEqual(chosen({"package.json": {}, **files}), "node db/migrate.js")
+
+    def test_models_are_the_inputs_of_their_sync(self) -> None:
+        files = orms.ORMS["sequelize-models-mariadb"] | {"models/post.js": "db.define('Post', {})"}
+        self.assertIn("models/post.js", step_of(files).inputs)

@@ -150,8 +150,9 @@ class TablesTests(SiteCase):
 
     def test_migration_of_a_start_script_that_is_not_used_runs_with_the_release(self) -> None:
         start = "npm run migrate && node server.js"
-        files = plain_site(migrate=CREATE, start=start, dev="nodemon server.js")
-        self.assertIn("created 1 table", self.init(files, "--database", "postgres"))
+        files = plain_site(migrate=CREATE, start=start)
+        output = self.init(files, "--database", "postgres", "--script", "server.js")
+        self.assertIn("created 1 table", output)
 
     def test_script_without_a_journal_runs_once_and_its_change_needs_a_decision(self) -> None:
         sql = "CREATE TABLE IF NOT EXISTS users (name text); UPDATE users SET name = 'imported';"

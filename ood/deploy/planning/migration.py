@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from msgspec import structs
 
 from ood.deploy.planning.databases import Provided
+from ood.deploy.planning.serving import can_wrap
 from ood.deploy.planning.situation import Situation
 from ood.detect.schema.facts import MIGRATES, RELEASE_COMMAND, SETS_UP, SchemaFacts, Step
 from ood.model.engines import MONGODB, POSTGRES, SQL, SQLITE
@@ -32,13 +33,11 @@ class Database:
 
     :ivar engine: empty if ood can't tell which one that is.
     :ivar is_bypassed: whether the app's variables or code lead to another one.
-    :ivar has_own_start: whether a shell starts the app, so that ood adds nothing to its start.
     :ivar rows: their numbers by table; None if they can't be counted.
     """
 
     engine: str = ""
     is_bypassed: bool = False
-    has_own_start: bool = False
     rows: Mapping[str, int] | None = None
 
 
@@ -92,7 +91,7 @@ class _Policy:
         self._situation, self._provided, self._database = situation, provided, database
         self._schema = situation.facts.schema
         current, facts = situation.current, situation.current_facts
-        self._before = facts.schema if facts and not facts.failure else None
+        self._before = facts.schema if facts else None
         self._is_managed = bool(provided.engines or provided.file)
         self._is_new = (
             current is None
@@ -100,7 +99,7 @@ class _Policy:
             or (database.engine in SQL and not current.is_prepared_for(database.engine))
         )
         self._earlier = self._history()
-        self._previous = self._before and self._choose(self._before)
+        self._previous = self._choose(self._before) if self._before else None
         self._step = self._choose(self._schema)
 
     # -- the state of the app
@@ -112,7 +111,7 @@ class _Policy:
         if last is None:
             return Tables()
         tables = last.tables or Tables()
-        schema = self._before or self._schema
+        schema = self._before if self._before and self._before.steps else self._schema
         step = schema.step_for(self._database.engine) or schema.former
         if last.plan.entries or step is None:
             return tables
@@ -226,7 +225,8 @@ class _Policy:
             return decision
         if "startCommand" in situation.commands:  # it is run as it is written
             return decision if decision.steps else self._with_release(decision)
-        if self._database.has_own_start:
+        server = situation.facts.serving.server or situation.facts.build.expected.server
+        if server and not can_wrap(situation, server):
             return (
                 decision if decision.steps else replace(decision, skipped=step, reason=MAY_REPLACE)
             )

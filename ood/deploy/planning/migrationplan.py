@@ -102,6 +102,13 @@ def refusal(situation: Situation, decision: Decision) -> UndecidedMigrationError
     )
 
 
+def guessed(situation: Situation, step: Step) -> str:
+    return (
+        f"that step was a guess from {step.evidence}; to change it ({NONE} skips it): "
+        f"{_setting(situation, 'COMMAND')}"
+    )
+
+
 def unapplied(situation: Situation, decision: Decision) -> str:
     return (
         "warning: ood has not applied these changes to the database, so the app may fail: "

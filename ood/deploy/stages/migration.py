@@ -30,7 +30,14 @@ from ood.deploy.releases.tablewatch import TableWatch
 from ood.deploy.releases.tools import Tools
 from ood.detect.databases.diagnosis import advice, refused_login
 from ood.detect.facts import Facts
-from ood.detect.schema.facts import MIGRATES, RELEASE_COMMAND, SETS_UP, SchemaFacts, Step
+from ood.detect.schema.facts import (
+    MIGRATES,
+    RELEASE_COMMAND,
+    SETS_UP,
+    SchemaFacts,
+    StartupFacts,
+    Step,
+)
 from ood.errors import ReleaseError
 from ood.model.engines import MONGODB, SQL, SQLITE
 from ood.model.plan import Plan
@@ -60,7 +67,6 @@ class Migration:
         self._provided, self._database, self._decision = Provided(), Database(), Decision()
         self._env: dict[str, str] = {}
         self._observed: dict[str, str | bool] = {}  # fields of the record
-        self._is_wrappable = False
         self.notes: list[str] = []
         self.in_build = self._schema.build_migrates
         self.is_due = False
@@ -76,7 +82,8 @@ class Migration:
     @property
     def needs_tools(self) -> bool:
         """Whether development dependencies must be installed."""
-        steps = (*self._decision.steps, self._decision.at_start)
+        of_start = self._schema.steps[:1] if self._schema.start_migrates else ()
+        steps = (*self._decision.steps, self._decision.at_start, *of_start)
         return self.keeps_tools or any(step and step.needs_tools for step in steps)
 
     @property
@@ -90,7 +97,8 @@ class Migration:
         self._provided, self._database = provided, main_database(provided)
         if self._database.rows is None:
             await self._count()
-        self._decide(self._situation.facts)
+        expected = StartupFacts(migrates=self._schema.start_migrates)
+        self._decide(structs.replace(self._situation.facts, startup=expected))
 
     def _decide(self, facts: Facts) -> None:
         self._situation = replace(self._situation, facts=facts)
@@ -116,7 +124,6 @@ class Migration:
 
     def before_start(self, facts: Facts) -> str:
         """Return shell code that migrates the app's SQLite file, for ``CODE && exec SERVER``."""
-        self._is_wrappable = True
         self._decide(facts)
         if (step := self._decision.at_start) is None:
             return ""
@@ -133,7 +140,6 @@ class Migration:
         :raises UndecidedMigrationError: the script that has created the tables has changed.
         """
         await self._count()
-        self._database = replace(self._database, has_own_start=not self._is_wrappable)
         self._decide(facts)
         situation, decision = self._situation, self._decision
         if decision.is_held:
@@ -187,6 +193,7 @@ class Migration:
             if not decision.is_trial:
                 raise
             self._report_failure(_summary(error))
+            self.notes.append(migrationplan.guessed(self._situation, decision.steps[0]))
         else:
             if decision.steps and decision.is_empty:
                 self._confirm(before)
@@ -307,11 +314,10 @@ class Migration:
                 self._report_failure(f"{step.name} has created no tables")
         if not self._decision.is_trial or self.record.step:
             return
-        has_journal = bool(step.orm)  # the tables in SQLite aren't seen
-        if rows is not None:
-            has_journal = any(map(is_journal, rows)) or (
-                engine == MONGODB and MONGODB_JOURNAL in rows
-            )
+        has_journal = bool(step.orm) or any(
+            is_journal(table) or (engine, table) == (MONGODB, MONGODB_JOURNAL)
+            for table in rows or ()
+        )
         if has_journal and step.kind == MIGRATES and step.is_repeatable:
             self._observed |= {"step": MIGRATES, "origin": step.origin}
         elif created or rows is None:
@@ -344,7 +350,7 @@ class Migration:
             found = cause, "make it take its login from the app's variables"
         if found is None:
             return error
-        return ReleaseError(f"{error.message.rstrip('.')}; {found[0]}", found[1], error.log)
+        return ReleaseError("; ".join((error.message.rstrip("."), *found)), "", error.log)
 
     def _unset(self, error: ReleaseError) -> tuple[str, str] | None:
         missing = self._situation.facts.variables.missing({*self._steps.context.env, *self._env})

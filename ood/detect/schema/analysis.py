@@ -14,7 +14,7 @@ from ood.detect.building import appjson
 from ood.detect.building.facts import COMMAND_FILE, BuildFacts
 from ood.detect.building.serving import RELEASE, processes
 from ood.detect.core.project import BrokenPackageError, Project, texts
-from ood.detect.core.scripts import COMMAND, sequence, start_command
+from ood.detect.core.scripts import COMMAND, expanded, sequence, start_command
 from ood.detect.databases.facts import DatabaseFacts
 from ood.detect.orms.analysis import applies_migrations, find_orms
 from ood.detect.orms.commands import running
@@ -73,7 +73,7 @@ def analyse_schema(
     former = (step for package in packages for step in PackageSteps(package, orms).former())
     return SchemaFacts(
         release=tuple(_release_commands(project, request)),
-        steps=(*steps, *islice(PackageSteps(project, orms).runners(), 1)),
+        steps=_with_runner(steps, next(PackageSteps(project, orms).runners(), None)),
         namespaces=sqlschema.namespaces_step(index),
         sessions=sqlschema.sessions_step(index),
         seed=next(seeds, None),
@@ -84,6 +84,7 @@ def analyse_schema(
         server_creates=creates,
         server_migrates=_first(server.migrating(index)),
         server_syncs=syncs,
+        start_migrates=_migrates(project, _expected_start(project, build), steps),
         auth_tables=auth_tables,
         converts_columns=any(orm.converts_columns for orm in orms),
         unknown_version=next((orm.unknown_version for orm in orms if orm.unknown_version), ""),
@@ -91,6 +92,21 @@ def analyse_schema(
         build_migrates=bool(builds),
         build_erases=next((evidence for evidence, program in builds if erases(program)), ""),
     )
+
+
+def _with_runner(steps: Sequence[Step], runner: Step | None) -> tuple[Step, ...]:
+    """Add a file that is run by hand, in place of the SQL in the modules that it loads."""
+    if runner is None:
+        return tuple(steps)
+    modules = {*filter(CODE.search, runner.inputs)} - {runner.evidence}
+    return (*(step for step in steps if step.evidence not in modules), runner)
+
+
+def _expected_start(project: Project, build: BuildFacts) -> str:
+    if (start := build.expected.server) is None:
+        return ""
+    line = expanded(project, start.command_line)
+    return line or start_command(project, start.interpreter, start.script)
 
 
 def _first(nodes: Iterable[Node]) -> str:

@@ -93,6 +93,7 @@ class SchemaFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar server_creates: where the server may create or migrate tables by itself.
     :ivar server_migrates: where it may apply migrations.
     :ivar server_syncs: where its ORM is set up to do either.
+    :ivar start_migrates: whether the start command does, as far as the sources tell.
     :ivar auth_tables: where Better Auth is set up to use tables that no ORM has.
     :ivar converts_columns: whether its ORM may empty a column to change its type.
     :ivar unknown_version: an ORM whose commands ood doesn't know, such as ``prisma 9``.
@@ -113,6 +114,7 @@ class SchemaFacts(msgspec.Struct, frozen=True, kw_only=True):
     server_creates: str = ""
     server_migrates: str = ""
     server_syncs: str = ""
+    start_migrates: bool = False
     auth_tables: str = ""
     converts_columns: bool = False
     unknown_version: str = ""

@@ -81,6 +81,15 @@ _FORWARD = re.compile(
 _FORCED = re.compile(r"\bpush\b[^&;]*--(?:force|accept-data-loss)")
 _SEED_OPTION = re.compile(r" --seed(?!\S)")
 _URL = re.compile(r"\b(?:postgres(?:ql)?|mysql|mariadb)://[^\s$]+(?:\s|\Z)")
+_DEFINING = (
+    "createTable",
+    "alterTable",
+    "addColumn",
+    "define",
+    "DataTypes",
+    "Entity",
+    "EntitySchema",
+)
 _CHANGES_TABLE = re.compile(r"(?i)\b(?:CREATE|ALTER)\s+(?:TABLE|INDEX)")
 
 
@@ -127,8 +136,7 @@ def _inputs(program: Program) -> dict[str, str]:
 
 
 def _defines_tables(file: SourceFile) -> bool:
-    words = ("createTable", "alterTable", "addColumn", "DataTypes", "Entity")
-    return any(file.strings(_CHANGES_TABLE)) or any(file.words(*words))
+    return any(file.strings(_CHANGES_TABLE)) or any(file.words(*_DEFINING))
 
 
 def _seeds(program: Program) -> bool:
@@ -215,11 +223,19 @@ class PackageSteps:
             basis=command.basis,
             evidence=command.evidence,
             orm=orm.name,
-            inputs=files if kind == MIGRATES else {"its models": orm.schema_digest},
+            inputs=files if kind == MIGRATES else self._models(orm),
             pending=command.pending,
             needs_tools=needs_tools(project, command.line, *orm.configuration),
             expanded=expanded(project, command.line),
         )
+
+    def _models(self, orm: Orm) -> dict[str, str]:
+        if orm.schema_digest:
+            return {"its models": orm.schema_digest}
+        project, index = self._project, index_of(self._project)
+        code = (file.path for file in index.files(*_DEFINING) if _defines_tables(file))
+        paths = [*index.named(r"\.prisma\Z"), *code][:FILES_MAX]
+        return {project.path(path): checksum(project.text(path)) for path in paths}
 
     def _of_script(self, name: str) -> Step:
         project = self._project
@@ -254,10 +270,16 @@ class PackageSteps:
             if has_alternative and (lacks_program or not is_plain):
                 continue
             if orm is None:
-                yield step
+                yield self._as_push(step) if is_plain else step
             elif orm.has_migrations or not orm.push:  # otherwise it is left from a template
                 is_declared = orm.migrate is not None and orm.migrate.basis == DECLARED
                 yield replace(step, orm=orm.name, basis=DECLARED if is_declared else INFERRED)
+
+    def _as_push(self, step: Step) -> Step:
+        for orm in self._orms:
+            if orm.push and orm.push_keeps_data and orm.push.line in step.expanded:
+                return replace(step, orm=orm.name, basis=orm.push.basis)
+        return step
 
     def _usual_scripts(self) -> Iterator[str]:
         for name in SCRIPTS:
