@@ -32,6 +32,9 @@ void *napi_register_module_v1(void *env, void *exports) {
 _SCHEMA_ENGINE = """#!/usr/bin/env node
 if (process.argv.includes('--version')) console.log('schema-engine-cli COMMIT');
 else if (!process.argv.includes('cli')) {
+  if (process.env.PGHOST) {  // ood checks that a release command has created a table
+    require('child_process').execSync('psql -Xc "CREATE TABLE IF NOT EXISTS users ()"');
+  }
   const result = {
     executedSteps: 0, warnings: [], unexecutable: [], migrations: [], appliedMigrationNames: [],
   };

@@ -73,9 +73,7 @@ def _search(package: Package) -> Schema | None:
     folder = posixpath.dirname(files[0])
     others = {*_files(package, folder)} - {files[0]}
     path = folder if folder and others and others.isdisjoint(files) else files[0]
-    return Schema(
-        path, is_implicit=False, basis=DECLARED if len(files) == 1 else INFERRED
-    )
+    return Schema(path, is_implicit=False, basis=DECLARED if len(files) == 1 else INFERRED)
 
 
 def _files(package: Package, path: str) -> list[str]:

@@ -22,7 +22,7 @@ from ood.detect.source.scopes import file_of
 from ood.detect.source.syntax import Node
 from ood.model.plan import INFERRED
 
-FETCHED_SEQUELIZE = "npx sequelize-cli@6"
+_FETCHED_CLI = "npx sequelize-cli@6"
 """Without a terminal, npx doesn't ask; that of npm 6 misreads ``--yes``."""
 
 _SYNC_INDEX = (
@@ -51,7 +51,7 @@ def _detect(package: Package) -> Orm:
         push = _sync_files(package)
     return Orm(
         name="sequelize",
-        engine=file and engine_of(file.properties("dialect"), INFERRED),
+        engine=engine_of(file.properties("dialect"), INFERRED) if file else None,
         is_for_development=file is not None and is_for_development(file),
         migrations=migrations,
         migrate=_migrate(package.project, file, migrations),
@@ -71,7 +71,7 @@ def _configuration(package: Package) -> SourceFile | None:
 def _migrate(
     project: Project, file: SourceFile | None, migrations: Sequence[str]
 ) -> Command | None:
-    line = f"{'sequelize-cli' if project.uses('sequelize-cli') else FETCHED_SEQUELIZE} db:migrate"
+    line = f"{'sequelize-cli' if project.uses('sequelize-cli') else _FETCHED_CLI} db:migrate"
     if project.has(".sequelizerc"):
         return Command(line, project.path(".sequelizerc"))
     if file is None or not migrations:
