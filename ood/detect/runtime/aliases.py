@@ -9,7 +9,8 @@ import posixpath
 import re
 from collections.abc import Mapping
 
-from ood.detect.building.serving import DEVELOPMENT, STARTS
+from ood.detect.building.serving import DEVELOPMENT
+from ood.detect.building.workspaces import STARTS
 from ood.detect.core.project import Project
 from ood.detect.source.resolution import compiler_options
 

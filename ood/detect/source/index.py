@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Hashable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import cached_property, lru_cache
 from itertools import chain
+from typing import cast
 
 from ood.detect.core.project import PACKAGE, Files, Project, texts
 from ood.detect.source.file import Import, SourceFile
@@ -46,7 +47,7 @@ def index_of(project: Project, *, nested: bool = True) -> Index:
     :param nested: whether to include all directories that have their own package.json. The
         workspace's packages that the project depends on are always included.
     """
-    return _index(project.files, project.directory, nested, _reads_code.get())
+    return _index(cast("Hashable", project.files), project.directory, nested, _reads_code.get())
 
 
 @lru_cache(INDEXES_MAX)
@@ -159,7 +160,7 @@ class Index:
     # -- roles
 
     def _has_role(self, file: SourceFile, roles: Role) -> bool:
-        return roles is Role.OWN or self.role(file.path) in roles
+        return roles is Role.OWN or bool(self.role(file.path) & roles)
 
     def role(self, path: str) -> Role:
         """Return a file's role; files in directories that aren't listed count as vendored."""

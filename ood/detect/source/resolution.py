@@ -95,7 +95,7 @@ class Resolver:
             package = self._at(owner)
             options = compiler_options(package)
             base = texts(options).get("baseUrl", "")
-            installed = {name: [] for name in texts(manifest(package).get("dependencies"))}
+            installed = dict.fromkeys(texts(manifest(package).get("dependencies")))
             self._aliases[owner] = [
                 ("", manifest(package).get("imports")),
                 (base, options.get("paths")),
