@@ -303,18 +303,19 @@ class DatabaseAdmin:
 
 def _with_tables_step(added: Database, app: App, facts: Facts) -> Database:
     """Say how a new database gets its tables."""
-    schema, name = facts.schema, quote(added.app)
+    schema, quoted = facts.schema, quote(added.app)
     step = next(iter(schema.release), None) or schema.step_for(added.engine)
     if facts.startup.migrates and not schema.release:
         return added
     if step and app.release is not None:
         return msgspec.structs.replace(added, needs_release=True)
     if step and not step.title and step.kind != SETS_UP:
-        note = f"to create its tables: ood run {name} -- {step.command}"
+        command = step.command
+        note = f"to create its tables: ood run {quoted} -- {command}"
     elif not step and schema.needs_tables and added.engine in SQL and not added.external:
         note = (
             "it seems to need tables, and ood found nothing in its sources that creates them. Get "
-            f"their SQL from its developer, and apply it: ood database shell {name} < FILE"
+            f"their SQL from its developer, and apply it: ood database shell {quoted} < FILE"
         )
     else:
         return added

@@ -11,7 +11,7 @@ from contextlib import closing
 from pathlib import Path
 
 import msgspec
-from twisted.internet.defer import maybeDeferred
+from twisted.internet.defer import maybeDeferred, succeed
 from twisted.internet.task import Clock
 from zope.interface import implementer
 
@@ -22,6 +22,8 @@ from ood.data.contents.checking import DamagedError
 from ood.data.contents.sitedata import SiteData
 from ood.data.secrets import SiteSecrets
 from ood.deploy.releases.files import ReleaseFiles
+from ood.detect.facts import Facts
+from ood.detect.schema.facts import StartupFacts
 from ood.errors import UnavailableError
 from ood.interfaces import ICertificateCopies
 from ood.interfaces.data import IDatabaseEngine, IDatabases, IStagingEngine
@@ -213,6 +215,7 @@ class Machine:
             self.monitor,
             data=AppData(None, self.clock, self.apps, maybeDeferred),
             releases=self.releases,
+            facts=lambda *_: succeed(Facts(startup=StartupFacts(may_erase=False))),
             databases=self.databases,
             certificates=self.certificates,
             secrets=self.secrets,

@@ -92,9 +92,10 @@ def _default_address(facts: DatabaseFacts, app: str, engine: str) -> Suggestion:
     text = f"It expects {TITLES[engine]} at 127.0.0.1:{PORTS[engine]}, which all apps could use"
     if engine == REDIS:
         return Suggestion(text=f"{text}.", command="apt install redis-server")
+    command = add_command(app, engine)
     return Suggestion(
         text=f"{text}; for a database of its own: {facts.access(engine).remedy}.",
-        command=f"ood update {quote(app)} && {add_command(app, engine)}",
+        command=f"ood update {quote(app)} && {command}",
         warning=True,
     )
 

@@ -6,6 +6,7 @@ import posixpath
 import re
 from collections.abc import Iterator, Sequence
 from itertools import islice
+from shlex import quote
 
 from msgspec.structs import replace
 
@@ -43,7 +44,9 @@ def analyse_databases(project: Project, request: Request) -> DatabaseFacts:
     needs = tuple(find_needs(index, connections, orms))
     main = next((need.engine for need in needs if need.engine != REDIS), "")
     logins = Logins(index, connections, orms, main)
-    starts = (f"npm run {name}" for name in project.scripts if name.startswith(("start", "prod")))
+    starts = (
+        f"npm run {quote(name)}" for name in project.scripts if name.startswith(("start", "prod"))
+    )
     start = expanded(project, request.commands.get("startCommand") or "; ".join(starts))
     return DatabaseFacts(
         needs=tuple(need for need in needs if need.engine in TITLES),
