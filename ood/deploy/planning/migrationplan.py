@@ -156,17 +156,17 @@ def _about_skipped(situation: Situation, decision: Decision) -> Iterator[Suggest
 
 
 def _about_new_database(situation: Situation, decision: Decision) -> Iterator[Suggestion]:
-    schema, name = situation.facts.schema, quote(situation.name)
+    schema, name = situation.facts.schema, situation.name
     if decision.is_empty and schema.auth_tables:
         yield Suggestion(
             text="Better Auth needs tables of its own.",
-            command=f"ood run {name} -- {_AUTH_MIGRATE}",
+            command=f"ood run {quote(name)} -- {_AUTH_MIGRATE}",
             evidence=schema.auth_tables,
         )
     elif decision.record.lacks_schema and not schema.unknown_version:
         yield Suggestion(
             text="The app seems to need tables, and ood found nothing that creates them.",
-            command=f"ood database shell {name} < FILE",
+            command=f"ood database shell {quote(name)} < FILE",
         )
     for step in (step for step in decision.steps if step.adds_accounts):
         text = "Its SQL adds accounts whose passwords are in the sources; change them."
@@ -175,7 +175,7 @@ def _about_new_database(situation: Situation, decision: Decision) -> Iterator[Su
         needs_start = situation.facts.startup.migrates or not decision.steps
         yield Suggestion(
             text="A seed script may add initial data, or accounts with known passwords.",
-            command=f"ood start {name} && " * needs_start + _running(situation, seed),
+            command=f"ood start {quote(name)} && " * needs_start + _running(situation, seed),
             evidence=seed.evidence,
         )
 
@@ -188,18 +188,19 @@ def _seed(situation: Situation, decision: Decision) -> Step | None:
 
 
 def _about_foreign(situation: Situation, provided: Provided) -> Iterator[Suggestion]:
-    schema, name = situation.facts.schema, quote(situation.name)
+    schema, name = situation.facts.schema, situation.name
     if schema.release or situation.declared(RELEASE_COMMAND) or situation.facts.startup.migrates:
         return
     for engine, variable in provided.foreign.items():
         if step := schema.step_for(engine):
             piped = (
-                f"ood run {name} -- printenv {quote(variable)} | ood database add {name} --url -"
+                f"ood run {quote(name)} -- printenv {quote(variable)} | "
+                f"ood database add {quote(name)} --url -"
             )
             yield Suggestion(
                 text=f'ood doesn\'t apply "{step.name}", and has no backup of the database, '
                 "because it doesn't know its URL.",
-                command=piped if variable else f"ood database add {name} --url-file FILE",
+                command=piped if variable else f"ood database add {quote(name)} --url-file FILE",
                 evidence=step.evidence,
                 warning=True,
             )
@@ -218,7 +219,8 @@ def _command(situation: Situation, step: Step) -> str:
 
 
 def _running(situation: Situation, step: Step) -> str:
-    return f"ood run {quote(situation.name)} -- {_command(situation, step)}"
+    command = _command(situation, step)
+    return f"ood run {quote(situation.name)} -- {command}"
 
 
 def _setting(situation: Situation, value: str) -> str:

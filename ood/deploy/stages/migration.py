@@ -6,7 +6,7 @@ import os
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import replace
-from shlex import quote
+from shlex import join, quote
 from typing import Any
 
 from msgspec import structs
@@ -169,11 +169,11 @@ class Migration:
     def _warn_of_unfinished(self) -> None:
         current, step = self._situation.current, self._decision.skipped
         if step and current and current.tables and current.tables.failure and self._database.rows:
-            database = f"{quote(self._situation.name)} {quote(self._database.engine)}"
+            quoted = join((self._situation.name, self._database.engine))
             self.notes.append(
                 f"warning: ood doesn't try {step.name} again, because the database has rows. If "
                 "the failed attempt has left them, tables may be missing. To start with an empty "
-                f"one: ood database remove {database} && ood database add {database}"
+                f"one: ood database remove {quoted} && ood database add {quoted}"
             )
 
     def _warn_of_loss(self, text: str) -> None:
