@@ -19,6 +19,8 @@ from ood.detect.orms.provider import (
 )
 from ood.detect.orms.versions import version_of
 from ood.detect.source.index import INDEXES_MAX, Index, index_of
+from ood.detect.source.roles import Role, file_role
+from ood.model.plan import DECLARED
 
 MIGRATIONS_MAX = 2_000
 """Migration files to report; projects that are ten years old have a few hundred."""
@@ -55,7 +57,20 @@ def _of_package(project: Project) -> Iterator[Orm]:
                 migrations=orm.migrations[-MIGRATIONS_MAX:],
                 has_migrations=orm.has_migrations or bool(orm.migrations),
             )
+            if orm.migrate and _is_configured(orm, orm.migrate.evidence, project):
+                orm = replace(orm, migrate=replace(orm.migrate, basis=DECLARED))
             yield _without_commands(orm) if orm.unknown_version else orm
+
+
+def _is_configured(orm: Orm, evidence: str, project: Project) -> bool:
+    """Whether migrations follow from the tool's own file, and the project has no other way."""
+    provider, index = PROVIDERS[orm.name], index_of(project)
+    if not orm.migrations or file_role(evidence, is_top=False) is not Role.CONFIG:
+        return False
+    scripts = ";".join(project.scripts.values())
+    has_own = orm.syncs_at or re.search(provider.migrate_command, scripts)
+    files = index.files("migrat", "Migrat", "umzug", roles=Role.OWN)
+    return not index.reads_code or not (has_own or any(map(provider.is_migrator, files)))
 
 
 def _without_commands(orm: Orm) -> Orm:
