@@ -54,7 +54,7 @@ GROUPS = {
     "deployments": Group(
         """integration.test_tables integration.test_readiness integration.test_site_variables
         integration.test_*release* integration.test_push_and_overlap integration.test_uploads_kept
-        integration.test_assets integration.test_example_values"""
+        integration.test_assets integration.test_example_values integration.test_by_hand"""
     ),
     "backups": Group(
         """integration.test_backups integration.test_restore integration.test_move

@@ -1,0 +1,1 @@
+// Written at each start.

@@ -1,0 +1,10 @@
+const { Pool } = require('pg');
+
+const db = new Pool({ connectionString: process.env.DATABASE_URL });
+
+async function main() {
+  if (process.argv[2] === '--reset') await db.query('DROP TABLE IF EXISTS orders');
+  await db.query('CREATE TABLE IF NOT EXISTS orders (id serial PRIMARY KEY, item text)');
+  await db.end();
+}
+main();

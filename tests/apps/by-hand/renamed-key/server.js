@@ -1,0 +1,5 @@
+const serve = require('./serve');
+const { createHmac } = require('node:crypto');
+
+const key = process.env.VOUCHER_KEY;
+serve({ '/': () => createHmac('sha256', key).update('voucher').digest('hex') });

@@ -1,0 +1,16 @@
+const serve = require('./serve');
+const { Pool } = require('pg');
+
+const db = new Pool({ connectionString: process.env.DATABASE_URL });
+const archive = process.env.ARCHIVE_URL ? new Pool({ connectionString: process.env.ARCHIVE_URL }) : null;
+const routes = {
+  '/order': async () => (await db.query("INSERT INTO orders (item) VALUES ('tea')")).rowCount,
+  '/orders': async () => (await db.query('SELECT item FROM orders ORDER BY id')).rows,
+  '/archive': () => archive && archive.query('INSERT INTO closings (day) VALUES (now())'),
+};
+
+async function main() {
+  await db.query('CREATE TABLE IF NOT EXISTS orders (id serial PRIMARY KEY, item text)');
+  serve(routes);
+}
+main();
