@@ -61,6 +61,8 @@ class InProcessAnalyzer(Analyzer):
 class FileRunner:
     """Runs ood's own commands on files; all others succeed without running."""
 
+    clock = Clock()
+
     async def run(self, command: ResolvedCommand, env: Any, **_: Any) -> CommandResult:
         program, *arguments = command.argv
         if Path(program).name in FILE_COMMANDS:
@@ -125,7 +127,7 @@ class Deployments:
             Clock(),
             self._apps,
             lambda *_: None,
-            analyzer=InProcessAnalyzer(None, self._apps),
+            analyzer=InProcessAnalyzer(FileRunner(), self._apps),
             databases=self._databases,
         )
         self._store._runner = self._store._unfinished._runner = FileRunner()

@@ -51,7 +51,7 @@ def expected_serving(project: Project, request: Request, *, builds: bool) -> Ser
     if first and first.serving and not request.only_files:
         wins = CONVENTIONS not in request.answers and serving.is_production(project, first)
         if not (first.plain or wins):  # it may turn out to be a program of a package
-            return ServingFacts(title=title, evidence=first.evidence)
+            return ServingFacts(title=title, evidence="" if detector else first.evidence)
         if builds and not serving.exists(project, first.serving):
             found = Result(title, first.serving, evidence=first.evidence)
     elif builds or not isinstance(found, Result):
