@@ -928,7 +928,7 @@ class KeepingTests(ReleasesCase):
         await self.releases.prune("app", names[0])
         kept = {names[0], *names[3:]}
         self.assertEqual({one.name for one in self.releases.listed("app", None)}, kept)
-        directories = {name for name in self.left() if not name.endswith(".json")}
+        directories = {name.partition(".")[0] for name in self.left()}
         self.assertEqual(directories, kept)
 
     @run

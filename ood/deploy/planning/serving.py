@@ -76,10 +76,10 @@ def built(situation: Situation, facts: ServingFacts) -> ServingFacts:
     if situation.app.type != STATIC:
         hint = f"to name the directory to serve: {how_to_set(situation, 'root', 'DIR')}"
         raise ReleaseError("startCommand is none, but the build has left no index.html", hint)
-    name, source = quote(situation.name), quote(situation.order.source or situation.app.cwd)
+    quoted, source = quote(situation.name), situation.order.source or situation.app.cwd
     raise ReleaseError(
         f"it is not a static site: {facts.title} must run on the server",
-        f"to run it: ood delete {name} && ood init {name} {source}",
+        f"to run it: ood delete {quoted} && ood init {quoted} {quote(source)}",
     )
 
 
