@@ -54,7 +54,7 @@ class UnfinishedBuilds:
         """Keep the packages and downloads of an app that is about to be removed."""
         home = self._apps / name
         for kind, pattern in ((CACHE, f"{CACHE}-*"), (reuse.DIRECTORY, reuse.DIRECTORY)):
-            for directory in home.glob(pattern):
+            for directory in filter(_has_content, home.glob(pattern)):
                 if not await self._in_thread(_has_files, directory):  # as after a dry run
                     continue
                 await remove_tree(self._runner, self._directory / name / kind)
@@ -114,6 +114,13 @@ class UnfinishedBuilds:
 def _has_files(directory: Path) -> bool:
     with suppress(RecursionError):  # the app's user has made this tree
         return any(files for _, _, files in os.walk(directory))
+    return False
+
+
+def _has_content(directory: Path) -> bool:
+    """A dry run leaves only git's settings, which must not displace another app's packages."""
+    with suppress(OSError):
+        return bool({*os.listdir(directory)} - {".gitconfig", "known_hosts"})
     return False
 
 
