@@ -9,9 +9,9 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.detect.core.project import Project
-from ood.detect.core.scripts import needs_tools
 from ood.detect.orms.migrationfiles import count_migrations
 from ood.detect.schema.facts import ADAPTS, SETS_UP, Step
+from ood.detect.schema.tooling import needs_tools
 from ood.model.tables import has_own_tables
 from tests.detect.schemas import schema_of
 from tests.detect.support import Tree, package

@@ -7,7 +7,6 @@ from collections.abc import Container, Iterator
 from shlex import quote
 
 from ood.detect.core.project import Project
-from ood.detect.source.imports import needs_development
 
 DEPTH_MAX = 4
 """Maximum depth of scripts that call each other."""
@@ -24,9 +23,8 @@ _RUNS_SCRIPT = re.compile(
 )
 _SHELL_COMMENT = re.compile(r"^[ \t]*#.*", re.MULTILINE)
 _SHELL_FILE = re.compile(r"(?:\b(?:ba)?sh +|(?<!\S)\./)([\w./-]{1,200}\.sh)\b")
-_WORD = re.compile(r"[\w@./-]+")
-_CODE = re.compile(r"\.[cm]?[jt]s\Z")
-_TYPESCRIPT_RUNNERS = frozenset({"ts-node", "ts-node-dev", "tsx", "typescript"})
+WORD = re.compile(r"[\w@./-]+")
+CODE = re.compile(r"\.[cm]?[jt]s\Z")
 
 
 def expanded(project: Project, command: str, kept: Container[str] = ()) -> str:
@@ -77,34 +75,9 @@ def start_command(project: Project, interpreter: str, script: str) -> str:
 
 def own_files(project: Project, command: str) -> Iterator[str]:
     """Yield the project's code files that an expanded command names."""
-    for word in dict.fromkeys(_WORD.findall(command)):
-        path = word if _CODE.search(word) and project.has(word) else None
+    for word in dict.fromkeys(WORD.findall(command)):
+        path = word if CODE.search(word) and project.has(word) else None
         if path is None and "/" in word:
             path = project.script_file(word) or project.script_file(f"{word}.ts")
         if path and "node_modules/" not in path:
             yield path
-
-
-def needs_tools(project: Project, command: str, *files: str) -> bool:
-    """Whether a command needs a package that only ``devDependencies`` provide.
-
-    :param files: files that it loads without naming them.
-    """
-    only = project.development.keys() - project.dependencies.keys()
-    text = expanded(project, command)
-    words = {part for word in _WORD.findall(text) for part in (word, *word.split("/"))}
-    loaded = [*own_files(project, text), *files]
-    is_typescript = any(word.endswith("ts") and _CODE.search(word) for word in (*words, *loaded))
-    return (
-        any(not words.isdisjoint(_programs(package)) for package in only)
-        or (is_typescript and not only.isdisjoint(_TYPESCRIPT_RUNNERS))
-        or (bool(only) and needs_development(project, loaded))
-    )
-
-
-def _programs(package: str) -> tuple[str, ...]:
-    """Return likely names of a package's program, which are known only once it is installed."""
-    scope, _, name = package.removeprefix("@").rpartition("/")
-    if scope:
-        return (package, scope, f"{scope}-{name}") if scope != "types" else ()
-    return ("tsc",) if name == "typescript" else (name, re.sub(r"-(?:cli|ctl)\Z", "", name))

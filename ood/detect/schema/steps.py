@@ -10,7 +10,7 @@ from shlex import join, quote
 from msgspec.structs import replace
 
 from ood.detect.core.project import PACKAGE, Project
-from ood.detect.core.scripts import COMMAND, expanded, needs_tools, sequence
+from ood.detect.core.scripts import COMMAND, expanded, sequence
 from ood.detect.databases.analysis import LOADS_ENV_FILE
 from ood.detect.orms.analysis import applies_migrations
 from ood.detect.orms.commands import running
@@ -21,6 +21,7 @@ from ood.detect.schema.facts import ADAPTS, MIGRATES, SETS_UP, Step
 from ood.detect.schema.program import FILES_MAX, SQL_FILE, Program, checksum
 from ood.detect.schema.server import is_served
 from ood.detect.schema.sqltext import CREATES_TABLE
+from ood.detect.schema.tooling import needs_tools
 from ood.detect.source.file import SourceFile
 from ood.detect.source.index import index_of
 from ood.detect.source.roles import CODE
