@@ -8,7 +8,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ood.detect.core.project import Project
-from ood.detect.source.environment import env_reads, reads_in
+from ood.detect.source.environment import env_reads, is_test, reads_in
 from ood.detect.source.file import CHARACTERS_MAX, SourceFile
 from ood.detect.source.index import Index, index_of, reading
 from ood.detect.source.roles import Role
@@ -133,7 +133,8 @@ class EnvironmentTests(TestCase):
             ("const a = process.env.A; f(a.trim() === 'on')", True),
             ("const a = process.env.A; if (a) f(a)", False),
         ):
-            self.assertEqual(reads_in(SourceFile("a.js", code))[0].is_tested, expected, code)
+            (read,) = reads_in(SourceFile("a.js", code))
+            self.assertEqual(all(map(is_test, read.uses)), expected, code)
 
 
 class RobustnessTests(TestCase):
@@ -146,7 +147,7 @@ class RobustnessTests(TestCase):
     def examine(self, code: str) -> None:
         index = indexed({"a.ts": code})
         flow, file = Flow(index), index.file("a.ts")
-        _ = [read.is_tested for read in reads_in(file)], [*flow.package_calls("pg")]
+        _ = [is_test(read.node) for read in reads_in(file)], [*flow.package_calls("pg")]
         for call in file.calls("f"):
             _ = flow.member(flow.values(call), "b"), [*call.conditions()], call.keys
 

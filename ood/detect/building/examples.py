@@ -50,7 +50,7 @@ def required_settings(project: Project, script: str) -> Iterator[tuple[str, str]
             posixpath.normpath(posixpath.join(posixpath.dirname(file.path), specifier))
             for file in code
             for specifier, _ in file.imports
-            if specifier.startswith(".") and not index.resolver.resolve(file.path, specifier)
+            if specifier.startswith(".") and not index.resolver.imported(file.path, specifier)
         }
         readers = [
             file
@@ -74,7 +74,7 @@ def uncopied_modules(project: Project) -> Iterator[tuple[str, str]]:
             specifier.removesuffix(".js").endswith(stem)
             for file in index.files(stem, roles=Role.OWN)
             for specifier, _ in file.imports
-            if not index.resolver.resolve(file.path, specifier)
+            if not index.resolver.imported(file.path, specifier)
         )
         if real.endswith(".ts") and not project.has(real) and any(unresolved):
             yield path, real

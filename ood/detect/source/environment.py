@@ -55,11 +55,6 @@ class Read:
         name = parent.field("name") if parent and parent.type == "variable_declarator" else None
         return (uses_of(name) if name and name.type == "identifier" else []) or [self.node]
 
-    @property
-    def is_tested(self) -> bool:
-        """Whether the value is only tested or compared."""
-        return all(map(is_test, self.uses))
-
 
 def env_reads(index: Index, *names: str, roles: Role = Role.RUNNING) -> Iterator[Read]:
     """Yield the reads of some variables; without names, of all."""

@@ -258,7 +258,7 @@ class Index:
         yield from (name for name in workspace if path.startswith(f"{workspace[name]}/"))
 
     def _imported_by(self, file: SourceFile) -> Iterator[str]:
-        paths = (self.resolver.resolve(file.path, specifier) for specifier in file.specifiers)
+        paths = (self.resolver.imported(file.path, specifier) for specifier in file.specifiers)
         return filter(None, paths)
 
     def loaded(self, *starts: str) -> Iterator[SourceFile]:

@@ -43,7 +43,7 @@ class Resolver:
         self._owners: dict[str, str] = {}
         self._aliases: dict[str, list[tuple[str, object]]] = {}
 
-    def resolve(self, importer: str, specifier: str) -> str | None:
+    def imported(self, importer: str, specifier: str) -> str | None:
         """Return the file that an import loads; None for an installed package or a missing file."""
         candidates = self._candidates(posixpath.dirname(importer), specifier) if specifier else ()
         return next(filter(None, map(self.file, candidates)), None)

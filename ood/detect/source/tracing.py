@@ -298,7 +298,7 @@ class Flow:
         if ENVIRONMENT_MODULES.fullmatch(specifier):
             return (Other.ENVIRONMENT,)
         index = self.index
-        paths = [index.resolver.resolve(node.path, specifier)]
+        paths = [index.resolver.imported(node.path, specifier)]
         if specifier == "config":
             patterns = (rf"(?:^|/)config/{name}\.(?:json|[cm]?[jt]s)\Z" for name in _NODE_CONFIG)
             paths += (next(index.named(pattern), None) for pattern in patterns)
