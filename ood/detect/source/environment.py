@@ -117,7 +117,9 @@ def _members(owner: Node) -> Iterator[tuple[str, Node, Node | None]]:
             yield parent.name, parent, _fallback(parent)
     elif owner in {parent.field("value"), parent.field("right")}:
         pattern = parent.field("name") or parent.field("left") or parent.field("pattern")
-        for binding in unpack(pattern, parent):
+        for binding in (
+            unpack(pattern, parent) if pattern and pattern.type == "object_pattern" else ()
+        ):
             if len(binding.keys) == 1:
                 yield binding.keys[0], binding.name, binding.default or _later(binding.name)
 

@@ -157,7 +157,8 @@ class _Survey:
             is_data = name in self._signing.lifetimes or _OF_TYPEORM.fullmatch(name)
             if is_data or usage is None or not (usage.reads or usage.rules):
                 continue
-            if is_plain_value(name, value) and is_switch(example, usage):
+            is_default = usage.default and usage.default.text == value
+            if not is_default and is_plain_value(name, value) and is_switch(example, usage):
                 yield name, value
 
     def exposed(self) -> Iterator[ExposedSecret]:

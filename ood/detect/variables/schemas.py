@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from ood.detect.source.environment import UPPER_CASE
 from ood.detect.source.index import Index
+from ood.detect.source.scopes import definition_of
 from ood.detect.source.syntax import CALLS, Node
 
 _KEY = re.compile(r"""\b([A-Z][A-Z0-9_]{0,99})["']?\s{0,9}:""")
@@ -30,22 +31,27 @@ class Rule(NamedTuple):
 def schema_rules(index: Index) -> Iterator[Rule]:
     for file in index.files(*_LIBRARIES):
         if file.mentions("env", "Env", "onfig") or re.search("env|config", file.path):
+            tables = [
+                definition_of(arg) for call in file.calls("cleanEnv") for arg in call.arguments
+            ]
             for node in file.properties(*{*_KEY.findall(file.text)}):
-                yield from _of_validator(node.keys[-1], node) if node.keys else ()
+                yield from _of_validator(node.keys[-1], node, tables) if node.keys else ()
     for file in index.files("convict"):
         for option in file.objects("env"):
             yield Rule(option.entries["env"].name, option, default=option.get("default"))
     yield from _of_node_config(index)
 
 
-def _of_validator(name: str, node: Node) -> Iterator[Rule]:
+def _of_validator(name: str, node: Node, tables: list[Node]) -> Iterator[Rule]:
+    """:param tables: the objects that are passed to envalid."""
     calls = {call.name: call for call in node.find(*CALLS, nested=False)}
     options = node.argument(0) or node
     default = calls["default"].argument(0) if "default" in calls else options.get("default")
-    owner = node.parent and node.parent.parent and node.parent.parent.passed_to
     if default:
         yield Rule(name, node, default=default)
-    elif node.dotted.startswith(_REQUIRE_BY_DEFAULT) or (owner and owner.name == "cleanEnv"):
+    elif node.dotted.startswith(_REQUIRE_BY_DEFAULT) or any(
+        table.contains(node) for table in tables
+    ):
         yield Rule(name, node, required=_OPTIONAL.isdisjoint(calls))
     elif node.dotted.startswith(_REQUIRE_ON_REQUEST):
         yield Rule(name, node, required="required" in node.dotted.split("."))

@@ -168,9 +168,12 @@ class Usage:
     def _may_hold_value(self, node: Node) -> bool:
         """An untraceable setting of the same name counts, except for a name such as ``secret``."""
         values = self._flow.values(node)
-        if variables(values) or texts(values) or is_credential(self.name):
+        if variables(values) or texts(values) or not node.receiver:
             return any(variable.name == self.name for variable in variables(values))
-        return bool(node.receiver and _SETTINGS.search(node.receiver.dotted))
+        is_setting = bool(_SETTINGS.search(node.receiver.dotted))
+        is_spelled_out = "_" in self.name and _letters(node.name) == _letters(self.name)
+        is_distinct = is_spelled_out or not is_credential(self.name)
+        return node.name == self.name or (is_setting and is_distinct)
 
 
 def find_usages(index: Index) -> dict[str, Usage]:
@@ -180,6 +183,10 @@ def find_usages(index: Index) -> dict[str, Usage]:
     for rule in schema_rules(index):
         found.setdefault(rule.name, Usage(rule.name, index)).rules.append(rule)
     return found
+
+
+def _letters(name: str) -> str:
+    return name.replace("_", "").lower()
 
 
 def _expressions(word: Node) -> list[Node]:
