@@ -166,7 +166,14 @@ def check_files(app: App) -> None:
 def scaling_advice(
     name: str, after: App, facts: RuntimeFacts, *, several_machines: bool = False
 ) -> tuple[Advice, ...]:
-    """Return advice for an app that goes from one worker to several."""
+    """Return advice for an app that goes from one worker to several.
+
+    :raises ConflictError: it declares a dependency whose data several workers would corrupt.
+    """
+    if reason := sharing(facts.dependencies).single_worker:
+        command = f"ood config -a {quote(name)} -s instances {quote(str(after.instances))}"
+        hint = f"to start more anyway: {command}"
+        raise ConflictError(f"{name} stays at one worker: {reason}", hint)
     found = sharing(facts.packages)
     losses = [f"it may lose data: {found.single_worker}"] if found.single_worker else []
     advice = [Advice(text=found.remark)] if found.remark else []

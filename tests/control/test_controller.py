@@ -287,10 +287,16 @@ class Verbs(ControllerCase):
             self.failureResultOf(self.controller.scale("example.com", wanted), InvalidError)
         self.assertEqual(self.app().instances, "max")
 
-    def test_scaling_warns_of_data_in_one_process_but_obeys(self):
+    def test_app_with_data_in_one_process_is_not_scaled_up(self):
+        self.use_analysis()
+        (self.site / "package.json").write_text('{"dependencies": {"lowdb": "7"}}')
         self.successResultOf(self.init())
-        self.assertRegex(self.warnings("lowdb"), "may lose data: lowdb .*ood scale example.com 1$")
-        self.assertEqual(self.app().worker_count(), 2)
+        error = self.failureResultOf(self.controller.scale("example.com", "+1"), ConflictError)
+        self.assertIn("stays at one worker", error.value.message)
+        key, value = error.value.hint.split()[-2:]
+        self.successResultOf(self.controller.configure("example.com", {key: value}))
+        self.successResultOf(self.controller.scale("example.com", "3"))
+        self.assertEqual(self.app().instances, 3)
 
     def use_analysis(self):
         self.controller = self.make_controller(facts=lambda _, app: succeed(facts_of(app)))

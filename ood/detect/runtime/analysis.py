@@ -39,6 +39,7 @@ def analyse_runtime(project: Project, request: Request) -> RuntimeFacts:
         is_server=bool(server_framework(project) or detector_of(project, detectors())),
         saves_state=saving.evidence,
         saved_files=saving.files[:NAMES_MAX],
+        dependencies=tuple(project.table("dependencies"))[:NAMES_MAX],
         packages=tuple(sorted(packages)[:NAMES_MAX]),
         package_directories=tuple(nested[:NAMES_MAX]),
         sqlite_directories=sqlite_directories(index)[:NAMES_MAX],

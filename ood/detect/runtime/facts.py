@@ -1,4 +1,4 @@
-"""Facts about a running app. All of them are inferred."""
+"""Facts about a running app."""
 
 from __future__ import annotations
 
@@ -16,7 +16,8 @@ class RuntimeFacts(msgspec.Struct, frozen=True, kw_only=True):
     :ivar is_server: whether it depends on a framework that answers requests.
     :ivar saves_state: evidence that it loads data at its start and saves all of it from memory.
     :ivar saved_files: the files that it writes as it exits, relative to its directory.
-    :ivar packages: its dependencies, and whatever else the files that it loads import.
+    :ivar dependencies: those that its package.json declares.
+    :ivar packages: these, and whatever else the files that it loads import.
     :ivar package_directories: the directories of such files that have their own package.json.
     :ivar sqlite_directories: those in which its code names a SQLite file.
     :ivar aliases: the prefixes of the import aliases in tsconfig.json.
@@ -28,6 +29,7 @@ class RuntimeFacts(msgspec.Struct, frozen=True, kw_only=True):
     is_server: bool = False
     saves_state: str = ""
     saved_files: tuple[str, ...] = ()
+    dependencies: tuple[str, ...] = ()
     packages: tuple[str, ...] = ()
     package_directories: tuple[str, ...] = ()
     sqlite_directories: tuple[str, ...] = ()
