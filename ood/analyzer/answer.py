@@ -8,8 +8,10 @@ from ood.detect.facts import Facts
 from ood.errors import ReleaseError
 
 PROGRAM = "ood.analyzer.program"
-SECONDS_MAX = 60
-"""Timeout of one analysis: twenty times that of a large project, for a busy machine."""
+CPU_SECONDS_MAX = 60
+"""Processor time of one analysis: over ten times that of a large project."""
+SECONDS_MAX = 300
+"""Its timeout; on a busy machine, it gives way to the running apps."""
 MEMORY_BYTES_MAX = 1 << 30
 """Its address space: syntax trees take some thirty times the size of their source."""
 FACTS_BYTES_MAX = 4 << 20

@@ -14,7 +14,7 @@ from ood.common import userfiles
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.detect.facts import Facts
 from ood.detect.request import Request
-from ood.errors import OodError
+from ood.errors import OodError, ReleaseError
 from ood.system.accounts import SystemUser, find, obstacle
 from ood.system.subprograms import separate
 
@@ -38,6 +38,8 @@ def _run(request: Request) -> Facts:
             timeout=SECONDS_MAX,
             check=False,
         )
+    except UnicodeEncodeError as error:
+        raise ReleaseError(f"not UTF-8: {error.object!a}", "paths must be UTF-8 text") from None
     except subprocess.TimeoutExpired:
         raise AnalysisError(f"took longer than {SECONDS_MAX} seconds") from None
     if done.returncode:

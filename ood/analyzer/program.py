@@ -9,7 +9,7 @@ from pathlib import Path
 
 import msgspec
 
-from ood.analyzer.answer import FACTS_BYTES_MAX, MEMORY_BYTES_MAX, SECONDS_MAX
+from ood.analyzer.answer import CPU_SECONDS_MAX, FACTS_BYTES_MAX, MEMORY_BYTES_MAX
 from ood.common import landlock
 from ood.common.bootstrap import become
 from ood.detect.analysis import analyse
@@ -39,7 +39,7 @@ def restrict(user: str) -> None:
         become(user)
     limits = {
         resource.RLIMIT_AS: MEMORY_BYTES_MAX,
-        resource.RLIMIT_CPU: SECONDS_MAX,
+        resource.RLIMIT_CPU: CPU_SECONDS_MAX,
         resource.RLIMIT_FSIZE: FACTS_BYTES_MAX,
         resource.RLIMIT_CORE: 0,
     }

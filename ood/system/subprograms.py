@@ -11,9 +11,11 @@ from ood.system.accounts import SystemUser, find
 from ood.system.command import ResolvedCommand
 
 _START = (
-    "import sys, importlib; sys.path.insert(0, sys.argv.pop(1)); "
-    "sys.exit(importlib.import_module(sys.argv.pop(1)).main(*sys.argv[1:]))"
+    "import gc, sys, importlib; sys.path.insert(0, sys.argv.pop(1)); gc.disable(); "
+    "program = importlib.import_module(sys.argv.pop(1)); gc.freeze(); gc.enable(); "
+    "sys.exit(program.main(*sys.argv[1:]))"
 )
+"""Imports leave no garbage, and a short program would spend much of its time looking for some."""
 
 
 def separate(module: str, account: SystemUser, *arguments: str) -> ResolvedCommand:

@@ -11,14 +11,10 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
-import yaml
-
 DEPTH_MAX = 32
 """Levels of nesting, each of which slows the scanner down; lock files have seven."""
 ITEM = "-"
 """Stands for any item of a sequence in a path."""
-
-_LOADER = yaml.CBaseLoader if yaml.__with_libyaml__ else yaml.BaseLoader
 
 
 class Scalar(NamedTuple):
@@ -47,12 +43,17 @@ class _Collection:
 
 def scalars(text: str) -> Iterator[Scalar]:
     """Yield the values in all documents, up to the first error."""
+    import yaml  # noqa: PLC0415 - an idle service does without it
+
+    loader = yaml.CBaseLoader if yaml.__with_libyaml__ else yaml.BaseLoader
     body = text.removeprefix("\ufeff")
     with suppress(yaml.YAMLError, ValueError):
-        yield from _scalars(yaml.parse(body, _LOADER), len(text) - len(body))
+        yield from _scalars(yaml.parse(body, loader), len(text) - len(body))
 
 
 def _scalars(events: Iterator[Any], offset: int) -> Iterator[Scalar]:
+    import yaml  # noqa: PLC0415 - an idle service does without it
+
     document = 0
     stack: list[_Collection] = []
     for event in events:
