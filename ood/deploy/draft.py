@@ -15,6 +15,7 @@ from typing import Any
 from msgspec import structs
 from zope.interface import implementer
 
+from ood.common import userfiles
 from ood.common.background import completed
 from ood.common.clock import stamp, wall_time
 from ood.deploy.core import releases
@@ -130,7 +131,9 @@ class Draft:
 
     async def _current_facts(self) -> Facts | None:
         name, app, current = self._situation.name, self._situation.app, self._situation.current
-        if current is None or not self._tools.files.directory(name, current.name).is_dir():
+        if current is None or not userfiles.is_directory(
+            self._tools.files.directory(name, current.name)
+        ):
             return None
         settings = {**current.found, **current.config, **to_plain(app)}
         keys = settings.keys() & {"script", "interpreter", "directory"}

@@ -212,10 +212,7 @@ class LoadTests(SiteDataCase):
         orders = []
         build = other.releases.build
 
-        def built(
-            name: str, app: App, order: Order, told: Progress, *, migrate: bool
-        ) -> Deferred[str]:
-            self.assertFalse(migrate, "its data is what it was")
+        def built(name: str, app: App, order: Order, told: Progress) -> Deferred[str]:
             orders.append(sorted(os.listdir(str(order.source))))
             return build(name, app, order, told)
 

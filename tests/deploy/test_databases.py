@@ -159,7 +159,7 @@ class ProvidingTests(ReleasesCase):
         order = {"source": str(self.site), "answers": {"database": "postgres"}}
         error = await self.refused(ReleaseError, **order)
         self.assertIn("ood found no variable from which it reads", error.message)
-        self.assertIn("--env NAME='{postgres.url}'", error.hint)
+        self.assertIn("--env NAME='{postgres.url}'", error.message)
 
     @run
     async def test_variable_of_the_sites_own_file_is_not_called_unset(self) -> None:
@@ -179,7 +179,7 @@ class ProvidingTests(ReleasesCase):
         order = {"source": str(self.site), "answers": {"database": "postgres"}}
         error = await self.refused(ReleaseError, **order)
         self.assertIn("(ood.json) point DATABASE_URL at another database", error.message)
-        self.assertIn("change that value to {postgres.url}", error.hint)
+        self.assertIn("change that value to {postgres.url}", error.message)
 
     @run
     async def test_start_command_that_drops_the_tables_is_warned_of(self) -> None:

@@ -17,6 +17,7 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from zope.interface import implementer
 
+from ood.analyzer.service import Analyzer
 from ood.cluster.features.apps import connect
 from ood.cluster.features.parts import Cluster, Parts
 from ood.control.controller import Controller
@@ -36,6 +37,7 @@ from ood.model.release import Order
 from ood.model.status import AppStatus
 from ood.procmon.logs import Logs
 from ood.store.file import FileStore
+from ood.system.runner import Runner
 from ood.testing.appdata import MemoryAppData
 from ood.testing.nodes import MemoryNodeVersions
 from tests.cluster.support import ChannelCase, Member, until
@@ -156,6 +158,7 @@ class AppMachine:
                 apps=self.apps,
                 logs=self.logs,
                 releases=self.releases,
+                facts=Analyzer(Runner(reactor, clock), home / "apps").of,
                 nodes=self.nodes,
                 data=self.data,
                 clock=clock,

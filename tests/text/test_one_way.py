@@ -35,7 +35,8 @@ class OneWayTests(TestCase):
         """Only ood.cli.input reads stdin, as piped input needn't use the terminal's encoding."""
         readers = (".stdin.read", ".stdin.readline", ".stdin.buffer.read", ".stdin.buffer.readline")
         found = {module for module, _, called, _ in calls() if called.endswith(readers)}
-        self.assertEqual(found, {"cli/input.py", "audit/program.py"})  # which reads ood's JSON
+        others = {"audit/program.py", "analyzer/program.py", "cli/asking.py"}  # JSON, a terminal
+        self.assertEqual(found, {"cli/input.py", *others})
 
     def test_no_text_io_depends_on_the_locale(self) -> None:
         """No text I/O depends on the locale's encoding."""

@@ -20,6 +20,7 @@ from ood.detect.building.facts import (
     ServingFacts,
 )
 from ood.detect.building.overlay import Overlay
+from ood.detect.building.serving import exists
 from ood.detect.core.plan import Copy, Question, Result, Server, Site
 from ood.detect.core.project import PACKAGE, Project
 from ood.detect.request import Request, Start
@@ -52,7 +53,7 @@ def expected_serving(project: Project, request: Request, *, builds: bool) -> Ser
         wins = CONVENTIONS not in request.answers and serving.is_production(project, first)
         if not (first.plain or wins):  # it may turn out to be a program of a package
             return ServingFacts(title=title, evidence="" if detector else first.evidence)
-        if builds and not serving.exists(project, first.serving):
+        if builds and not exists(project, first.serving):
             found = Result(title, first.serving, evidence=first.evidence)
     elif builds or not isinstance(found, Result):
         return ServingFacts(title=title)
