@@ -201,7 +201,10 @@ class RunningTests(ByHandCase):
 
     def test_app_may_write_a_shared_source_file(self) -> None:
         self.by_hand("generated-types")
-        self.under_ood("-s", "shared", "src/types.ts")
+        self.init()
+        self.ood("config", "-a", HOST, "-s", "shared", "src/types.ts")
+        self.ood("deploy", HOST)
+        self.ood("start", HOST)
         self.assert_same_across_update("/")
 
     def test_committed_translation_goes_live_with_the_printed_command(self) -> None:

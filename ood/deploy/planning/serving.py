@@ -274,11 +274,9 @@ class Serving:
         for path, evidence in build.generated.items():
             if path not in self._shared():
                 text = f"The app may write {path} when it starts, but its code is read-only."
-                self._suggest(
-                    text,
-                    setting(self._situation, "shared", ",".join((*self._shared(), path))),
-                    evidence,
-                )
+                command = setting(self._situation, "shared", ",".join((*self._shared(), path)))
+                command += f" && ood deploy {quote(self._situation.name)}"
+                self._suggest(text, command, evidence)
 
     def _shared(self) -> tuple[str, ...]:
         own = self._situation.declared("shared")
