@@ -135,7 +135,9 @@ class ReleasesTests(SynchronousTestCase):
         self.assertEqual(len(listed), 5)
         self.assertEqual([one["current"] for one in listed], [True, *[False] * 4])
         names = {one["name"] for one in listed}
-        self.assertEqual(self.directories(), names | {f"{name}.json" for name in names})
+        self.assertEqual(
+            self.directories(), {name + end for name in names for end in ("", ".json", ".facts")}
+        )
         self.assertIn(listed[0]["name"], self.service.ood("status", HOST))
         config = self.service.json("config", "--app", HOST)
         self.assertEqual(config["release"], listed[0]["name"])
@@ -220,7 +222,7 @@ class ReleasesTests(SynchronousTestCase):
     def test_releases_of_a_deleted_app_are_kept_unless_purged(self) -> None:
         self.run_app()
         self.service.ood("delete", HOST)
-        self.assertEqual(len(self.directories()), 2)
+        self.assertEqual(len(self.directories()), 3)
         added = self.service.run("init", HOST, "--cwd", str(self.site), "--script", "server.js")
         self.assertIn("ran releases", " ".join((added.stdout + added.stderr).split()))
         self.service.ood("delete", HOST, "--purge")

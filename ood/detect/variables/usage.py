@@ -9,9 +9,11 @@ import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from functools import cached_property
+from itertools import chain
 
-from ood.detect.source.environment import Read, env_reads, is_test
+from ood.detect.source.environment import Read, env_reads, is_test, reads_in
 from ood.detect.source.index import Index
+from ood.detect.source.roles import Role
 from ood.detect.source.scopes import binding_of, uses_of
 from ood.detect.source.syntax import CALLS, FUNCTIONS, MEMBERS, STRINGS, Node
 from ood.detect.source.tracing import Flow
@@ -177,8 +179,11 @@ class Usage:
 
 
 def find_usages(index: Index) -> dict[str, Usage]:
+    """Examine the app's code, and its migration scripts, which a deployment runs."""
     found: dict[str, Usage] = {}
-    for read in env_reads(index):
+    scripts = index.files("env", roles=Role.SCRIPT)
+    migrations = (reads_in(file) for file in scripts if "migrat" in file.path.lower())
+    for read in chain(env_reads(index), *migrations):
         found.setdefault(read.name, Usage(read.name, index)).reads.append(read)
     for rule in schema_rules(index):
         found.setdefault(rule.name, Usage(rule.name, index)).rules.append(rule)
