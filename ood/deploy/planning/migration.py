@@ -107,7 +107,9 @@ class _Policy:
     def _history(self) -> Tables:
         """Return the last release's record, completed for releases from before plans."""
         situation = self._situation
-        last = situation.current or next(iter(situation.records), None)  # of a deleted app
+        last = situation.current
+        if situation.app.release is None:  # a deleted app may have left one
+            last = next(iter(situation.records), None)
         if last is None:
             return Tables()
         tables = last.tables or Tables()
