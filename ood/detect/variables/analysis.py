@@ -44,6 +44,8 @@ _SECRET = re.compile(
     r"(?:SECRET(?:_KEY(?:_BASE)?)?|APP_KEYS?)|(?:API|TRANSFER)_TOKEN_SALT"
 )
 """Secrets that can be any random string; those of other services have the service's name."""
+_DEMANDS = re.compile(r"(?is)(?!.*\b(?:if|when|unless|for|to)\b).*\b(?:is required|must be set)\b")
+"""A message that asks for a variable without any condition."""
 _OWN_HOST = re.compile(r"(?:(?:APP|BASE|DEFAULT|PUBLIC|SITE)_)?DOMAIN=localhost(?::\d+)?")
 _FOR_DATA = re.compile(r"(?:DB|DATA|DATABASE|SQLITE|STORAGE|UPLOADS?)_(?:DIR|FILE|FOLDER|LOC|PATH)")
 _IN_CONTAINER = re.compile(rf"(?!.*\.\.)(?:{VOLUME.pattern}|/(?:etc|app)/[\w./-]+)")
@@ -78,6 +80,7 @@ class _Survey:
         self._listed = [*islice(find_examples(project), VARIABLES_MAX)] if index.reads_code else []
         self._examples = {each.name: each for each in self._listed if not each.is_command}
         usages = find_usages(index) if index.reads_code else {}
+        usages |= {each.name: each for each in _demanded_secrets(index) if each.name not in usages}
         names = [*usages, *self._signing.secrets, *self._examples, *_named_secrets(index)]
         self._declared = {each.name: each for each in declared_variables(project, names)}
         self._usages = {
@@ -182,6 +185,14 @@ def _is_own_host(example: Example) -> bool:
 def _named_secrets(index: Index) -> Iterator[str]:
     strings = (string.name for string in index.strings("SECRET|APP_KEY") if string.passed_to)
     return (name for name in strings if "_" in name and _SECRET.fullmatch(name))
+
+
+def _demanded_secrets(index: Index) -> Iterator[Usage]:
+    """Yield the secrets that the app's own messages call required; it may compute their names."""
+    for message in index.strings("_SECRET"):
+        words = re.findall(r"\w+", message.text) if _DEMANDS.match(message.text) else ()
+        for name in filter(_SECRET.fullmatch, words):
+            yield Usage(name, index, _by_name(index, name).reads or [Read(name, message)])
 
 
 def _by_name(index: Index, name: str) -> Usage:
