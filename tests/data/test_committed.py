@@ -21,8 +21,21 @@ class ConflictTests(HandoverCase):
         self.switch(number)
 
     def follow(self, advice):
-        command = re.search(rf"{advice}: ood run shop -- (.*?)(?: && |$)", self.notes, re.M)[1]
-        subprocess.run(shlex.split(command), check=True)
+        line = re.search(rf"{advice}: (.*?)(?: && ood restart|$)", self.notes, re.M)[1]
+        for command in line.split(" && "):
+            subprocess.run(shlex.split(command.removeprefix("ood run shop -- ")), check=True)
+
+    def test_release_without_digests_is_compared_by_size(self):
+        for text, is_conflict in (("10 euros", False), ("100 euros", True)):
+            (self.apps / f"shop/manifests/{self.app.release}.handover").write_text("{}")
+            self.commit(text)
+            self.assertEqual("committed" in self.notes, is_conflict)
+
+    def test_printed_command_saves_the_version_that_it_replaces(self):
+        self.commit("12 euros")
+        self.follow("To replace the app's")
+        saved = self.data / f".committed/{FILE}.replaced"
+        self.assertEqual(saved.read_text(), "10 euros, footer")
 
     def test_file_that_no_commit_has_changed_is_no_conflict(self):
         for _ in range(2):

@@ -19,7 +19,7 @@ COMMITTED = ".committed"
 FILE_BYTES_MAX = 2 << 20
 """Size of a file to compare: more than translations and settings have."""
 DIGESTS_MAX = 2_000
-"""Files to remember for each release, the smallest first; any other counts as changed."""
+"""Files to remember for each release, the smallest first; others are compared by size."""
 
 
 class CommittedFiles:
@@ -44,12 +44,19 @@ class CommittedFiles:
             key, content = new.key(path), new.tree.head(path, FILE_BYTES_MAX)
             if path != next((place for place in new.places(key) if place in sizes), path):
                 continue  # a copy that the server doesn't use
-            digest = new.handover.committed[key] = hashlib.sha256(content).hexdigest()
+            new.handover.committed[key] = hashlib.sha256(content).hexdigest()
             kept = f"{COMMITTED}/{key}"
             if old is None or path not in hidden:
                 continue
-            if old.handover.committed.get(key) != digest or self._data.is_real(kept):
+            if self._is_changed(path, old) or self._data.is_real(kept):
                 self._keep(path, kept, content)
+
+    def _is_changed(self, path: str, old: ReleaseTree) -> bool:
+        new, key = self._new, self._new.key(path)
+        if digest := old.handover.committed.get(key):
+            return digest != new.handover.committed[key]
+        before = old.shipped.get(old.counterpart(path, new))
+        return before is None or before[1] != new.shipped[path][1]
 
     def _keep(self, path: str, kept: str, content: bytes) -> None:
         try:
@@ -76,10 +83,14 @@ class CommittedFiles:
                 self._data.remove(kept)
                 continue
             committed, own = str(self._data.path / kept), str(tree.path / inner)
+            replace = (
+                (*run, "cp", "--backup=numbered", own, f"{committed}.replaced"),
+                (*run, "mv", committed, own),
+                ("ood", "restart", site.home.name),
+            )
             notes[key] = (
                 f"warning: the committed {named([key])} isn't in use, because the app has its own "
-                f"version. To replace the app's: {join((*run, 'mv', committed, own))} && "
-                f"{join(('ood', 'restart', site.home.name))}. "
+                f"version. To replace the app's: {' && '.join(map(join, replace))}. "
                 f"To keep it: {join((*run, 'rm', committed))}"
             )
         site.pending.notes += [*notes.values()][:NAMED_MAX]
