@@ -551,11 +551,10 @@ class SourceHintTests(HintCase):
         self.service.ood("init", "panel", self.write("panel", server_js=page))
         self.write("panel", _env="ADMIN_PASSWORD=admin\n")
         done = self.service.run("update", "panel")
-        self.follow(
-            next(line for line in (done.stdout + done.stderr).split("\n") if "guess" in line)
-        )
+        command = (done.stdout + done.stderr).partition("could guess")[2].splitlines()[1]
+        subprocess.run(["/bin/sh", "-c", command], env=self.service.environment, check=True)
         self.service.ood("start", "panel")
-        self.assertRegex(get(self.service.http_port, "panel.localhost").body, b"^[0-9a-f]{32}$")
+        self.assertRegex(get(self.service.http_port, "panel.localhost").body, b"^[0-9a-f]{64}$")
 
     def test_hint_has_the_name_of_the_app(self) -> None:
         source = Path(self.write("lost", server_js=SERVER))

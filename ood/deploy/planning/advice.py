@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from shlex import join
 
+from ood.deploy.core.commanderrors import UNEXPLAINED
 from ood.deploy.planning.situation import Situation
 from ood.errors import ReleaseError
 from ood.model.plan import NONE, Entry
@@ -28,5 +29,7 @@ def attributed(situation: Situation, step: Entry) -> Iterator[None]:
             f"the {step.kind} command comes from {step.evidence}; to change it ({NONE} skips it): "
             f"{how_to_set(situation, step.setting, 'COMMAND')}"
         )
-        error.hint = "; ".join(filter(None, (error.hint, origin)))
+        # The likeliest remedy comes last, where it is easy to copy.
+        hints = (error.hint, origin) if error.hint == UNEXPLAINED else (origin, error.hint)
+        error.hint = "; ".join(filter(None, hints))
         raise
