@@ -47,6 +47,7 @@ class DeployProgress(Steps):
         self._is_new = path.endswith("/init") and not seen
         self._seen = seen
         self._plans: list[PlanChanges] = []
+        self._is_below_plan = False  # where a note would pass for a line of the plan
 
     def outcome(self) -> dict[str, Any]:
         """Return the app's state, with what the deployment has reported."""
@@ -64,10 +65,14 @@ class DeployProgress(Steps):
             self.notes.append(event["note"])
             if not self._output.json:
                 self.progress.clear()
+                if self._is_below_plan:
+                    self._output.say("Notes:")
+                    self._is_below_plan = False
                 self._output.sentence(f"  {event['note']}")
                 self._output.flush()
         else:
             super().take(event)
+            self._is_below_plan = False
             self.migrated |= self.step.startswith(MIGRATING)
 
     def _take_plan(self, changes: PlanChanges) -> None:
@@ -78,6 +83,7 @@ class DeployProgress(Steps):
             entries = tuple(entry for entry in changes.entries if entry not in self._seen)
             unseen = msgspec.structs.replace(changes, entries=entries)
             show_changes(self._output, self.app, unseen, is_first=is_first)
+            self._is_below_plan |= bool(entries or changes.removed or changes.suggestions)
             self._output.flush()
 
 

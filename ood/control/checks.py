@@ -156,7 +156,8 @@ def check_files(app: App) -> None:
     elif app.interpreter in SCRIPT_INTERPRETERS:
         where = os.path.join(app.cwd, app.script)
         if not userfiles.is_file(where):
-            moved = "" if app.release is None else "; if it moved, deploy with --script FILE"
+            can_move = app.release is not None and not app.start_command
+            moved = "; if it moved, deploy with --script FILE" if can_move else ""
             allowed = f"an existing file, relative to cwd{moved}"
             faults.append(Fault("script", f"the file {where} doesn't exist", allowed))
     if faults:

@@ -39,7 +39,9 @@ from ood.control.notifications import add_target, remove_target
 from ood.control.parts import Parts, changed
 from ood.control.progress import DeploymentProgress
 from ood.control.pushes import push_hook
+from ood.control.readiness import missing_databases
 from ood.control.securityupdates import SecurityUpdates
+from ood.control.startfailures import naming_start_command, suggest_databases
 from ood.control.statuses import AppStatuses
 from ood.control.verdicts import Verdicts
 from ood.deploy.planning.recorded import recorded_plan
@@ -120,6 +122,9 @@ class Controller:
         except WorkerError as error:
             causes, _ = await self.verdicts.of_site(name)
             error.hint = "; ".join(filter(None, (*_news(causes, error), error.hint, *warnings)))
+            for app in (name, *self._store.document.parts(name)):
+                needs = await missing_databases(self._parts, app)
+                suggest_databases(error, app, [need.engine for need in needs])
             raise
         return await self.verdicts.after_start(status, *warnings)
 
@@ -132,7 +137,8 @@ class Controller:
         async with nullcontext() if online else guard:
             await self._copies.resumed(name)  # a restore may have begun meanwhile
             await self._change(name, running=True)
-            await self.machines.settled(name, again=again, now=True)
+            with naming_start_command(name, self._parts.releases.plan(name, self._app(name))):
+                await self.machines.settled(name, again=again, now=True)
             app, first_start = self._app(name), self._parts.first_start
             if not online and app.type == NODE and first_start is not None:
                 running, placed = self._apps.find(name), self._parts.releases.placed(name, app)

@@ -139,7 +139,7 @@ class Creation:
             progress.note(f"{name} already exists, from the same source")
             return False
         self._configuration.checked(self._store.document.with_app(name, app))
-        async with self._set_up(name, app, values, progress) as app:
+        async with self._set_up(name, app, values, progress, "creating its user") as app:
             await self._data.prepare(name, app)
             if app.user and "user" not in values:
                 progress.note(f"runs as {app.user}, its own user")
@@ -176,7 +176,8 @@ class Creation:
         self, name: str, order: Order, values: Mapping[str, Any], progress: DeploymentProgress
     ) -> Plan:
         values = _checked(values)
-        async with self._set_up(name, self._planned(name, order, values), values, progress) as app:
+        planned = self._planned(name, order, values)
+        async with self._set_up(name, planned, values, progress, "preparing a dry run") as app:
             plan: Plan = await self._releases.with_draft(
                 name, app, remembered(app, order), progress.step, dry_run
             )
@@ -184,14 +185,19 @@ class Creation:
 
     @asynccontextmanager
     async def _set_up(
-        self, name: str, app: App, values: Mapping[str, Any], progress: DeploymentProgress
+        self,
+        name: str,
+        app: App,
+        values: Mapping[str, Any],
+        progress: DeploymentProgress,
+        step: str,
     ) -> AsyncIterator[App]:
         """Give a future app its user and sandbox; leave nothing unless the block adds the app."""
         async with self._deployments.locked(name):
             user, earlier = "", self._remains(name)
             try:
                 if app.user is None and os.geteuid() == 0:
-                    progress.step("creating its user")
+                    progress.step(step)
                     user = await self._data.make_user(name)
                     app = msgspec.structs.replace(app, user=user)
                     if "confine" not in values:

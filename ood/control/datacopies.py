@@ -232,7 +232,7 @@ class UpdateCopy:
             for app in (app for app in self._apps if app not in self._kept):
                 self._copies.doubt_next(app)
                 self._note(
-                    f"the release command may have changed the data of {app}, and no copy has the "
+                    f"the update may have changed the data of {app}, and no copy has the "
                     "previous data; a backup may have it: ood backup list"
                 )
         site, name = self._apps[0], self._occasion.name
@@ -241,7 +241,7 @@ class UpdateCopy:
         if own is None:
             return
         first = before_failures(copies, own)
-        actor = "the release command" if self._migrated else "the new release"
+        actor = "the update" if self._migrated else "the new release"
         what = "the data from before the first failed update"
         if first.doubtful:
             what = "the data as an earlier failed update without a copy has left it"

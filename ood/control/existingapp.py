@@ -22,9 +22,11 @@ from ood.control.origins import (
 from ood.control.parts import Parts
 from ood.control.progress import DeploymentProgress
 from ood.control.reshaping import Reshaping
+from ood.control.startfailures import naming_start_command, suggest_databases
 from ood.control.switching import Switching
 from ood.errors import (
     OodError,
+    WorkerError,
 )
 from ood.events import Event
 from ood.model.document import App
@@ -64,7 +66,8 @@ class ExistingApp:
         return self.parts.building(self.name, self.progress.note)
 
     async def validate(self, release: Release) -> None:
-        await self.switching.check(self.name, release, self.order, is_new=True)
+        with naming_start_command(self.name, release.plan):
+            await self.switching.check(self.name, release, self.order, is_new=True)
 
     async def snapshot(self, *, for_migration: bool) -> None:
         if not for_migration:
@@ -127,7 +130,15 @@ class ExistingApp:
             step = starting if app.running and app.has_workers else SWITCHING
             self.progress.step(step)
             with self._restart_progress(partial(self.progress.step, step)):
-                await switching.switch_with_data(name, release, self.order)
+                await self._start(release)
+
+    async def _start(self, release: Release) -> None:
+        try:
+            with naming_start_command(self.name, release.plan):
+                await self.switching.switch_with_data(self.name, release, self.order)
+        except WorkerError as error:
+            suggest_databases(error, self.name, release.missing_databases)
+            raise
 
     @contextmanager
     def _restart_progress(self, report: Callable[[str], None]) -> Iterator[None]:

@@ -18,6 +18,7 @@ from ood.control.machines import Machines
 from ood.control.origins import notes, on_release, with_written
 from ood.control.parts import Parts
 from ood.control.progress import DeploymentProgress
+from ood.control.startfailures import naming_start_command
 from ood.data.core.copies import before_failures
 from ood.detect.runtime.facts import RuntimeFacts
 from ood.errors import (
@@ -60,7 +61,8 @@ class NewApp:
 
     async def validate(self, release: Release) -> None:
         final, _ = on_release(self.name, self.app, release, self.order)
-        check_files(self._releases.placed(self.name, final))
+        with naming_start_command(self.name, release.plan, is_new=True):
+            check_files(self._releases.placed(self.name, final))
         self._added(final, self._store.document)
 
     async def snapshot(self, *, for_migration: bool) -> None:

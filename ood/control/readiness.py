@@ -9,10 +9,10 @@ from shlex import quote
 from ood.control.parts import Parts
 from ood.deploy.stages.databases import dead_logins
 from ood.detect.databases.advice import known_variables, unmet
-from ood.detect.databases.diagnosis import add_command, advice
+from ood.detect.databases.diagnosis import advice, suspicion
 from ood.detect.databases.facts import Need
 from ood.errors import OodError
-from ood.model.engines import SQL, TITLES
+from ood.model.engines import SQL
 from ood.model.plan import DATABASE, DECLARED
 from ood.model.release import Release, Tables
 from ood.model.tables import has_own_tables
@@ -53,9 +53,7 @@ async def unreadiness(parts: Parts, name: str) -> list[str]:
 
 async def suspected_databases(parts: Parts, name: str) -> list[str]:
     return [
-        f"it seems to need {TITLES[need.engine]} ({need.evidence}); to create a database: "
-        + add_command(name, need.engine)
-        for need in await missing_databases(parts, name)
+        suspicion(name, need.engine, need.evidence) for need in await missing_databases(parts, name)
     ]
 
 

@@ -68,6 +68,21 @@ class ReadinessTests(SiteCase):
         self.ood("config", "-a", HOST, "-s", "env.TRY", "yes")
         self.assertIn("not ready", self.ood("start", HOST, status=3))
 
+    def test_failed_start_names_its_command_and_the_inferred_database(self) -> None:
+        server = "require('http').createServer((_, to) => to.writeHead(500).end()).listen(3000)"
+        files = plain_site() | {"crash.js": "require('./server.js'); process.exit(1)"}
+        files["server.js"] = f"() => new (require('pg').Pool)(process.env.DATABASE_URL); {server}"
+        files["ood.json"] = {"env": {"MODE": "a"}}
+        self.assertIn("\nNotes:\n  settings from ood.json", self.init(files))
+        adding = f"ood database add {HOST} postgres"
+        self.assertIn(adding, self.ood("start", HOST, status=1))
+        for script in ("missing.js", "crash.js"):
+            self.ood("config", "-a", HOST, "-s", "startCommand", f"node {script}")
+            output = self.ood("update", HOST, status=1)
+            self.assertIn("comes from your setting startCommand", output)
+            self.assertNotIn("--script", output)
+        self.assertIn(adding, output)
+
     def test_refused_login_is_a_verdict_until_the_database_has_rows(self) -> None:
         files = plain_site(**{"db:setup": CREATE})
         files["server.js"] += """console.error('password authentication failed for user "a"');"""

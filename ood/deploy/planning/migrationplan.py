@@ -142,6 +142,10 @@ def _about_skipped(situation: Situation, decision: Decision) -> Iterator[Suggest
     text, command = f'ood doesn\'t apply "{step.name}", because {decision.reason}.', ""
     if decision.is_held:
         text = f'"{step.name}" has changed, so an update needs the setting {RELEASE_COMMAND}.'
+        if step.erases:
+            text, command = f"{text} To change the tables yourself:", _setting(situation, NONE)
+        else:
+            text, command = f"{text} If it is safe to run every time:", _adopting(situation, step)
     elif decision.reason == LEFT_TO_SERVER:
         text += " If its first start leaves the database empty:"
         command = f"ood update {quote(situation.name)}"

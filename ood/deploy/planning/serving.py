@@ -74,8 +74,10 @@ def built(situation: Situation, facts: ServingFacts) -> ServingFacts:
     if facts.server or facts.site:
         return facts
     if situation.app.type != STATIC:
-        hint = f"to name the directory to serve: {how_to_set(situation, 'root', 'DIR')}"
-        raise ReleaseError("startCommand is none, but the build has left no index.html", hint)
+        hint = f"to name it: {how_to_set(situation, 'root', 'DIR')}"
+        raise ReleaseError(
+            "startCommand is none, but ood can't tell which directory to serve", hint
+        )
     quoted, source = quote(situation.name), situation.order.source or situation.app.cwd
     raise ReleaseError(
         f"it is not a static site: {facts.title} must run on the server",

@@ -38,6 +38,11 @@ def advice(app: str, engine: str) -> str:
     )
 
 
+def suspicion(app: str, engine: str, evidence: str = "") -> str:
+    title = TITLES.get(engine, engine) + (f" ({evidence})" if evidence else "")
+    return f"it seems to need {title}; to create a database: {add_command(app, engine)}"
+
+
 def obstacles(access: Access, engine: str, port: str) -> list[Literal]:
     """Return the literals that don't suit a database of ood's, including an implied port.
 

@@ -1,0 +1,42 @@
+"""Adds what an app's plan knows to the failure of its start."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from shlex import quote
+
+from ood.detect.databases.diagnosis import add_command, suspicion
+from ood.errors import InvalidError, OodError, ReleaseError, WorkerError
+from ood.model.plan import START, Plan
+
+
+@contextmanager
+def naming_start_command(name: str, plan: Plan, *, is_new: bool = False) -> Iterator[None]:
+    """Add the start command's origin, and the way to change it, to a crash or a missing script.
+
+    :param is_new: whether the failure leaves no app to configure.
+    """
+    try:
+        yield
+    except OodError as error:
+        if _is_failed_start(error) and (start := plan.entry(START)):
+            how = "repeat the command with" if is_new else f"ood config -a {quote(name)}"
+            origin = (
+                f"the start command comes from {start.evidence}; "
+                f"to change it: {how} -s {start.setting} COMMAND"
+            )
+            error.hint = "; ".join(filter(None, (origin, error.hint)))
+        raise
+
+
+def _is_failed_start(error: OodError) -> bool:
+    if isinstance(error, InvalidError):
+        return any(fault.key == "script" for fault in error.faults)
+    return isinstance(error, WorkerError) and not isinstance(error, ReleaseError)
+
+
+def suggest_databases(error: WorkerError, name: str, engines: Sequence[str]) -> None:
+    """Name the databases that a failed app seems to lack, unless its error already does."""
+    new = (engine for engine in engines if add_command(name, engine) not in str(error))
+    error.hint = "; ".join(filter(None, (error.hint, *(suspicion(name, one) for one in new))))
