@@ -443,7 +443,8 @@ class SourceHintTests(HintCase):
         """Run a command that is refused, and follow its hint."""
         done = self.service.run(*arguments)
         self.assertEqual(done.returncode, 1, done.stdout + done.stderr)
-        self.follow(done.stderr.strip().splitlines()[-1].removesuffix(")").replace(" (", ": "))
+        line = done.stderr.strip().splitlines()[-1].removesuffix(")").replace(" (", ": ")
+        self.follow(line.rpartition(" COMMAND; ")[2])  # the remedy follows a step's origin
 
     @follows("ood config -a {app} -s extraPackages", " && ood deploy")
     def test_undeclared_package_is_installed_and_outlasts_an_update(self) -> None:
