@@ -8,6 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.deploy.planning.situation import Situation
 from ood.deploy.planning.variables import Supply, plan_variables
+from ood.deploy.releases.successor import build_settings
 from ood.detect.facts import Facts
 from ood.model.document import BY_HAND, App
 from ood.model.engines import FILE
@@ -48,6 +49,19 @@ class KeptVariableTests(SynchronousTestCase):
 
     def test_secret_that_the_administrator_has_replaced_is_forgotten(self) -> None:
         self.assertEqual(supply(env={"JWT_SECRET": "own"}).values["JWT_SECRET"], "own")
+
+    def test_skipped_secret_returns_with_its_earlier_value(self) -> None:
+        skipping = build_settings(App(source="/shop", skip_detected=("variable:JWT_SECRET",)))
+        for settings, expected in ((skipping, {"JWT_SECRET": SECRET}), ("", {})):
+            later = [Release(name=n, time="", source="", build_settings=settings) for n in "32"]
+            situation = Situation(
+                name="shop",
+                app=App(source="/shop", release="3"),
+                order=Order(),
+                current=later[0],
+                records=(*later, WITHOUT_PLAN),
+            )
+            self.assertEqual(plan_variables(situation).values, expected)
 
     def test_removed_variable_is_neither_planned_nor_suggested(self) -> None:
         plan = supply("use(process.env.SIZE)", origins={"env.SIZE": BY_HAND}).plan

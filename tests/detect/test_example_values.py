@@ -1,9 +1,10 @@
-"""ood adopts data from a site's examples, but no switches and no command lines."""
+"""ood adopts the examples that an app fails without, but no switches or command lines."""
 
 from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.text.dotenv import assignments
 from tests.detect.test_variables import analysed, supplied
 
 SWITCHES = """
@@ -42,36 +43,77 @@ class A { constructor() { this.a = process.env.XY } b() { if (this.a) open() } }
 class A { get a(): string { return this.config.get('XY') } } --- if (config.a) open()
 function a() { return process.env.XY } if (a()) open()
 const a = () => process.env.XY; if (a()) open()
-z.object({ XY: z.coerce.boolean() })
-z.object({ XY: z.string().transform((v) => v === 'open') })
+z.object({ XY: z.coerce.boolean() }).parse(process.env)
+z.object({ XY: z.string().transform((v) => v === 'open') }).parse(process.env)
 z.object({ XY: z.string() }) --- if (env.XY === 'open') open()
 cleanEnv(process.env, { XY: bool() })
 env.get('XY').required().asBool()
 """.strip().splitlines()
-DATA = """
-send(process.env.XY + ' ' + other)
-send(`Hello ${process.env.XY}`)
-const { XY } = process.env; use(XY)
+NEEDED = """
 const a = process.env.XY; if (!a) throw new Error('XY is required'); use(a)
 const a = process.env.XY; if (a === undefined) { log('no'); process.exit(1) }
+const a = +process.env.XY; if (isNaN(a) || a < 1) throw new Error('bad XY')
+function need(k) { const v = process.env[k]; if (!v) throw Error(k); return v } use(need('XY'))
+for (const k of ['XY']) if (!process.env[k]) process.exit(1)
+check({ required: ['XY'] })
+z.object({ XY: z.string().min(1) }).parse(process.env) --- use(env.XY)
+class Rules { @IsString() XY: string } use(process.env.XY)
+use(config.getOrThrow<string>('XY'))
+env.get('XY').required().asString()
+const a = process.env.XY.split(','); use(a)
+export const a = process.env.XY --- import { a } from './0'; use(a.trim())
+bcrypt.hash(password, Number(process.env.XY))
+jwt.sign(user, key, { expiresIn: process.env.XY })
+res.cookie('a', b, { expires: new Date(Date.now() + process.env.XY * 1000) })
+""".strip().splitlines()
+UNPROVEN = """
+send(`Hello ${process.env.XY}`)
+prune(Number(process.env.XY))
+use(process.env.XY?.split(','))
+if (feature) use(process.env.XY.split(','))
+function get(k) { const v = process.env[k]; if (v && bad(v)) throw Error(k) } get('XY')
+class Rules { @IsOptional() @IsString() XY: string } use(process.env.XY)
+bcrypt.hash(process.env.XY, 10)
+savePaste({ expiresIn: process.env.XY })
+""".strip().splitlines()
+COMPARED = """
+const c = z.object({ XY: z.string() }).parse(process.env); use(code === c.XY)
+const c = z.object({ XY: z.string() }).parse(process.env); const d = { a: c.XY }; use(b === d.a)
+if (visitor.role === process.env.XY) open()
+if (code !== process.env.XY) throw new Error('missing code')
+use(process.env.XY.split(',').includes(code))
+timingSafeEqual(given, Buffer.from(process.env.XY))
+rows.filter((row) => row.time > now - process.env.XY * 1000)
+function prune(days) { if (days > 0) erase() } prune(Number(process.env.XY))
+exports.same = (a, b) => a === b --- require('./0').same(code, process.env.XY)
+""".strip().splitlines()
+DATA = """
 const config = { name: process.env.XY }; if (!user.name) fail(); send(config.name)
 const config = { pageSize: process.env.XY }; if (req.query.pageSize) use(config.pageSize)
 function a() { const b = process.env.XY; use(b) } function c(b) { if (b) fail() }
 const client = new Client(process.env.XY); if (client.ready) use(client)
 const a = process.env.XY; use(req.query.a || a, other ? a : 'b')
-const a = process.env.XY; use(a.split(',').includes(file.type))
-z.object({ XY: z.string().min(1) }) --- use(env.XY)
-interface Env { XY: string } use(config.getOrThrow<string>('XY'))
-export const a = process.env.XY --- import { a } from './0'; use({ a })
 """.strip().splitlines()
 
 
 def adopted(text: str, code: str, file: str = ".env.example") -> dict[str, str]:
-    return supplied(code, {file: text})
+    """Return what an app gets that demands all variables of its example."""
+    names = [name for name, *_ in assignments(text)]
+    return supplied(code, {file: text, "check.js": f"check({{ required: {names} }})"})
 
 
 def adopting(value: str, *programs: str) -> list[str]:
     return [code for code in programs if adopted(f"XY={value}", code) == {"XY": value}]
+
+
+class EvidenceTests(SynchronousTestCase):
+    def test_value_is_adopted_only_if_the_app_fails_without_it(self) -> None:
+        example = {".env.example": "XY=12"}
+        self.assertEqual([code for code in NEEDED if supplied(code, example) != {"XY": "12"}], [])
+        self.assertEqual([code for code in UNPROVEN if supplied(code, example)], [])
+
+    def test_compared_value_is_not_adopted_even_if_it_is_demanded(self) -> None:
+        self.assertEqual(adopting("12", *COMPARED), [])
 
 
 class SwitchTests(SynchronousTestCase):
@@ -89,7 +131,7 @@ class SwitchTests(SynchronousTestCase):
     def test_switch_in_a_component_is_found(self) -> None:
         files = {
             ".env.example": "XY=open",
-            "config.ts": "export const config = { mode: process.env.XY }",
+            "config.ts": "export const config = { mode: process.env.XY.trim() }",
             "app/page.tsx": "const page = <p>{config.mode === 'open' && <Admin />}</p>",
         }
         self.assertEqual(supplied("", files), {})
@@ -108,7 +150,6 @@ class SwitchTests(SynchronousTestCase):
     def test_one_is_an_amount_only_if_its_name_says_so(self) -> None:
         programs = [
             "wait(process.env.XY * 1000)",
-            "const a = parseInt(process.env.XY, 10); if (rows.length >= a) stop()",
             "const a = +process.env.XY; if (isNaN(a) || a < 1) throw new Error('bad XY')",
             "z.object({ XY: z.coerce.number() }).parse(process.env)",
         ]
@@ -128,14 +169,10 @@ class SwitchTests(SynchronousTestCase):
     def test_name_of_a_module_is_a_switch(self) -> None:
         files = {
             ".env.example": "XY=fake",
-            "app.js": "require(`./auth/${process.env.XY}`)",
+            "app.js": "require(`./auth/${process.env.XY.trim()}`)",
             "auth/fake.js": "module.exports = () => true",
         }
         self.assertEqual(supplied("", files), {})
-
-    def test_value_is_adopted_if_a_visitor_without_a_role_would_equal_its_absence(self) -> None:
-        program = "if (visitor.role === process.env.XY) render('admin')"
-        self.assertEqual(adopting("admin", program), [program])
 
     def test_tested_limit_or_display_value_is_optional_but_no_switch(self) -> None:
         for name, value in {"MAX_LOGINS": "5", "BCRYPT_ROUNDS": "12", "CURRENCY": "EUR"}.items():

@@ -14,6 +14,8 @@ from tests.support.sharedservice import shared_service
 HOST = "notes.test"
 SERVER = """
 const config = { size: process.env.PAGE_SIZE, mode: process.env.MODE, open: process.env.NO_AUTH };
+config.days = process.env.DAYS;
+if (!config.size) throw new Error('PAGE_SIZE is missing');
 require('http').createServer((_, res) => res.end(JSON.stringify(config))).listen(process.env.PORT);
 """
 
@@ -35,8 +37,8 @@ class ExampleValueTests(SynchronousTestCase):
     def test_switch_is_left_out_or_reported_and_stays_removed(self) -> None:
         ood, site = self.service.ood, self.service.directory / "site"
         site.mkdir()
-        (site / ".env.example").write_text("PAGE_SIZE=20\nMODE=demo\nNO_AUTH=1\n")
-        (site / "server.js").write_text(SERVER)
+        (site / ".env.example").write_text("PAGE_SIZE=20\nMODE=demo\nNO_AUTH=1\nDAYS=30\n")
+        (site / "server.js").write_text(f"{SERVER}exports.label = () => config.mode.trim();")
         created = self.service.run("init", HOST, str(site))
         self.addCleanup(self.service.run, "delete", HOST, "--purge", "--yes")
         self.assertIn("stay unset: NO_AUTH", created.stdout + created.stderr)

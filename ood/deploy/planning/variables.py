@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterator, Mapping
 from dataclasses import dataclass, field
+from itertools import dropwhile, islice
 from shlex import join, quote
 
 from ood.deploy.planning.recorded import recorded_plan
@@ -17,7 +18,7 @@ from ood.detect.facts import Facts
 from ood.detect.variables.facts import ExposedSecret, Variable
 from ood.model.builtin import ACTIONS_KEY, is_built_in
 from ood.model.placeholders import DATA, URL
-from ood.model.plan import DECLARED, INFERRED, SECRET, VARIABLE, Entry, Plan, Suggestion
+from ood.model.plan import DECLARED, INFERRED, SECRET, SKIP, VARIABLE, Entry, Plan, Suggestion
 from ood.model.release import Release
 from ood.model.variables import GENERATED, is_app_variable
 
@@ -45,7 +46,7 @@ def plan_variables(situation: Situation) -> Supply:
     values: dict[str, str] = {}
     entries: dict[str, Entry] = {}
     for entry, value in _kept(situation):
-        if not _is_skipped(situation, entry.name):
+        if entry.name not in entries and not _is_skipped(situation, entry.name):
             entries[entry.name], values[entry.name] = entry, value
     for variable in sorted(variables, key=lambda variable: len(variable.alternatives)):
         if not variable.is_set({*given, *entries}) and _may_supply(situation, variable):
@@ -113,10 +114,20 @@ def _earlier_secret(situation: Situation, name: str) -> str:
 
 def _kept(situation: Situation) -> Iterator[tuple[Entry, str]]:
     """Yield the variables that ood has set. A deleted app passes its secrets on with its data."""
-    is_new = situation.app.release is None
-    release = next(filter(_env, situation.records), None) if is_new else situation.current
-    if release is None:
-        return
+    if situation.app.release is None:
+        for release in [*filter(_env, situation.records)][:1]:
+            yield from _recorded(situation, release, only_secrets=True)
+    elif current := situation.current:
+        earlier = dropwhile(lambda release: release.name != current.name, situation.records)
+        for release in (current, *islice(earlier, 1, None)):
+            yield from _recorded(situation, release, only_secrets=release is not current)
+            if not (release.build_settings or SKIP in release.config):
+                break  # it can't have skipped a secret of its predecessor
+
+
+def _recorded(
+    situation: Situation, release: Release, *, only_secrets: bool
+) -> Iterator[tuple[Entry, str]]:
     found = {variable.name: variable for variable in situation.facts.variables.variables}
     plan = recorded_plan(release)
     for name, value in _env(release).items():
@@ -124,7 +135,11 @@ def _kept(situation: Situation) -> Iterator[tuple[Entry, str]]:
         is_secret = GENERATED.fullmatch(value) or (name in found and found[name].secret)
         if is_secret or (entry and entry.kind == SECRET):
             yield entry or _entry(Variable(name=name, evidence=KEPT, secret=True)), value
-        elif not is_new and (entry or name in found) and _is_carried_over(situation, name, value):
+        elif (
+            not only_secrets
+            and (entry or name in found)
+            and _is_carried_over(situation, name, value)
+        ):
             yield entry or _entry(Variable(name=name, evidence=KEPT)), value
 
 
@@ -231,6 +246,17 @@ def _required(app: str, variables: list[Variable]) -> Iterator[Suggestion]:
             about = f" ({variable.description})" if variable.description else ""
             text = f"The app {'needs' if variable.declared else 'may need'} {name}{about}."
             yield Suggestion(text=text, command=_set(app, name, variable.value), evidence=evidence)
+        elif variable.is_compared:
+            text = (
+                f"The app compares {name} with other data, and it is not set. "
+                "If it controls access, set your own value before the app is public."
+            )
+            yield Suggestion(text=text, command=_set(app, name), evidence=evidence, warning=True)
+        elif variable.example:
+            text = f"{name} is not set. Check what the example's value does before you use it."
+            yield Suggestion(
+                text=text, command=_set(app, name, variable.example), evidence=evidence
+            )
         else:
             others.append(variable)
     if others:

@@ -34,7 +34,9 @@ class Variables:
         used = {entry.name: self.env[entry.name] for entry in self.plan.entries}
         # The build needs these whether ood supplies them or the project's own settings do.
         needed = (
-            each.name for each in situation.facts.variables.variables if each.secret or each.value
+            each.name
+            for each in situation.facts.variables.variables
+            if each.secret or each.value or each.example
         )
         used |= {
             name: situation.configured[name] for name in needed if name in situation.configured

@@ -25,10 +25,12 @@ from ood.detect.variables.examples import (
     find_examples,
     is_production,
     is_switch,
+    plain_data,
     value_for_server,
 )
 from ood.detect.variables.exposed import exposed_passwords, exposed_text, exposed_variables
 from ood.detect.variables.facts import ExposedSecret, Variable, VariableFacts
+from ood.detect.variables.needs import fails_without
 from ood.detect.variables.sessions import find_signing, secure_cookie
 from ood.detect.variables.usage import Usage, find_usages
 from ood.model.placeholders import DATA, URL
@@ -119,15 +121,26 @@ class _Survey:
         required = usage.is_required or (is_production(value) and not default)
         if usage.has_empty_default and not is_secret:  # nothing can be signed with an empty secret
             required = usage.is_enforced
+        required = required or bool(example and self._needs_all_examples)
+        data = plain_data(example, usage) if example and not (is_secret or value) else ""
+        if data and required and self._may_adopt(usage):
+            value = data
         return Variable(
             name=name,
-            evidence=example.place if example and value else usage.place,
-            required=required or bool(example and self._needs_all_examples),
+            evidence=example.place if example and (value or data) else usage.place,
+            required=required,
             alternatives=usage.alternatives,
             value=value or self._signing.lifetimes.get(name, ""),
+            example=data,
+            is_compared=bool(data) and usage.is_compared,
             secret=is_secret,
             is_address=value == URL or bool(example and _is_own_host(example)),
         )
+
+    def _may_adopt(self, usage: Usage) -> bool:
+        """An example's value needs evidence that the app fails without it."""
+        is_needed = self._needs_all_examples or usage.name in self._signing.lifetimes
+        return (is_needed or fails_without(usage)) and not usage.may_decide
 
     def _of_signing(self, name: str) -> Variable:
         """Describe a secret that only tracing has found, as through a function of the app."""

@@ -76,7 +76,7 @@ def _is_shell(line: str, value: str) -> bool:
 
 
 def value_for_server(example: Example, usage: Usage) -> str:
-    """Return the value that an example stands for in production; empty if that is unknown."""
+    """Return the address, log level or stage that an example stands for; otherwise empty."""
     name, value = example.name, example.value
     if _OWN_URL.fullmatch(f"{name}={value}"):
         return URL
@@ -88,7 +88,18 @@ def value_for_server(example: Example, usage: Usage) -> str:
         return ""
     if value in _PRODUCTION and any(usage.index.words(_PRODUCTION[value])):
         return _PRODUCTION[value]
-    return "" if is_switch(example, usage) else value
+    return value if is_production(value) or (value in _PRODUCTION and _selects(usage)) else ""
+
+
+def _selects(usage: Usage) -> bool:
+    """Whether a stage only picks a section of the configuration."""
+    return usage.is_looked_up and not usage.may_decide
+
+
+def plain_data(example: Example, usage: Usage) -> str:
+    """Return an example's value, unless it is a switch or belongs to one installation."""
+    is_data = is_plain_value(example.name, example.value) and not is_switch(example, usage)
+    return example.value if is_data else ""
 
 
 def is_production(value: str) -> bool:

@@ -18,6 +18,8 @@ class Variable(msgspec.Struct, frozen=True, kw_only=True):
     :ivar required: whether the app has no fallback for it, and doesn't treat it as optional.
     :ivar alternatives: variables that the app accepts in its place.
     :ivar value: one that suits it, with placeholders; empty if only the administrator knows one.
+    :ivar example: the value in an example, if that is plain data.
+    :ivar is_compared: whether the app compares that value with other data.
     :ivar secret: whether any random value suits it.
     :ivar is_address: whether it seems to be the app's own URL or host name.
     :ivar description: the developer's.
@@ -29,6 +31,8 @@ class Variable(msgspec.Struct, frozen=True, kw_only=True):
     required: bool = True
     alternatives: tuple[str, ...] = ()
     value: str = ""
+    example: str = ""
+    is_compared: bool = False
     secret: bool = False
     is_address: bool = False
     description: str = ""

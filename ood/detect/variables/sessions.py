@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 
 from ood.detect.source.index import Index
+from ood.detect.source.scopes import file_of
 from ood.detect.source.tracing import Flow
 from ood.detect.source.values import (
     Imported,
@@ -75,6 +76,8 @@ def find_signing(index: Index) -> Signing:
             names = [variable.name for variable in read]
             found.written |= {text: names for text in texts(secret)[:1] if text.text}
     for lifetime in index.properties("expiresIn"):
+        if not file_of(lifetime).mentions("jwt", "Jwt", "JWT", "jsonwebtoken", ".sign"):
+            continue  # stored data may expire too
         match flow.values(lifetime):
             case (Variable(name, is_converted=False),):
                 found.lifetimes[name] = _ONE_DAY[""]

@@ -6,7 +6,7 @@ It can if the variable has a fallback anywhere, or if the code tests it and carr
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import chain
@@ -14,7 +14,7 @@ from itertools import chain
 from ood.detect.source.environment import Read, env_reads, is_test, reads_in
 from ood.detect.source.index import Index
 from ood.detect.source.roles import Role
-from ood.detect.source.scopes import binding_of, uses_of
+from ood.detect.source.scopes import binding_of, declared_in, uses_of
 from ood.detect.source.syntax import CALLS, FUNCTIONS, MEMBERS, STRINGS, Node
 from ood.detect.source.tracing import Flow
 from ood.detect.source.values import Text, Values, Variable, texts, variables
@@ -27,6 +27,7 @@ USES_MAX = 200
 _NOTHING = frozenset({"''", '""', "``", "undefined", "null"})
 _LITERALS = frozenset({*STRINGS, "number", "true", "false", "null", "undefined"})
 _COMPARISONS = frozenset({"==", "===", "!=", "!==", "<", ">", "<=", ">="})
+_COMPARES = re.compile(r"(?i).*(?:equal|compare).*|includes|has|indexOf|(?:starts|ends)With")
 _ABOUT_SETTINGS = re.compile(r"(?i)missing|env|config|defined|secret|\bset\b")
 _SETTINGS = re.compile(r"(?i)conf|cfg|setting|flag|feature|locals")
 _HOLDERS = frozenset({"variable_declarator", "pair", "assignment_expression"})
@@ -109,14 +110,34 @@ class Usage:
         parsers = [rule.node.dotted for rule in self.rules]
         parsers += (_whole_chain(read.node).dotted for read in self.reads)
         tests = (use for use in self._tests if not _is_compared_with_data(use))
-        return "bool" in "".join(parsers).lower() or not all(map(self._is_validation, tests))
+        return "bool" in "".join(parsers).lower() or not all(map(self.is_validation, tests))
 
     @property
     def is_compared(self) -> bool:
         """Whether the app compares it with other data, as it would a password."""
-        return any(map(_is_compared_with_data, self._tests))
+        tests = filter(_is_compared_with_data, self._tests)
+        return any(not (use.parent or use).operator.startswith(("<", ">")) for use in tests)
 
-    def _is_validation(self, use: Node) -> bool:
+    @property
+    def may_decide(self) -> bool:
+        """Whether it is compared or tested, even in a function that gets it, except to validate."""
+        words = (word for word in self.index.words(self.name) if not word.string)
+        named = [use for word in words for use in _expressions(word)]  # as in a schema's result
+        for call in (call for rule in self.rules for call in rule.node.find(*CALLS)):
+            if call.name == "transform" and (function := call.argument(0)):
+                named += function.find("identifier")
+        for use in self._followed([*self.uses, *named], self._copies, self._parameters):
+            other = _other_operand(use)
+            calls = (node for node in use.ancestors() if node.type in CALLS)
+            if any(_COMPARES.fullmatch(call.name) for call in calls):
+                return True
+            if other and other.type not in _LITERALS:
+                return True
+            if (other or _decides(use)) and not self.is_validation(use):
+                return True
+        return False
+
+    def is_validation(self, use: Node) -> bool:
         """Whether a test only leads to an error about the app's configuration."""
         check = next((node for node in use.ancestors() if node.field("condition")), None)
         branch = check and check.field("consequence")
@@ -129,7 +150,7 @@ class Usage:
     def _rejects(self, use: Node) -> bool:
         """Whether a test fails for the value that the app has without the variable."""
         other, operator = _other_operand(use), use.parent.operator if use.parent else ""
-        if not self._is_validation(use) or _depends_on_feature(use):
+        if not self.is_validation(use) or depends_on_feature(use):
             return False
         if other and operator in {"==", "==="} and self.default:
             return any(text.text == self.default.text for text in texts(self._flow.values(other)))
@@ -139,19 +160,32 @@ class Usage:
 
     @cached_property
     def _tests(self) -> list[Node]:
-        return [*filter(_decides, self._uses)]
+        return [*filter(_decides, self.uses)]
 
     @property
     def is_looked_up(self) -> bool:
-        return any(use.parent and use.parent.field("index") == use for use in self._uses)
+        return any(use.parent and use.parent.field("index") == use for use in self.uses)
 
     @cached_property
-    def _uses(self) -> list[Node]:
-        uses = [*dict.fromkeys(use for read in self.reads for use in read.uses)][:USES_MAX]
+    def uses(self) -> list[Node]:
+        return self._followed([use for read in self.reads for use in read.uses], self._copies)
+
+    def _followed(self, starts: list[Node], *steps: Callable[[Node], Iterator[Node]]) -> list[Node]:
+        uses = [*dict.fromkeys(starts)][:USES_MAX]
         for use in uses:
             if len(uses) < USES_MAX:
-                uses += [node for node in self._copies(use) if node not in uses]
+                uses += [node for step in steps for node in step(use) if node not in uses]
         return uses
+
+    def _parameters(self, use: Node) -> Iterator[Node]:
+        """Yield the uses of the parameter that an expression is passed as."""
+        if call := use.passed_to:
+            if call.name in {"Number", "String", "parseInt", "parseFloat"}:
+                yield call
+            for function in functions_called(self.index, call):
+                for binding in declared_in(function).values():
+                    if binding.position is not None and call.argument(binding.position) == use:
+                        yield from uses_of(binding.name)
 
     def _copies(self, use: Node) -> Iterator[Node]:
         """Yield the uses of the constant, property or function that an expression is stored in."""
@@ -188,6 +222,19 @@ def find_usages(index: Index) -> dict[str, Usage]:
     for rule in schema_rules(index):
         found.setdefault(rule.name, Usage(rule.name, index)).rules.append(rule)
     return found
+
+
+def functions_called(index: Index, call: Node) -> Iterator[Node]:
+    """Yield the app's functions that have the name of a call."""
+    for word in index.words(call.name) if call.name else ():
+        holder = word.parent or word
+        function = holder.field("value") or (holder.parent or holder).field("right") or holder
+        if function.type in FUNCTIONS and function.name == call.name:
+            yield function
+
+
+def stops(code: Node) -> bool:
+    return _fails(code) or _ends_process(code)
 
 
 def _letters(name: str) -> str:
@@ -233,7 +280,7 @@ def _is_compared_with_data(use: Node) -> bool:
     return other is not None and other.type not in _LITERALS and not other.text[:1].isupper()
 
 
-def _depends_on_feature(use: Node) -> bool:
+def depends_on_feature(use: Node) -> bool:
     """Whether a check only applies under a condition other than running in production."""
     tests = (test for test, holds in use.conditions() if holds)
     return any("prod" not in test.text.lower() and "NODE_ENV" not in test.text for test in tests)
