@@ -57,12 +57,12 @@ def _scalars(events: Iterator[Any], offset: int) -> Iterator[Scalar]:
     document = 0
     stack: list[_Collection] = []
     for event in events:
+        start, end = event.start_mark.index + offset, event.end_mark.index + offset
         if isinstance(event, yaml.DocumentEndEvent):
             document += 1
         elif isinstance(event, yaml.CollectionEndEvent):
             stack.pop()
         elif isinstance(event, yaml.NodeEvent):
-            start = event.start_mark.index + offset
             path: tuple[str, ...] = ()
             if stack and not stack[-1].is_mapping:
                 path = (*stack[-1].path, ITEM)
@@ -75,4 +75,4 @@ def _scalars(events: Iterator[Any], offset: int) -> Iterator[Scalar]:
                     return
                 stack.append(_Collection(path, isinstance(event, yaml.MappingStartEvent)))
             elif path and isinstance(event, yaml.ScalarEvent):
-                yield Scalar(document, path, event.value, start, event.end_mark.index + offset)
+                yield Scalar(document, path, event.value, start, end)
