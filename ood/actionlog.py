@@ -23,9 +23,18 @@ from ood.common.clock import stamp, wall_time
 from ood.common.sqlitefile import SqliteFile
 from ood.errors import OodError, UnavailableError, without_logins
 from ood.events import Event
-from ood.model.actions import DONE, FAILED, INTERRUPTED, OOD, PARTIAL, RUNNING, Action, Actor
+from ood.model.apps.former_names import Rename
 from ood.model.copies import Gap
-from ood.model.formernames import Rename
+from ood.model.monitoring.actions import (
+    DONE,
+    FAILED,
+    INTERRUPTED,
+    OOD,
+    PARTIAL,
+    RUNNING,
+    Action,
+    Actor,
+)
 
 ACTIONS_KEPT = 5000
 """Lines by ood, and as many by others, so that crashes don't displace what people did: 3 MB."""

@@ -15,7 +15,7 @@ import msgspec
 from twisted.logger import Logger
 
 from ood.errors import without_logins
-from ood.model.notify import KINDS, Event
+from ood.model.monitoring.notify import KINDS, Event
 
 __all__ = ["EVENTS_KEPT", "KINDS", "Event", "EventBus"]
 

@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from ood.common.progress import Meter, observed_by
-from ood.model.release import OnStep, Step, TaskProgress
+from ood.model.deployment.release import OnStep, Step, TaskProgress
 
 SAMPLE_SECONDS = 1.0
 """Interval between reports; shorter tasks aren't worth showing."""

@@ -12,7 +12,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from ood.model.appvalues import INSTANCES_MAX
+from ood.model.apps.program import INSTANCES_MAX
 from tests.api_fuzz_hooks import INSTANCES, SOURCES, make_sources
 from tests.support.ood import RunningOod
 

@@ -15,7 +15,7 @@ from ood import actionlog
 from ood.actionlog import ActionLog
 from ood.errors import OodError
 from ood.events import EventBus
-from ood.model.actions import COMMAND, DONE, Actor
+from ood.model.monitoring.actions import COMMAND, DONE, Actor
 
 ANN = Actor(COMMAND, "ann")
 

@@ -11,9 +11,9 @@ from ood.control.machines import Apps
 from ood.edgesupervisor.apps import ProxyApps, StaticApps
 from ood.errors import NotFoundError
 from ood.interfaces import IApp, IApps, IBackends
-from ood.model.apptypes import PROXY, STATIC
+from ood.model.apps.types import PROXY, STATIC
 from ood.model.document import App, Document
-from ood.model.upstreams import UPSTREAMS
+from ood.model.http.upstreams import UPSTREAMS
 from ood.testing.monitor import MemoryMonitor
 from ood.testing.workerpool import FakeWorkerPool
 from ood.traffic.traffic import Traffic

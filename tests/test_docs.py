@@ -16,8 +16,8 @@ import click
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cli.commands import all_commands
+from ood.cli.console.output import Output
 from ood.cli.help import OodGroup
-from ood.cli.output import Output
 from ood.cli.session import Invocation
 from ood.model.schema import APP_KEYS, SETTINGS_KEYS
 from tests.support.pages import (

@@ -11,7 +11,7 @@ from unittest import SkipTest
 from twisted.logger import formatEvent, globalLogPublisher
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli.access import api_port
+from ood.cli.connection.access import api_port
 from ood.common.home import Home
 from ood.common.paths import default_home
 from ood.errors import StartupError

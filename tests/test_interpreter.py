@@ -10,7 +10,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 import ood_launcher
-from ood.model.problems import Trouble
+from ood.model.monitoring.problems import Trouble
 from ood.problems.sources.interpreter import troubles
 
 

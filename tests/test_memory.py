@@ -89,5 +89,5 @@ class ImportTests(SynchronousTestCase):
 
     def test_helper_and_edges(self) -> None:
         modules = self.modules_of(HELPER)
-        self.assertIn("ood.proxy.exchange", modules)
+        self.assertIn("ood.proxy.forwarding.exchange", modules)
         self.assertEqual(among(modules, (*ON_DEMAND, *SERVICE_ONLY)), [])

@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.common.progress import metered
 from ood.metering import RATE_SAMPLES, reporting_tasks
-from ood.model.release import Step
+from ood.model.deployment.release import Step
 
 
 class MeteringTests(SynchronousTestCase):

@@ -23,7 +23,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import ood
 from ood.cli.commands import SECTIONS
-from ood.proxy import messages
+from ood.proxy.ipc import messages
 from ood.version import SERIES, STAMP
 
 ROOT = Path(__file__).parent.parent

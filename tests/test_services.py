@@ -22,8 +22,8 @@ from ood.certs.part import CertificatesPart
 from ood.common.clock import MonotonicClock
 from ood.events import EventBus
 from ood.model.document import App, Document, Settings
-from ood.model.notify import NotifyTarget
-from ood.model.upstreams import UPSTREAMS
+from ood.model.http.upstreams import UPSTREAMS
+from ood.model.monitoring.notify import NotifyTarget
 from ood.net.listen import bind
 from ood.notify.senders import Sender
 from ood.notify.service import Notifier, Surroundings

@@ -12,7 +12,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parents[2]))
 
-from tests.integration.test_releases import HOST, Load, write_site
+from tests.integration.deployments.test_releases import HOST, Load, write_site
 from tests.support.ood import RunningOod, wait_until
 
 ROUNDS = 10

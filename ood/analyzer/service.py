@@ -22,8 +22,8 @@ from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.detect.facts import Facts
 from ood.detect.request import RUNNING, Request, Start
 from ood.errors import OodError
+from ood.model.deployment.release import FACTS, release_directory
 from ood.model.document import App
-from ood.model.release import FACTS, release_directory
 from ood.system.accounts import SystemUser, find
 from ood.system.runner import Runner
 from ood.system.subprograms import separate

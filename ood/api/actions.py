@@ -24,8 +24,8 @@ from ood.api.requests import peek_body, read_query
 from ood.api.router import Handler
 from ood.common.leafresource import LeafResource
 from ood.errors import OodError
-from ood.model.actions import DATA_REPLACED, DONE, FAILED, INTERRUPTED, Action
 from ood.model.copies import Gap
+from ood.model.monitoring.actions import DATA_REPLACED, DONE, FAILED, INTERRUPTED, Action
 from ood.model.schema.conditions import IF_UNCHANGED, OVERWRITE
 
 NO_ACTIONS = frozenset(

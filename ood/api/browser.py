@@ -24,7 +24,7 @@ from ood.api.types import (
     PREFIX,
     USER_HEADER,
 )
-from ood.model.actions import API, COMMAND, PAGE, Actor
+from ood.model.monitoring.actions import API, COMMAND, PAGE, Actor
 
 EVENTS_PATH = f"{PREFIX}/events".encode()
 """Read with EventSource, which can't send additional headers, so its key is in the query."""

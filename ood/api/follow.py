@@ -14,7 +14,7 @@ from zope.interface import implementer
 from ood.api.problems import WebRequest, encode, problem, visible
 from ood.api.types import LINES_TYPE, TEXT_TYPE
 from ood.errors import OodError
-from ood.model.release import OnStep, Step
+from ood.model.deployment.release import OnStep, Step
 
 BACKLOG_BYTES_MAX = 1 << 20
 """Maximum backlog per client; further objects are dropped.

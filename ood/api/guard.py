@@ -35,7 +35,7 @@ from ood.api.problems import (
 from ood.api.sessions import Grantee, Sessions
 from ood.api.types import LOOPBACK
 from ood.errors import OodError
-from ood.model.actions import API, Actor
+from ood.model.monitoring.actions import API, Actor
 
 BODY_BYTES_MAX = 2 << 20
 """Longest body: ten thousand servers of the balancer, some 110 bytes each."""

@@ -18,10 +18,10 @@ from ood.api.public.page import LOGIN_PATH
 from ood.api.service import ApiService
 from ood.api.site import Api, ApiSite
 from ood.api.types import LINES_TYPE, TEXT_TYPE
-from ood.model.apptypes import PROXY
+from ood.model.apps.types import PROXY
 from ood.model.document import App, Document
-from ood.model.rules import PathRule
-from ood.model.upstreams import Upstream
+from ood.model.http.rules import PathRule
+from ood.model.http.upstreams import Upstream
 
 ANONYMOUS_BYTES_MAX = 8 << 10
 """Longest body without credentials: a form with the longest password, percent-encoded."""

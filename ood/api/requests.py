@@ -1,6 +1,6 @@
 """Parses and validates query strings and bodies.
 
-A parameter or a key of a body has a :class:`~ood.model.valuetypes.ValueType`, as a setting does,
+A parameter or a key of a body has a :class:`~ood.model.values.kinds.ValueType`, as a setting does,
 which both checks it and describes it in the OpenAPI document.
 """
 
@@ -17,7 +17,7 @@ from ood.api.jsonschema import TEXT, Schema, object_of
 from ood.api.problems import BadRequestError, MediaTypeError, WebRequest
 from ood.api.types import JSON_TYPE
 from ood.errors import Fault, InvalidError, OodError
-from ood.model.valuetypes import ValueType
+from ood.model.values.kinds import ValueType
 from ood.text.encoding import TextError
 from ood.text.jsontext import parse_json
 

@@ -35,7 +35,7 @@ from ood.api.turns import Turns
 from ood.common.atomic import FULL_ERRORS
 from ood.common.leafresource import LeafResource
 from ood.errors import OodError, UnavailableError
-from ood.model.hostnames import parse_name
+from ood.model.values.hostnames import parse_name
 
 Handler: TypeAlias = Callable[..., Awaitable[object]]
 """Called with the request and the path's parameters. Returns a value to respond with as JSON, the

@@ -62,7 +62,7 @@ class Who(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 class Grantee(Who, frozen=True, kw_only=True):
     """A user or token that is limited to some apps: their viewer, or else their developer.
 
-    :ivar grants: see :mod:`ood.model.grants`.
+    :ivar grants: see :mod:`ood.model.access.grants`.
     """
 
     grants: tuple[str, ...]

@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from ood.model.appvalues import ARGUMENTS
+from ood.model.apps.program import ARGUMENTS
 from ood.model.schema import APP_KEYS, SETTINGS_KEYS, Key
 from ood.model.settings.key import Group
 

@@ -63,7 +63,7 @@ from ood.interfaces.data import IDatabaseAdmin
 from ood.interfaces.problems import IProblems
 from ood.interfaces.renames import IRenames
 from ood.interfaces.storage import ISnapshotAdmin, IStorageReports
-from ood.model.machine import MachineUsage
+from ood.model.monitoring.resources import MachineUsage
 
 IDLE_SECONDS = 60
 """Idle timeout of connections, because reconnecting is cheap."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 from urllib.parse import quote
 
 from ood.errors import NotFoundError
-from ood.model.hostnames import host_within
+from ood.model.values.hostnames import host_within
 
 PREFIX = "/api/v1"
 """Prefix of every route in this version of the API."""

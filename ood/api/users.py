@@ -21,7 +21,7 @@ from ood.api.turns import Turns
 from ood.common.atomic import replace_file
 from ood.common.background import InThread
 from ood.errors import Fault, InvalidError, NotFoundError, StartupError
-from ood.model.passwords import SALT_BYTES, make_hash, verify
+from ood.model.http.passwords import SALT_BYTES, make_hash, verify
 
 NAME_CHARACTERS_MAX = 64
 """Longest name of a user."""

@@ -16,8 +16,8 @@ from ood.detect.building.managers import LOCK_FILES
 from ood.detect.building.workspaces import commands, members, patterns
 from ood.detect.core.project import BrokenPackageError, Project, texts
 from ood.detect.directory import Directory
-from ood.model import semver
-from ood.model.audit import PACKAGE_NAME
+from ood.model.security.vulnerabilities import PACKAGE_NAME
+from ood.model.values import semver
 from ood.system.command import package as manifest_of
 
 PACKAGES_MAX = 20_000

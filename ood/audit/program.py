@@ -20,7 +20,7 @@ from ood.audit.core.scan import Affected, Scan, ScanError, ScanOrder
 from ood.audit.installed import Package, installed, locked
 from ood.audit.registries import Client, NoAdvisoriesError, settings_of
 from ood.common.bootstrap import become
-from ood.model.audit import SEVERITIES
+from ood.model.security.vulnerabilities import SEVERITIES
 
 MEMORY_BYTES_MAX = 1 << 30
 """Memory limit: twice the largest answer of a registry, with room to spare."""

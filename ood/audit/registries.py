@@ -21,7 +21,7 @@ from ood.audit.core.advisories import Answer, Entry, printable
 from ood.audit.core.npmrc import Registry
 from ood.audit.core.scan import ScanError, ScanOrder
 from ood.detect.directory import Directory
-from ood.model import semver
+from ood.model.values import semver
 
 BULK = "-/npm/v1/security/advisories/bulk"
 SILENCE_SECONDS_MAX = 30.0

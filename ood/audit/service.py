@@ -25,10 +25,10 @@ from ood.detect.facts import Facts
 from ood.errors import ConflictError, OodError
 from ood.events import Event, EventBus
 from ood.interfaces import IAudits
-from ood.model.audit import AuditReport
+from ood.model.deployment.release import cache_directory, placed, release_directory
 from ood.model.document import App, Document
-from ood.model.findings import Finding
-from ood.model.release import cache_directory, placed, release_directory
+from ood.model.security.findings import Finding
+from ood.model.security.vulnerabilities import AuditReport
 from ood.system import environment
 from ood.system.accounts import find
 from ood.system.command import NodeRuntime

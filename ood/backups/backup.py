@@ -33,10 +33,10 @@ from ood.backups.restic import Restic
 from ood.common.paths import USERS_FILE
 from ood.common.progress import metered
 from ood.errors import OodError, PartlySavedError
-from ood.model.backups import OFF, DisturbedError
+from ood.model.apps.former_names import identity
 from ood.model.copies import Gap
+from ood.model.data.backups import OFF, DisturbedError
 from ood.model.document import Settings, to_plain
-from ood.model.formernames import identity
 
 ALL_WITHIN = timedelta(days=1)
 """Keep all backups from the last day, such as one made before a risky change."""

@@ -12,7 +12,7 @@ from ood.backups.fetching import Fetch
 from ood.backups.restic import Restic
 from ood.common.progress import metered
 from ood.errors import OodError
-from ood.model.backups import OFF, RestoreOrder
+from ood.model.data.backups import OFF, RestoreOrder
 from ood.model.schema.checks import read_document
 
 NOT_LOADED = "a database can't be loaded from its dump"

@@ -25,11 +25,11 @@ from ood.common.recordfile import RecordFile
 from ood.common.userfiles import remove_tree
 from ood.interfaces import IStore
 from ood.interfaces.data import ISiteData
-from ood.model.backups import RestoreOrder
 from ood.model.copies import Gap
+from ood.model.data.backups import RestoreOrder
+from ood.model.data.engines import TITLES
+from ood.model.deployment.release import OnStep, Step
 from ood.model.document import App
-from ood.model.engines import TITLES
-from ood.model.release import OnStep, Step
 from ood.procmon.jobs.timetable import find_zone
 
 T = TypeVar("T")

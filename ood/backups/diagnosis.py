@@ -19,7 +19,7 @@ from ood.backups.errors import (
     SilentError,
     WrongKeyError,
 )
-from ood.model.backups import is_elsewhere
+from ood.model.data.backups import is_elsewhere
 from ood.system.runner import TOO_SLOW, CommandResult
 
 INSTALL = "install it: sudo apt install restic"

@@ -14,8 +14,8 @@ from ood.backups.disks import DiskSpace
 from ood.backups.errors import BackupError
 from ood.backups.restic import Restic, literal
 from ood.common.progress import metered
+from ood.model.deployment.renames import with_references
 from ood.model.document import Document
-from ood.model.renames import with_references
 from ood.model.schema.checks import parse_document
 from ood.store.file import encode
 from ood.text.jsontext import parse_json

@@ -17,7 +17,7 @@ from ood.backups.restic import Restic
 from ood.common.clock import watched
 from ood.common.progress import Meter, metered
 from ood.interfaces.backups import IPieces
-from ood.model.backups import DisturbedError
+from ood.model.data.backups import DisturbedError
 
 DEPLOYMENT_CHECK_SECONDS = 0.25
 """Interval between checks for a deployment, whose migration would wait for a dump's locks."""

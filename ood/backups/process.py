@@ -15,7 +15,7 @@ from ood.backups.diagnosis import INSTALL, NOISE, SILENT_HINT, error_of
 from ood.backups.errors import BackupError, SilentError
 from ood.common import activity
 from ood.common.clock import watched
-from ood.model.backups import is_elsewhere
+from ood.model.data.backups import is_elsewhere
 from ood.system import accounts
 from ood.system.command import ResolvedCommand
 from ood.system.environment import INHERITED

@@ -9,7 +9,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
 from ood.errors import NotFoundError
-from ood.model.apptypes import JOB, PROXY
+from ood.model.apps.types import JOB, PROXY
 from ood.model.status import AppStatus
 
 START_SECONDS = 60.0

@@ -20,8 +20,8 @@ from ood.common.atomic import remedy, replace_file
 from ood.common.background import InThread
 from ood.common.paths import BACKUPS_DIRECTORY, recovery_key
 from ood.errors import OodError
-from ood.model.backups import is_elsewhere
-from ood.model.formernames import Rename
+from ood.model.apps.former_names import Rename
+from ood.model.data.backups import is_elsewhere
 
 
 class Repositories:

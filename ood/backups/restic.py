@@ -30,9 +30,9 @@ from ood.backups.process import CHOWN, READ, ResticProcesses
 from ood.common.clock import wall_time
 from ood.common.system import SYSTEM_PATH
 from ood.errors import OodError, UnavailableError
-from ood.model.backups import is_elsewhere
-from ood.model.formernames import Rename
-from ood.model.written import STAGING
+from ood.model.apps.former_names import Rename
+from ood.model.data.backups import is_elsewhere
+from ood.model.data.persistent_files import STAGING
 from ood.system import accounts, processes
 from ood.system.command import ResolvedCommand
 from ood.system.runner import Runner

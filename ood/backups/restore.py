@@ -23,8 +23,8 @@ from ood.common.atomic import replace_file
 from ood.common.clock import stamp
 from ood.common.paths import USERS_FILE
 from ood.errors import Fault, InvalidError, OodError, UnsafeError
-from ood.model.backups import PlannedSite, Restored, RestoreOrder, RestorePlan
 from ood.model.copies import Gap, Occasion, Replaced
+from ood.model.data.backups import PlannedSite, Restored, RestoreOrder, RestorePlan
 from ood.model.document import to_plain
 from ood.model.schema import MACHINE_SETTINGS
 from ood.model.schema.checks import parse_document, read_document

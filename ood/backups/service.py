@@ -33,7 +33,9 @@ from ood.interfaces import IStore
 from ood.interfaces.backups import IBackups
 from ood.interfaces.data import ISiteData
 from ood.metering import reporting_tasks
-from ood.model.backups import (
+from ood.model.apps.former_names import Rename
+from ood.model.copies import Gap
+from ood.model.data.backups import (
     OFF,
     AppBackup,
     BackupSet,
@@ -43,10 +45,8 @@ from ood.model.backups import (
     RestorePlan,
     is_elsewhere,
 )
-from ood.model.copies import Gap
+from ood.model.deployment.release import OnStep
 from ood.model.document import App, Document
-from ood.model.formernames import Rename
-from ood.model.release import OnStep
 from ood.model.status import AppStatus
 
 T = TypeVar("T")

@@ -18,7 +18,7 @@ from ood.common.background import Background
 from ood.common.handshake import Handshake
 from ood.health import NoAnswerError, Probe, probe_status
 from ood.interfaces import RunCommand
-from ood.model.health import Health
+from ood.model.monitoring.health import Health
 from ood.model.services import Check, Server, Service, wire_bytes
 from ood.net.connect import connecting_socket
 

@@ -28,7 +28,7 @@ from ood.balancer.core.state import (
     virtual_key,
 )
 from ood.interfaces import Metric
-from ood.model.health import Health
+from ood.model.monitoring.health import Health
 from ood.model.services import Server, Service
 
 _PROTOCOL_NAMES = {number: name for name, number in PROTOCOLS.items()}

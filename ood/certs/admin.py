@@ -21,8 +21,8 @@ from ood.certs.report import TERMS, rfc3339
 from ood.certs.store import SUFFIX, IssuedCertificate
 from ood.errors import ConflictError, NotFoundError
 from ood.interfaces import Certificate
-from ood.model.names import parse_domain
 from ood.model.status import CertificateStatus
+from ood.model.values.names import parse_domain
 
 UPLOADED = "uploaded"
 """Subdirectory for certificates whose files are on another machine."""

@@ -22,7 +22,7 @@ from ood.certs.files import write_private
 from ood.certs.pem import load_objects, load_signer, split_pem
 from ood.common.signing import SIGNS, key_pem, unsigned
 from ood.interfaces import Certificate
-from ood.model.hostnames import LOCAL_SUFFIXES
+from ood.model.values.hostnames import LOCAL_SUFFIXES
 
 AUTHORITY_DAYS = 3650
 """Long, since each new CA has to be trusted by hand."""

@@ -11,20 +11,20 @@ from typing import Any
 import click
 
 from ood.api.types import app_path
-from ood.cli.asking import ROOT, choose_user, confirm_root, is_interactive
-from ood.cli.config import show_unverified
+from ood.cli.console.output import Output
+from ood.cli.console.prompts import ROOT, choose_user, confirm_root, is_interactive
+from ood.cli.deploying.source_options import given_variables, source_options
 from ood.cli.names import NEW_APP
-from ood.cli.output import Output
 from ood.cli.root import command
-from ood.cli.runtimefacts import runtime_facts
+from ood.cli.runtime_facts import runtime_facts
 from ood.cli.session import CommandContext, Invocation
-from ood.cli.sourceoptions import given_variables, source_options
+from ood.cli.settings.config import show_unverified
 from ood.detect.core.plan import Server
 from ood.detect.directory import Directory
 from ood.detect.inplace import Found, detect
 from ood.detect.runtime.facts import NO_OVERLAP_NOTE
 from ood.errors import NotFoundError
-from ood.model.apptypes import NODE, PROGRAMS
+from ood.model.apps.types import NODE, PROGRAMS
 from ood.model.sitefile import OWN_FILE
 
 SITE_OPTIONS = ("domains", "port", "default")
@@ -112,7 +112,7 @@ def add(invocation: Invocation, app: str, options: Mapping[str, Any]) -> None:
     values = _given(options)
     _check_one_kind(options)
     if options["source"]:
-        from ood.cli.initsource import init_from_source
+        from ood.cli.deploying.first_deployment import init_from_source
 
         init_from_source(invocation, app, options, values)
         return
@@ -149,7 +149,7 @@ def add(invocation: Invocation, app: str, options: Mapping[str, Any]) -> None:
             session, app, values, f"{found.command()}  ({found.why})" if found else ""
         )
         if new or options["database"]:
-            from ood.cli.database import provide_databases
+            from ood.cli.data.database import provide_databases
 
             await provide_databases(session, app, values, options["database"])
 
@@ -342,7 +342,7 @@ async def _init(session: CommandContext, name: str, values: Mapping[str, Any], f
     for warning in configuration.get("warnings", ()):
         session.output.remark(warning)
     if changed and configuration["type"] == NODE:
-        from ood.cli.initsource import offer_sleep
+        from ood.cli.deploying.first_deployment import offer_sleep
 
         await offer_sleep(session, name, await session.client.ask("GET", app_path(name)))
     show_unverified(session, configuration)

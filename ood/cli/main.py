@@ -13,10 +13,10 @@ import click
 
 from ood.api.types import URL_VARIABLE
 from ood.cli.commands import all_commands
-from ood.cli.output import Output, adapt_sudo, sentence_lines
+from ood.cli.console.output import Output, adapt_sudo, sentence_lines
+from ood.cli.console.text import one_line, visible
 from ood.cli.root import VARIABLE
 from ood.cli.session import DEGRADED, CommandInterruptedError, ExitStatus, Invocation
-from ood.cli.text import one_line, visible
 from ood.common.bootstrap import use_utf8
 from ood.errors import OodError, without_logins
 

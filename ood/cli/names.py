@@ -10,7 +10,7 @@ from click.shell_completion import CompletionItem
 from click.types import StringParamType
 
 from ood.cli.session import CommandContext, invocation_of
-from ood.model.hostnames import parse_name
+from ood.model.values.hostnames import parse_name
 
 COMPLETION_SECONDS = 1.0
 """Timeout of completing a name, because the user is waiting."""

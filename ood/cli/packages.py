@@ -13,9 +13,9 @@ from pathlib import Path
 from twisted.internet.defer import CancelledError
 from twisted.internet.threads import deferToThread
 
-from ood.cli.access import ApiError
-from ood.cli.output import Output
-from ood.cli.remote import SshTunnel
+from ood.cli.connection.access import ApiError
+from ood.cli.connection.ssh import SshTunnel
+from ood.cli.console.output import Output
 from ood.cli.session import Invocation
 from ood.common.programs import run_detached, run_program
 from ood.errors import OodError

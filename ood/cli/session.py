@@ -16,13 +16,13 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 import click
 
 from ood.api.types import URL_VARIABLE
-from ood.cli.access import find_access, resolve_home
-from ood.cli.output import Output
+from ood.cli.connection.access import find_access, resolve_home
+from ood.cli.console.output import Output
 from ood.errors import OodError
 
 if TYPE_CHECKING:
-    from ood.cli.client import ApiClient
-    from ood.cli.remote import SshTunnel
+    from ood.cli.connection.client import ApiClient
+    from ood.cli.connection.ssh import SshTunnel
 
 
 DEGRADED = 3
@@ -83,7 +83,7 @@ class CommandContext:
 
     def restarting(self, app: str, what: str) -> AbstractContextManager[None]:
         """Return a context manager that shows the progress of a restart of ``app``."""
-        from ood.cli.progress import restarting
+        from ood.cli.console.progress import restarting
 
         return restarting(self.client, self.output.err, app, what)
 
@@ -101,7 +101,7 @@ class CommandContext:
 
     def waiting(self, what: str) -> AbstractContextManager[None]:
         """Return a context manager that shows what the command waits for."""
-        from ood.cli.progress import Progress
+        from ood.cli.console.progress import Progress
 
         return Progress(self.output.err, self.client.clock, what)
 
@@ -168,7 +168,7 @@ async def _with_effects(work: Work, session: CommandContext) -> None:
 
 async def _report_effects(session: CommandContext) -> None:
     if session.client.effects:
-        from ood.cli.effects import report_effects
+        from ood.cli.cluster_effects import report_effects
 
         if await report_effects(session.client, session.output):
             session.invocation.is_incomplete = True
@@ -188,7 +188,7 @@ def run_on_reactor(invocation: Invocation, work: Work) -> None:
     if invocation.is_by_url:
         from twisted.internet import reactor
 
-        from ood.cli.byurl import UrlClient
+        from ood.cli.connection.by_url import UrlClient
 
         client = UrlClient(reactor, invocation.host or "")
         run_coroutine(lambda: work(CommandContext(client, invocation)), invocation)
@@ -198,13 +198,13 @@ def run_on_reactor(invocation: Invocation, work: Work) -> None:
         if invocation.host is None:
             access = find_access(invocation.home_path)
         else:
-            from ood.cli.remote import tunnel
+            from ood.cli.connection.ssh import tunnel
 
             ssh, access = stack.enter_context(tunnel(invocation.host, invocation.remote_home))
         with quick_imports():
             from twisted.internet import reactor
 
-            from ood.cli.client import connect
+            from ood.cli.connection.client import connect
         session = CommandContext(connect(reactor, access, ssh), invocation, ssh)
         run_coroutine(lambda: work(session), invocation)
 

@@ -10,9 +10,9 @@ from collections.abc import Iterable, Iterator
 
 from ood.errors import ConflictError
 from ood.interfaces import IMembers
-from ood.model.cluster import Machine
+from ood.model.cluster.members import Machine
 from ood.model.document import Document, to_plain
-from ood.model.notify import ALL
+from ood.model.monitoring.notify import ALL
 
 FIRST_SERIES = "0.1."
 FIRST_APP_KEYS = frozenset(

@@ -20,9 +20,10 @@ from ood.common.background import in_slices
 from ood.common.paths import TOKENS_FILE, UPLOADED_CERTS_DIRECTORY, UPLOADS_DIRECTORY, USERS_FILE
 from ood.composition.foundation import Foundation
 from ood.composition.parts import Parts
-from ood.control.breakins import BreakIns
-from ood.control.databases import DatabaseAdmin
-from ood.control.logsearch import LogSearch
+from ood.control.databases.provisioning import DatabaseAdmin
+from ood.control.incidents.commands import BreakIns
+from ood.control.incidents.secret_rotation import SecretRenewal
+from ood.control.logs.search import LogSearch
 from ood.control.metrics import (
     app_metrics,
     backup_metrics,
@@ -31,11 +32,10 @@ from ood.control.metrics import (
     tls_metrics,
     traffic_metrics,
 )
-from ood.control.secretrenewal import SecretRenewal
 from ood.data.clients import Clients
 from ood.data.unpacking import DumpUnpacker
 from ood.interfaces import Histogram, IClusterFounder, Metric
-from ood.model.machine import MachineUsage
+from ood.model.monitoring.resources import MachineUsage
 
 
 def make_api(parts: Parts, usage: Callable[[], MachineUsage]) -> Api:

@@ -10,7 +10,7 @@ from ood.control.clones.lifecycle import Lifecycle
 from ood.control.clones.service import Clones
 from ood.control.clones.unfinished import UnfinishedClones
 from ood.control.controller import Controller
-from ood.control.homepage import ask_page
+from ood.control.verification.home_page import ask_page
 
 
 def make_clones(

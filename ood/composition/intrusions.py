@@ -9,8 +9,8 @@ from pathlib import Path
 from ood.data.appdata.release import shipped_among
 from ood.errors import WorkerError
 from ood.intrusions.sites import DATA, OWN_DIRECTORY, RELEASE, Place, Site
+from ood.model.deployment.release import data_directory, private_directories, release_directory
 from ood.model.document import App
-from ood.model.release import data_directory, private_directories, release_directory
 from ood.procmon.endpoints.joinlistener import directory_name
 from ood.procmon.workers.launcher import BLOCKED_FILE
 from ood.system.accounts import find

@@ -11,7 +11,7 @@ from ood.control.machines import Apps
 from ood.data.databases import Databases
 from ood.errors import NotFoundError
 from ood.interfaces import IStore
-from ood.model.notify import Event
+from ood.model.monitoring.notify import Event
 from ood.notify.core.message import LOG_LINES, Evidence
 from ood.notify.core.secrets import mask, secrets_of
 from ood.notify.formervalues import FormerValues

@@ -53,24 +53,24 @@ from ood.composition.clones import make_clones
 from ood.composition.foundation import Foundation
 from ood.composition.intrusions import describe
 from ood.composition.notify import Masking, evidence
-from ood.control.builds import Builds
 from ood.control.clones.unfinished import UnfinishedClones
 from ood.control.controller import Controller
-from ood.control.firststart import FirstStart
-from ood.control.handover import Handover
-from ood.control.homepage import ask_page
-from ood.control.interruptions import Interruptions
+from ood.control.dependencies import Parts as ControlParts
+from ood.control.deploying.handover import Handover
+from ood.control.incidents.secret_rotation import interrupted_renewal
 from ood.control.machines import Apps, AppSource
-from ood.control.origins import on_release
-from ood.control.parts import Parts as ControlParts
 from ood.control.previews.lifecycle import Previews
 from ood.control.previews.queue import PreviewQueue
 from ood.control.previews.reports import Reports
 from ood.control.pushes import PushHooks
+from ood.control.records.builds import Builds
+from ood.control.records.interruptions import Interruptions
 from ood.control.renames.files import AppFiles
 from ood.control.renames.journal import RenameJournal
 from ood.control.renames.service import Renames
-from ood.control.secretrenewal import interrupted_renewal
+from ood.control.settings.provenance import on_release
+from ood.control.verification.first_start import FirstStart
+from ood.control.verification.home_page import ask_page
 from ood.data.appdata.store import AppData, rescue
 from ood.data.contents.guard.watch import DataGuard
 from ood.data.contents.sitedata import SiteData
@@ -89,12 +89,12 @@ from ood.errors import NotFoundError
 from ood.interfaces import IStore
 from ood.interfaces.data import IDatabaseEngine, IDatabaseEngineMaker
 from ood.intrusions.service import Intrusions
-from ood.model.apptypes import PROGRAMS, PROXY, STATIC
+from ood.model.apps.types import PROGRAMS, PROXY, STATIC
+from ood.model.deployment.public_url import USUAL_PORTS, public_url
 from ood.model.document import App, Document
-from ood.model.placeholders import URL
-from ood.model.publicurl import USUAL_PORTS, public_url
+from ood.model.http.upstreams import Tls
 from ood.model.schema import changed_settings
-from ood.model.upstreams import Tls
+from ood.model.values.placeholders import URL
 from ood.net.listen import port_is_free
 from ood.net.systemd import SystemdNotifier
 from ood.notify.senders import Sender
@@ -110,7 +110,7 @@ from ood.procmon.inforce import in_force
 from ood.procmon.logs import Logs
 from ood.procmon.monitor import ProcessMonitor
 from ood.procmon.upgrade import Inheritance, InheritedWorkers
-from ood.proxy.messages import Begin
+from ood.proxy.ipc.messages import Begin
 from ood.proxy.tls.upstream import UpstreamTlsContexts
 from ood.system.command import NodeRuntime
 from ood.system.confinement.confiner import Confiner

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from ood.composition.parts import Parts
 from ood.composition.watching import Watching
-from ood.control.statuses import UNSAVED
+from ood.control.apps.statuses import UNSAVED
 from ood.problems import known
 from ood.problems.apps import AppTroubles
-from ood.proxy.state import COMMON
+from ood.proxy.ipc.state import COMMON
 
 
 def add_sources(parts: Parts, watching: Watching) -> None:

@@ -23,7 +23,7 @@ from ood.composition.api import api_services, make_api
 from ood.composition.parts import Parts
 from ood.composition.problems import add_sources
 from ood.composition.watching import Watching
-from ood.control.changes import ConfigChangePublisher
+from ood.control.records.changes import ConfigChangePublisher
 from ood.errors import OodError, StoreError
 from ood.interfaces import IStore
 from ood.model.document import Document, Settings

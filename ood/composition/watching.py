@@ -10,8 +10,8 @@ from twisted.internet.threads import deferToThread
 
 from ood.common.paths import DATABASES_DIRECTORY
 from ood.composition.parts import Parts
-from ood.model.machine import MachineUsage
-from ood.model.problems import Source
+from ood.model.monitoring.problems import Source
+from ood.model.monitoring.resources import MachineUsage
 from ood.problems.sources.asking import Asker
 from ood.problems.sources.databases import DatabaseServers
 from ood.problems.sources.disks import Disks

@@ -27,52 +27,52 @@ from zope.interface import implementer
 
 from ood.common.background import InThread, deferred
 from ood.common.home import Home
-from ood.control.checks import (
+from ood.control.apps.configuration import Configuration
+from ood.control.apps.creation import Creation
+from ood.control.apps.statuses import AppStatuses
+from ood.control.clones.copying import Copier
+from ood.control.databases.checks import missing_databases
+from ood.control.databases.health import Verdicts
+from ood.control.dependencies import Parts, changed
+from ood.control.deploying.deployments import Deployments
+from ood.control.deploying.progress import DeploymentProgress
+from ood.control.deploying.snapshots import DataCopies
+from ood.control.housekeeping.disk_cleanup import Freeing
+from ood.control.housekeeping.nodejs_versions import NodejsVersions
+from ood.control.housekeeping.security_updates import SecurityUpdates
+from ood.control.housekeeping.snapshots import SnapshotAdmin
+from ood.control.housekeeping.storage import StorageReports
+from ood.control.machines import Machines, RemoteRequest, keeps_node
+from ood.control.notifications import add_target, remove_target
+from ood.control.pushes import push_hook
+from ood.control.settings.checks import (
     check_has_workers,
     check_job_can_run,
     check_unused,
     scaling_advice,
 )
-from ood.control.clones.copying import Copier
-from ood.control.configuration import Configuration
-from ood.control.creation import Creation
-from ood.control.datacopies import DataCopies
-from ood.control.deployments import Deployments
-from ood.control.freeing import Freeing
-from ood.control.machines import Machines, RemoteRequest, keeps_node
-from ood.control.nodejs_versions import NodejsVersions
-from ood.control.notifications import add_target, remove_target
-from ood.control.parts import Parts, changed
-from ood.control.progress import DeploymentProgress
-from ood.control.pushes import push_hook
-from ood.control.readiness import missing_databases
-from ood.control.securityupdates import SecurityUpdates
-from ood.control.snapshotadmin import SnapshotAdmin
-from ood.control.startfailures import naming_start_command, suggest_databases
-from ood.control.statuses import AppStatuses
-from ood.control.storage import StorageReports
-from ood.control.verdicts import Verdicts
+from ood.control.verification.start_failures import naming_start_command, suggest_databases
 from ood.deploy.planning.recorded import recorded_plan
 from ood.errors import ConflictError, OodError, WorkerError
 from ood.interfaces import IController, ILogs, Notified
 from ood.interfaces.data import IDatabases, ISiteData
 from ood.metering import reporting_tasks
-from ood.model.apptypes import JOB, NODE, PROXY
-from ood.model.audit import AuditReport
-from ood.model.backups import BackupStatus
-from ood.model.confinement import ConfinementStatus
+from ood.model.apps.types import JOB, NODE, PROXY
 from ood.model.copies import KeptCopy, Replaced
+from ood.model.data.backups import BackupStatus
 from ood.model.death import DeathList
+from ood.model.deployment.pushes import PushHook
+from ood.model.deployment.release import OnStep, Order, Release
 from ood.model.document import App, Document
-from ood.model.nodeversions import NodeUpdate, NodeUse
-from ood.model.notify import TargetStatus
+from ood.model.http.rules import Maintenance
+from ood.model.monitoring.notify import TargetStatus
 from ood.model.plan import Plan
-from ood.model.pushes import PushHook
-from ood.model.release import OnStep, Order, Release
 from ood.model.remarks import NOT_READY
-from ood.model.rules import Maintenance
 from ood.model.schema import scaled
+from ood.model.security.sandbox import ConfinementStatus
+from ood.model.security.vulnerabilities import AuditReport
 from ood.model.status import ACCESS_STREAM, Advice, AppStatus, LogLine
+from ood.model.values.node_versions import NodeUpdate, NodeUse
 from ood.system.runner import Runner
 
 

@@ -13,14 +13,14 @@ import msgspec
 from zope.interface import implementer
 
 from ood.common.rights import Right, check_rights, holding
-from ood.control.parts import Parts, changed
+from ood.control.dependencies import Parts, changed
 from ood.errors import NotFoundError, OodError
 from ood.interfaces import IApp, IApps
 from ood.model.copies import Gap
 from ood.model.document import App, Document
-from ood.model.names import unknown_app
-from ood.model.nodeversions import SYSTEM, NodeChoice
 from ood.model.status import WorkerStatus
+from ood.model.values.names import unknown_app
+from ood.model.values.node_versions import SYSTEM, NodeChoice
 
 T = TypeVar("T")
 
@@ -295,7 +295,7 @@ class Machines:
         """Like :meth:`restart`, for the workers of this machine."""
         app = self._store.document.app(name) if candidate is None else candidate
         placed = None if candidate is None else self._releases.placed(name, candidate)
-        # Old workers keep their files until they have ended; see :mod:`ood.control.handover`.
+        # Old workers keep their files until they have ended; see deploying/handover.py.
         is_deferred = bool(self._with_former_user(name, app))
         old_user = None if is_deferred else await self._data.lend(name, app)
         has_new_owner, converted = is_deferred or old_user is not None, False

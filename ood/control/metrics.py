@@ -7,12 +7,12 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 
 from ood.interfaces import Histogram, Metric
-from ood.model.apptypes import PROGRAMS
-from ood.model.backups import TROUBLES, BackupStatus
-from ood.model.findings import FINDING_KINDS
-from ood.model.problems import Problem
+from ood.model.apps.types import PROGRAMS
+from ood.model.data.backups import TROUBLES, BackupStatus
+from ood.model.monitoring.problems import Problem
+from ood.model.security.findings import FINDING_KINDS
 from ood.model.status import AppStatus, CacheStatus, JobStatus, UpstreamStatus, WorkerStatus
-from ood.proxy.messages import Totals
+from ood.proxy.ipc.messages import Totals
 from ood.traffic.histogram import BOUNDS_MS
 from ood.traffic.traffic import HANDED, RequestCounts, Traffic
 

@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from ood.control.parts import Parts
+from ood.control.dependencies import Parts
 from ood.errors import (
     Fault,
     InvalidError,
@@ -18,7 +18,7 @@ from ood.errors import (
     UnavailableError,
 )
 from ood.model.document import Document
-from ood.model.notify import ATTENTION, NotifyTarget, TargetStatus, status_of
+from ood.model.monitoring.notify import ATTENTION, NotifyTarget, TargetStatus, status_of
 from ood.model.schema import changed_settings
 from ood.notify.senders import has_apprise
 

@@ -21,11 +21,11 @@ from ood.actionlog import ActionLog, outcome_of
 from ood.common.background import Background
 from ood.errors import ConflictError, NotFoundError, OodError, UnavailableError
 from ood.interfaces import IStore
-from ood.model.actions import PUSH, Actor
+from ood.model.deployment.previews import BranchEvent, branch_events
+from ood.model.deployment.pushes import Push, PushHook, PushSecret, is_signed, may_be_git, read_push
+from ood.model.deployment.release import HELD_BACK, OnStep, Order, PushOrder, Step
 from ood.model.document import App
-from ood.model.previews import BranchEvent, branch_events
-from ood.model.pushes import Push, PushHook, PushSecret, is_signed, may_be_git, read_push
-from ood.model.release import HELD_BACK, OnStep, Order, PushOrder, Step
+from ood.model.monitoring.actions import PUSH, Actor
 from ood.model.status import AppStatus
 
 BUSY_SECONDS = 5.0

@@ -16,14 +16,14 @@ from twisted.internet.threads import deferToThread
 from twisted.logger import Logger
 
 from ood.common.paths import APPS_DIRECTORY, TOKEN_FILE
-from ood.control.origins import with_tight_guards
-from ood.control.users import with_users
+from ood.control.settings.provenance import with_tight_guards
+from ood.control.settings.users import with_users
 from ood.data.appdata.users import home_of
 from ood.data.core.usernames import choose
 from ood.errors import OodError
 from ood.model.conflicts import check_listeners
+from ood.model.deployment.release import data_directory
 from ood.model.document import Document, Settings
-from ood.model.release import data_directory
 from ood.model.schema import changed_settings
 from ood.store.file import FileStore, WorkingDocument
 

@@ -19,7 +19,7 @@ from ood.common.progress import metered
 from ood.common.system import SYSTEM_ENVIRONMENT, SYSTEM_PATH
 from ood.common.waiting import Waiters
 from ood.errors import ConflictError, NotFoundError, OodError, WorkerError
-from ood.model.dumps import COMPRESSED
+from ood.model.data.dumps import COMPRESSED
 from ood.model.logins import ClientProgram, Login
 from ood.system import accounts
 from ood.system.command import ResolvedCommand

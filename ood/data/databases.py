@@ -21,7 +21,7 @@ from zope.interface import implementer
 from ood.common.atomic import replace_file
 from ood.common.background import Background, deferred
 from ood.data.clients import TakenError, undoing
-from ood.data.core.gaps import uses
+from ood.data.core.external_data import uses
 from ood.data.core.mongodb import INTERNAL
 from ood.data.logins import MONGODB, PASSWORD_BYTES, includes, may_be_same, namesake, url_of
 from ood.errors import ConflictError, NotFoundError, OodError, StartupError, UnavailableError

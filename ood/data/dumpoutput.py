@@ -15,7 +15,7 @@ from zope.interface import Interface
 from ood.data import relayprogram
 from ood.data.clients import Clients, DatabaseError, new_dump
 from ood.data.relayprogram import COUNT_BYTES
-from ood.model.dumps import COMPRESSED, DumpOptions
+from ood.model.data.dumps import COMPRESSED, DumpOptions
 from ood.model.logins import ClientProgram, Login
 from ood.system import accounts
 from ood.system.subprograms import separate
@@ -24,7 +24,7 @@ PipeEnd = Callable[[int], Awaitable[None]]
 
 
 class IPipingEngine(Interface):
-    """An engine that supports :class:`~ood.model.dumps.DumpOptions`, and loads compressed dumps."""
+    """An engine that supports :class:`DumpOptions`, and loads compressed dumps."""
 
     def dump_into(login: Login, output: DumpOutput) -> Awaitable[Sequence[str]]:
         """Like ``dump``; any other files go beside ``output.file``.

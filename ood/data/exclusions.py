@@ -6,7 +6,7 @@ import os
 from collections.abc import Iterable, Iterator, Mapping
 
 from ood.data.core.written import SQLITE_SIDECARS
-from ood.model.placeholders import DATA
+from ood.model.values.placeholders import DATA
 
 
 def resolve(

@@ -18,7 +18,7 @@ from shlex import quote
 
 from ood.common import userfiles
 from ood.data import exclusions
-from ood.data.core.gaps import (
+from ood.data.core.external_data import (
     diverted,
     is_system_path,
     is_within,
@@ -36,12 +36,12 @@ from ood.detect.databases.facts import DatabaseFacts
 from ood.detect.directory import Directory
 from ood.detect.variables.facts import ENV_FILES
 from ood.model.copies import Gap
+from ood.model.data.engines import MONGODB, SQL, TITLES
+from ood.model.data.persistent_files import PACKAGES, UNWATCHED
+from ood.model.deployment.release import data_directory, placed, release_directory
 from ood.model.document import App, Settings
-from ood.model.engines import MONGODB, SQL, TITLES
 from ood.model.logins import Login
-from ood.model.release import data_directory, placed, release_directory
 from ood.model.sitefile import escapes
-from ood.model.written import PACKAGES, UNWATCHED
 from ood.system.mounts import unmounted_in
 from ood.text.dotenv import parse_dotenv
 

@@ -16,8 +16,8 @@ from ood.common.clock import stamp, wall_time
 from ood.deploy.core.releases import GitSource, is_ssh, parse_source
 from ood.deploy.releases.deploykeys import key_path
 from ood.errors import StoreError
+from ood.model.deployment.pushes import PushSecret, derived_secret
 from ood.model.document import App
-from ood.model.pushes import PushSecret, derived_secret
 
 DIRECTORY = "secrets"
 """Their directory in a saved site."""

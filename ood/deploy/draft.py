@@ -1,4 +1,4 @@
-"""A release in the making; :mod:`ood.control.pipeline` takes it through its stages."""
+"""A release in the making; :mod:`ood.control.deploying.pipeline` takes it through its stages."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ from ood.deploy.core import releases
 from ood.deploy.planning.orms import explaining_failed_migration
 from ood.deploy.planning.situation import Situation
 from ood.deploy.releases.archive import digest_of
-from ood.deploy.releases.build import SourceFetch
 from ood.deploy.releases.deploykeys import KEYS_DIRECTORY
+from ood.deploy.releases.fetch import SourceFetch
 from ood.deploy.releases.fixes import Fixing
+from ood.deploy.releases.inherited_state import Successor, build_settings
 from ood.deploy.releases.npm import LOCK, is_open, lock, unpack_project
 from ood.deploy.releases.rowcounts import with_outcome
 from ood.deploy.releases.steps import Steps
-from ood.deploy.releases.successor import Successor, build_settings
 from ood.deploy.releases.tools import Tools
 from ood.deploy.stages.build import Build, sources_request
 from ood.deploy.stages.databases import Databases
@@ -42,17 +42,17 @@ from ood.detect.facts import Facts
 from ood.detect.request import Start
 from ood.errors import ReleaseError, without_logins
 from ood.interfaces import IDraft
-from ood.model.apptypes import STATIC
-from ood.model.builtin import built_in_digest
-from ood.model.document import App, to_plain
-from ood.model.plan import Plan, Suggestion, merged
-from ood.model.release import (
+from ood.model.apps.types import STATIC
+from ood.model.deployment.build_variables import built_in_digest
+from ood.model.deployment.release import (
     HELD_BACK,
     PLANNING,
     NothingNewError,
     Order,
     Release,
 )
+from ood.model.document import App, to_plain
+from ood.model.plan import Plan, Suggestion, merged
 from ood.model.sitefile import OWN_FILE, SiteFile, read_site_file
 from ood.system.redaction import blank_env_file, edit_text, entries, is_env_file, redacted
 

@@ -33,25 +33,25 @@ from ood.deploy.draft import Draft
 from ood.deploy.nodes.versions import NodeVersions
 from ood.deploy.planning.migrationplan import UndecidedMigrationError
 from ood.deploy.planning.situation import Situation
+from ood.deploy.releases.failed_build_cache import UnfinishedBuilds
 from ood.deploy.releases.files import ReleaseFiles, Rescue, make_owned_directory, remove_tree
+from ood.deploy.releases.inherited_state import Successor
 from ood.deploy.releases.reuse import Reuse
 from ood.deploy.releases.steps import BuildContext, Progress, Steps
-from ood.deploy.releases.successor import Successor
 from ood.deploy.releases.tools import Tools
-from ood.deploy.releases.unfinished import UnfinishedBuilds
 from ood.errors import OodError, ReleaseError
 from ood.interfaces import IDraft, IReleases
 from ood.interfaces.data import IDatabases
-from ood.model.document import App, Settings
-from ood.model.plan import Plan
-from ood.model.publicurl import PublicUrl, public_url
-from ood.model.release import (
+from ood.model.deployment.public_url import PublicUrl, public_url
+from ood.model.deployment.release import (
     Order,
     Release,
     cache_directory,
     placed,
 )
-from ood.model.valuetypes import DURATION_MS_MAX
+from ood.model.document import App, Settings
+from ood.model.plan import Plan
+from ood.model.values.kinds import DURATION_MS_MAX
 from ood.system import environment
 from ood.system.accounts import SystemUser, find
 from ood.system.command import NodeRuntime

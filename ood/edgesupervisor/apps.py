@@ -17,7 +17,7 @@ from zope.interface import implementer
 from ood.common import userfiles
 from ood.errors import WorkerError
 from ood.interfaces import IApp
-from ood.model.apptypes import PROXY, STATIC
+from ood.model.apps.types import PROXY, STATIC
 from ood.model.death import DeathList
 from ood.model.document import App, Document, urls
 from ood.model.status import AppStatus, UpstreamStatus

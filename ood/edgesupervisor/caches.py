@@ -12,9 +12,9 @@ from zope.interface import implementer
 
 from ood.edgesupervisor.processes import EdgeProcess
 from ood.interfaces import ICaches
-from ood.model.notify import Event
+from ood.model.monitoring.notify import Event
 from ood.model.status import CacheStatus
-from ood.proxy import messages as m
+from ood.proxy.ipc import messages as m
 
 
 @implementer(ICaches)

@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from ood.proxy import messages as m
+from ood.proxy.ipc import messages as m
 from ood.traffic.access import AccessLogs
 from ood.traffic.traffic import AppTraffic, RequestCounts, Traffic
 

@@ -31,16 +31,16 @@ from ood.edgesupervisor.sitefiles import SiteFilesWatch
 from ood.edgesupervisor.sync import EdgeSync
 from ood.edgesupervisor.workers import WorkerSync
 from ood.interfaces import Backend, IEdge, ReservedRequests
-from ood.model.apptypes import NODE
+from ood.model.apps.types import NODE
 from ood.model.document import App, Document, Settings
 from ood.model.settings.key import fields_where
 from ood.net.closing import held
 from ood.procmon.endpoints.pool import EndpointPool
 from ood.proxy import limits
-from ood.proxy import messages as m
-from ood.proxy.certificates import EdgeCertificates
 from ood.proxy.httpspolicy import HttpsPolicy
-from ood.proxy.state import MACHINES, SIGNED, ClusterState, EdgeState, Update
+from ood.proxy.ipc import messages as m
+from ood.proxy.ipc.certificates import EdgeCertificates
+from ood.proxy.ipc.state import MACHINES, SIGNED, ClusterState, EdgeState, Update
 
 SETTLE_SLACK_SECONDS = 1.0
 """Additional time for an edge to report that it has settled, after its own limit."""
@@ -62,7 +62,7 @@ class Parts(msgspec.Struct, frozen=True):
     :ivar reserved_changed: called when certificates may have changed what ``reserved`` returns.
     :ivar wake: called with a sleeping app for which a request waits.
     :ivar surveys: the directory for what is known about releases' assets.
-    :ivar looped: called with the values of a :class:`~ood.proxy.messages.RedirectLoop`.
+    :ivar looped: called with the values of a :class:`~ood.proxy.ipc.messages.RedirectLoop`.
     """
 
     endpoints: Callable[[str], EndpointPool | None]

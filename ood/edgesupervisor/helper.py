@@ -31,9 +31,9 @@ from ood.edgesupervisor.opener.server import OpenerServer
 from ood.errors import StartupError
 from ood.procmon.fdstore.process import StoreProcess
 from ood.procmon.fdstore.store import FdStore
-from ood.proxy import messages as m
-from ood.proxy.main import run
-from ood.proxy.opener import Openable
+from ood.proxy.ipc import messages as m
+from ood.proxy.ipc.opener import Openable
+from ood.proxy.process.main import run
 
 ANSWER_SECONDS = 10.0
 """Timeout of the helper's answer when it forks; it has nothing else to do."""

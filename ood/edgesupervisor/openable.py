@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterator, Set
 
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
-from ood.model.apptypes import PROXY, STATIC
+from ood.model.apps.types import PROXY, STATIC
 from ood.model.document import Document
-from ood.proxy.opener import Kind, Openable
+from ood.proxy.ipc.opener import Kind, Openable
 
 GRACE_SECONDS = 10.0
 """How long a removed file stays allowed, because edges are updated later, and current requests may

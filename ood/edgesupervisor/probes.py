@@ -17,7 +17,7 @@ from ood.common.clock import Periodic
 from ood.edgesupervisor.processes import EdgeProcess
 from ood.errors import OodError
 from ood.proxy import limits
-from ood.proxy import messages as m
+from ood.proxy.ipc import messages as m
 
 PROBE_INTERVAL_SECONDS = 10.0
 """Interval between probes, which bounds how long an unserved port goes unnoticed."""

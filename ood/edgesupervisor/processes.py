@@ -18,8 +18,8 @@ from ood.common.clock import Periodic
 from ood.edgesupervisor.helper import ForkServer
 from ood.errors import StartupError, WorkerError
 from ood.net.link import Link
-from ood.proxy import messages as m
-from ood.proxy.state import EdgeState, Update
+from ood.proxy.ipc import messages as m
+from ood.proxy.ipc.state import EdgeState, Update
 
 CHECK_SECONDS = 1.0
 """Interval between hang checks; an edge reports something each second."""

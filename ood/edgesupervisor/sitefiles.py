@@ -15,9 +15,9 @@ from twisted.internet.threads import deferToThread
 from ood.common import userfiles
 from ood.common.background import Background, InThread
 from ood.model.document import Document
-from ood.model.rules import ERROR_PAGE_BYTES_MAX, REDIRECTS_FILE_BYTES_MAX
+from ood.model.http.rules import ERROR_PAGE_BYTES_MAX, REDIRECTS_FILE_BYTES_MAX
 from ood.proxy.core.rules.redirectfile import read_redirects
-from ood.proxy.state import COMMON, SiteFiles
+from ood.proxy.ipc.state import COMMON, SiteFiles
 from ood.proxy.static.files import open_to_all
 from ood.text.encoding import TextError, decode
 

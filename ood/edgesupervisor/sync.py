@@ -8,8 +8,8 @@ from typing import Any, Protocol
 
 import msgspec
 
-from ood.proxy import messages as m
-from ood.proxy.state import EdgeState, Port, Update, difference
+from ood.proxy.ipc import messages as m
+from ood.proxy.ipc.state import EdgeState, Port, Update, difference
 
 
 class Receiver(Protocol):

@@ -18,8 +18,8 @@ from ood.procmon.endpoints.base import Endpoint, HandoffEndpoint
 from ood.procmon.endpoints.joined import JoinedEndpoint
 from ood.procmon.endpoints.pool import EndpointPool
 from ood.procmon.endpoints.port import PortEndpoint
-from ood.proxy import messages as m
-from ood.proxy.state import Availability, EdgeState, Key, Update, WorkerState
+from ood.proxy.ipc import messages as m
+from ood.proxy.ipc.state import Availability, EdgeState, Key, Update, WorkerState
 
 LOADS_SECONDS = 1.0
 """Interval at which edges get the connection counts; processes report them just as often."""

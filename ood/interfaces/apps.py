@@ -11,13 +11,13 @@ from twisted.internet.defer import Deferred
 from zope.interface import Attribute, Interface
 
 from ood.interfaces.backends import BackendConnection
+from ood.model.data.persistent_files import Written
 from ood.model.death import DeathList
-from ood.model.nodeversions import NodeChoice
+from ood.model.deployment.release import Order, Release
+from ood.model.monitoring.traffic import SiteTraffic
 from ood.model.plan import Plan
-from ood.model.release import Order, Release
 from ood.model.status import AppStatus, History, LogLine
-from ood.model.traffic import SiteTraffic
-from ood.model.written import Written
+from ood.model.values.node_versions import NodeChoice
 
 if TYPE_CHECKING:
     from ood.model.document import App, Document

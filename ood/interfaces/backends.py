@@ -120,5 +120,5 @@ class IEdge(Interface):
     def misrouted_requests(app: str, sock: socket.socket) -> None:
         """Serve a stream of misrouted requests that a worker of ``app`` sends back.
 
-        The client's own socket comes first (:mod:`ood.proxy.handedback`).
+        The client's own socket comes first (:mod:`ood.proxy.http1.misrouted`).
         """

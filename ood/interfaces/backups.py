@@ -8,10 +8,10 @@ from pathlib import Path
 from twisted.internet.defer import Deferred
 from zope.interface import Attribute, Interface
 
-from ood.model.backups import BackupSet, BackupStatus, Restored, RestoreOrder, RestorePlan
 from ood.model.copies import Gap
-from ood.model.moves import MoveOrder, MoveState, MoveStep
-from ood.model.release import OnStep
+from ood.model.data.backups import BackupSet, BackupStatus, Restored, RestoreOrder, RestorePlan
+from ood.model.data.moves import MoveOrder, MoveState, MoveStep
+from ood.model.deployment.release import OnStep
 
 
 class IPieces(Interface):
@@ -37,7 +37,7 @@ class IPieces(Interface):
         """Use an earlier backup's files instead, if it has this digest; return whether one has."""
 
     def store_dump(path: Path, pipe: int) -> Awaitable[None]:
-        """See :data:`~ood.model.dumps.Sink`."""
+        """See :data:`~ood.model.data.dumps.Sink`."""
 
 
 class IBackups(Interface):

@@ -7,7 +7,7 @@ from collections.abc import Collection
 from twisted.internet.defer import Deferred
 from zope.interface import Interface
 
-from ood.model.breakins import Dismissed, Renewal
+from ood.model.security.incidents import Dismissed, Renewal
 
 
 class IBreakIns(Interface):

@@ -9,8 +9,8 @@ from datetime import datetime
 from twisted.internet.defer import Deferred
 from zope.interface import Interface
 
-from ood.model.hostnames import wildcard_of
 from ood.model.status import CertificateStatus
+from ood.model.values.hostnames import wildcard_of
 
 
 @dataclass(frozen=True)

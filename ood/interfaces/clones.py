@@ -5,8 +5,8 @@ from __future__ import annotations
 from twisted.internet.defer import Deferred
 from zope.interface import Interface
 
-from ood.model.clones import Cloned, CloneOrder, Rehearsal
-from ood.model.release import OnStep, Order
+from ood.model.deployment.clones import Cloned, CloneOrder, Rehearsal
+from ood.model.deployment.release import OnStep, Order
 
 
 class IClones(Interface):

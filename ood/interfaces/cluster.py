@@ -8,8 +8,8 @@ from typing import Any, Protocol
 from twisted.internet.defer import Deferred
 from zope.interface import Attribute, Interface
 
-from ood.model.addresses import AddressStatus
-from ood.model.cluster import (
+from ood.model.cluster.addresses import AddressStatus
+from ood.model.cluster.members import (
     Backup,
     ClusterStatus,
     Invitation,

@@ -9,17 +9,17 @@ from typing import TYPE_CHECKING, Any, Protocol
 from twisted.internet.defer import Deferred
 from zope.interface import Attribute, Interface
 
-from ood.model.audit import AuditReport
-from ood.model.confinement import ConfinementStatus
 from ood.model.copies import KeptCopy
 from ood.model.death import DeathList
-from ood.model.nodeversions import NodeUpdate, NodeUse
-from ood.model.notify import NotifyTarget, TargetStatus
+from ood.model.deployment.pushes import PushHook
+from ood.model.deployment.release import Build, OnStep, Order, Release
+from ood.model.http.rules import Maintenance
+from ood.model.monitoring.notify import NotifyTarget, TargetStatus
 from ood.model.plan import Plan
-from ood.model.pushes import PushHook
-from ood.model.release import Build, OnStep, Order, Release
-from ood.model.rules import Maintenance
+from ood.model.security.sandbox import ConfinementStatus
+from ood.model.security.vulnerabilities import AuditReport
 from ood.model.status import AppStatus, CacheStatus, LogLine
+from ood.model.values.node_versions import NodeUpdate, NodeUse
 
 if TYPE_CHECKING:
     from ood.model.document import Document
@@ -297,8 +297,8 @@ class IBuilds(Interface):
         """Return an app's builds, newest first."""
 
     def follow(app: str, name: str, report: Callable[[bytes], None]) -> bytes:
-        """Return a build's output so far: one :class:`~ood.model.release.Step` a line, and finally
-        the build.
+        """Return a build's output so far: one :class:`~ood.model.deployment.release.Step` a line,
+        and finally the build.
 
         :param report: called with each new line of a running build, then with empty bytes.
         :raises NotFoundError: there is no such build.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from zope.interface import Interface
 
-from ood.model.problems import Problem, ProblemList
+from ood.model.monitoring.problems import Problem, ProblemList
 
 
 class IProblems(Interface):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.internet.defer import Deferred
 from zope.interface import Interface
 
-from ood.model.renames import Renamed
+from ood.model.deployment.renames import Renamed
 
 
 class IRenames(Interface):

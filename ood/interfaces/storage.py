@@ -6,7 +6,7 @@ from twisted.internet.defer import Deferred
 from zope.interface import Interface
 
 from ood.model.copies import KeptCopy
-from ood.model.storage import AppStorage
+from ood.model.data.storage import AppStorage
 
 
 class ISnapshotAdmin(Interface):

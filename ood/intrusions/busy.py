@@ -14,7 +14,7 @@ from pathlib import Path
 
 from ood.common.userfiles import acting_as
 from ood.intrusions.sites import OWN_DIRECTORY, Site, is_skipped
-from ood.model.apptypes import JOB
+from ood.model.apps.types import JOB
 from ood.system import processes
 from ood.system.processes import DEPTH_MAX, TICKS_PER_SECOND, Process
 from ood.system.processtree import SHELLS, signal_targets

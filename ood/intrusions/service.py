@@ -22,7 +22,7 @@ from ood.intrusions.signs import Sign
 from ood.intrusions.sites import Site
 from ood.intrusions.watch import SiteWatch
 from ood.model.document import App, Document
-from ood.model.findings import Finding
+from ood.model.security.findings import Finding
 from ood.system.processes import Process
 
 LOOK_SECONDS = 10.0

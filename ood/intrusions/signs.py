@@ -7,7 +7,7 @@ from shlex import quote
 
 import msgspec
 
-from ood.model.findings import INTRUSION, Finding
+from ood.model.security.findings import INTRUSION, Finding
 
 BLOCKED, BUSY, EXECUTABLE = "blocked", "busy", "executable"
 SIGNS_MAX = 200

@@ -9,8 +9,8 @@ from pathlib import Path
 
 from ood.common import userfiles
 from ood.data.core.usernames import PREFIX
+from ood.model.data.persistent_files import STAGING
 from ood.model.document import App
-from ood.model.written import STAGING
 from ood.system.accounts import SystemUser
 from ood.system.confinement.policy import on_host
 

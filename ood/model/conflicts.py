@@ -9,8 +9,8 @@ from shlex import quote
 
 from ood.errors import Fault, InvalidError
 from ood.model.document import App, Document, Settings
+from ood.model.http.upstreams import UpstreamAddress
 from ood.model.services import Service
-from ood.model.upstreams import UpstreamAddress
 
 UNUSED_PORT = "an unused port"
 OWN_LISTENERS = "ports that the app itself listens on"

@@ -15,14 +15,14 @@ from typing import Any
 import msgspec
 
 from ood.common.ports import first_port
-from ood.model.apptypes import LASTING, NODE, PROGRAMS, PROXY, SITES
-from ood.model.names import unknown_app
-from ood.model.nodeversions import SYSTEM
-from ood.model.rules import Maintenance, headers_with
+from ood.model.apps.types import LASTING, NODE, PROGRAMS, PROXY, SITES
+from ood.model.http.rules import Maintenance, headers_with
 from ood.model.services import Service
 from ood.model.settings.app import AppSettings
 from ood.model.settings.key import keys_where, names_by_key
 from ood.model.settings.service import ServiceSettings
+from ood.model.values.names import unknown_app
+from ood.model.values.node_versions import SYSTEM
 
 INSPECT = re.compile(r"--inspect(-brk|-wait)?(=|$)")
 

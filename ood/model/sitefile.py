@@ -17,7 +17,7 @@ from typing import Any
 import msgspec
 
 from ood.errors import Fault, InvalidError
-from ood.model.apptypes import PROXY
+from ood.model.apps.types import PROXY
 from ood.model.schema import APP_KEYS, parse_value
 from ood.text.encoding import Position, TextError, position
 from ood.text.jsontext import parse_json, positions

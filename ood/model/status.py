@@ -5,8 +5,8 @@ from __future__ import annotations
 import msgspec
 
 from ood.model.copies import Replaced
-from ood.model.findings import Finding
-from ood.model.problems import Problem
+from ood.model.monitoring.problems import Problem
+from ood.model.security.findings import Finding
 
 CERTIFICATE_STATES = ("valid", "due", "expired", "pending", "failed")
 """``valid``; ``due``: will be renewed soon, or a renewal failed; ``expired``; ``pending``: is being

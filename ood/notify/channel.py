@@ -16,7 +16,7 @@ from ood.common.background import Background
 from ood.common.clock import Throttle, stamp
 from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
 from ood.common.waiting import Waiters
-from ood.model.notify import Event, NotifyTarget
+from ood.model.monitoring.notify import Event, NotifyTarget
 from ood.notify.core.coalesce import DISTINCT, Coalescer, Notification
 from ood.notify.senders import SendError
 

@@ -19,7 +19,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.common.background import cancellable
 from ood.interfaces import RunCommand
-from ood.model.notify import NotifyTarget
+from ood.model.monitoring.notify import NotifyTarget
 from ood.notify.core import message
 from ood.notify.core.coalesce import Notification
 

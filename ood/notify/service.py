@@ -20,8 +20,8 @@ from ood.common.clock import Periodic, stamp, wall_time
 from ood.events import Event, EventBus
 from ood.interfaces import INotifier, Notified
 from ood.model.document import Document
-from ood.model.notify import NotifyTarget, TargetStatus, status_of
-from ood.model.problems import BEGAN, Problem, Trouble
+from ood.model.monitoring.notify import NotifyTarget, TargetStatus, status_of
+from ood.model.monitoring.problems import BEGAN, Problem, Trouble
 from ood.notify.channel import TargetQueue
 from ood.notify.core import selection
 from ood.notify.core.coalesce import Notification

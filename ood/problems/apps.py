@@ -14,11 +14,11 @@ from msgspec.structs import replace
 from ood.common.clock import wall_time
 from ood.control.controller import Controller
 from ood.interfaces import IStore
-from ood.model.apptypes import PROXY, TASK_NOUNS
+from ood.model.apps.types import PROXY, TASK_NOUNS
 from ood.model.death import DeathReport
-from ood.model.findings import HOLE, Finding
-from ood.model.notify import Event
-from ood.model.problems import Relation, Trouble, sentence
+from ood.model.monitoring.notify import Event
+from ood.model.monitoring.problems import Relation, Trouble, sentence
+from ood.model.security.findings import HOLE, Finding
 from ood.model.status import AppStatus, TaskStatus, WorkerStatus
 from ood.problems.service import Problems
 

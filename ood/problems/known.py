@@ -11,8 +11,8 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.common.clock import wall_time
 from ood.interfaces import IStore
-from ood.model.backups import LATE, TROUBLES, BackupStatus
-from ood.model.problems import Problem, Relation, Trouble, sentence
+from ood.model.data.backups import LATE, TROUBLES, BackupStatus
+from ood.model.monitoring.problems import Problem, Relation, Trouble, sentence
 from ood.model.status import CertificateStatus
 
 EXPIRY_WARNING = timedelta(days=14)

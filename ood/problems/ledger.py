@@ -15,7 +15,7 @@ import msgspec
 from msgspec.structs import replace
 
 from ood.common.clock import stamp
-from ood.model.problems import BEGAN, ENDED, LASTS, Problem, Relation, Trouble
+from ood.model.monitoring.problems import BEGAN, ENDED, LASTS, Problem, Relation, Trouble
 
 SETTLE_SECONDS = 10.0
 """Age at which a problem is announced; what is over sooner needs nobody."""

@@ -12,7 +12,7 @@ from ood.common.background import BackgroundService
 from ood.common.clock import Periodic
 from ood.common.speed import watch_clock
 from ood.errors import UnavailableError
-from ood.model.problems import Trouble
+from ood.model.monitoring.problems import Trouble
 
 HANG_SECONDS = 60.0
 """A look that takes longer hangs, as on a dead network disk."""

@@ -25,7 +25,16 @@ from ood.common.speed import watch_clock
 from ood.errors import NotFoundError, without_logins
 from ood.events import EventBus
 from ood.interfaces.problems import IProblems
-from ood.model.problems import BEGAN, ENDED, LASTS, Problem, ProblemList, Relation, Source, Trouble
+from ood.model.monitoring.problems import (
+    BEGAN,
+    ENDED,
+    LASTS,
+    Problem,
+    ProblemList,
+    Relation,
+    Source,
+    Trouble,
+)
 from ood.problems.ledger import Ledger, Moment, Record
 
 LOOK_SECONDS = 5.0

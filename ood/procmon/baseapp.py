@@ -17,8 +17,8 @@ from ood.errors import OodError, WorkerError
 from ood.interfaces import Backend
 from ood.model.death import DeathReport, Refusal
 from ood.model.document import App, Document
-from ood.model.nodeversions import GUARDED_SINCE
 from ood.model.settings.key import fields_where
+from ood.model.values.node_versions import GUARDED_SINCE
 from ood.net.returned import returned_socket
 from ood.procmon.appsize import AppSize
 from ood.procmon.context import MonitorContext

@@ -1,4 +1,4 @@
-"""Runs an administrator's commands as an app; see :mod:`ood.model.commands` for the protocol.
+"""Runs an administrator's commands as an app; see :mod:`ood.model.apps.run_protocol`.
 
 The API has no route for this, so neither the web page's users nor other machines can use it.
 """
@@ -24,7 +24,7 @@ from ood.common.lines import Lines, TooLongError
 from ood.common.paths import socket_address
 from ood.errors import OodError
 from ood.interfaces import ICommands
-from ood.model.commands import SIGNALLED, CommandEnd, CommandOrder
+from ood.model.apps.run_protocol import SIGNALLED, CommandEnd, CommandOrder
 from ood.net.accept import Acceptor
 from ood.net.fdchannel import FdChannel, close_all
 from ood.procmon.baseapp import BaseApp

@@ -10,7 +10,8 @@ from typing import Protocol
 
 from ood.common import cgroups, landlock
 from ood.errors import WorkerError
-from ood.model.confinement import (
+from ood.model.document import App, to_plain
+from ood.model.security.sandbox import (
     NOT_ROOT,
     OFF,
     ON,
@@ -19,7 +20,6 @@ from ood.model.confinement import (
     AppConfinement,
     ConfinementStatus,
 )
-from ood.model.document import App, to_plain
 from ood.procmon.workers.worker import Worker
 from ood.system import processes
 from ood.system.confinement import privatetmp

@@ -21,7 +21,7 @@ from ood.common.atomic import remedy, replace_file
 from ood.common.clock import Condition, Periodic
 from ood.errors import ConflictError, OodError, StartupError
 from ood.interfaces import IEdge, ReservedRequests
-from ood.model.apptypes import CRON, JOB, WORKER
+from ood.model.apps.types import CRON, JOB, WORKER
 from ood.model.document import App, Document
 from ood.procmon.app import NodeApp
 from ood.procmon.context import MonitorContext

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 import msgspec
 
-from ood.model.apptypes import NODE
+from ood.model.apps.types import NODE
 from ood.model.remarks import EXPOSED, HELD, OLDER_SETTINGS, OPEN_PORTS
 from ood.model.status import Advice, AppStatus, WorkerStatus
 from ood.procmon.baseapp import BaseApp

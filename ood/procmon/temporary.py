@@ -9,8 +9,8 @@ from contextlib import suppress
 from ood.common.clock import Periodic
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.errors import OodError
+from ood.model.deployment.release import cache_directory, private_directories
 from ood.model.document import App
-from ood.model.release import cache_directory, private_directories
 from ood.procmon.context import MonitorContext
 from ood.system.accounts import find
 from ood.system.command import ResolvedCommand

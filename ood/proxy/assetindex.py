@@ -6,7 +6,7 @@ from collections.abc import Mapping, Set
 
 from twisted.internet.defer import Deferred
 
-from ood.model.apptypes import NODE, STATIC
+from ood.model.apps.types import NODE, STATIC
 from ood.model.document import App, Document
 from ood.proxy.core.assets.names import spellings
 from ood.proxy.core.assets.releases import SiteAssets, paths_of

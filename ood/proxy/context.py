@@ -12,7 +12,7 @@ from twisted.internet.interfaces import IReactorFDSet, IReactorTime
 from ood.common.background import Background
 from ood.errors import UnavailableError
 from ood.interfaces import Backend, IBackendsByApp, ICertificates, IPushHooks
-from ood.model.apptypes import NODE
+from ood.model.apps.types import NODE
 from ood.model.document import Document
 from ood.proxy import limits
 from ood.proxy.assetindex import AssetIndex
@@ -29,15 +29,15 @@ from ood.proxy.core.heads import Request
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.retry import RetryPolicy
 from ood.proxy.core.route import Table
-from ood.proxy.counters import ProxyCounters, TlsCounters
-from ood.proxy.errorlog import AppLog, ErrorLog
 from ood.proxy.httpspolicy import HttpsPolicy
-from ood.proxy.loops import RedirectLoops
-from ood.proxy.opener import Opener
-from ood.proxy.ruleengine import RuleEngine
+from ood.proxy.ipc.opener import Opener
+from ood.proxy.reporting.counters import ProxyCounters, TlsCounters
+from ood.proxy.reporting.error_log import AppLog, ErrorLog
+from ood.proxy.reporting.redirect_loops import RedirectLoops
+from ood.proxy.rules.engine import RuleEngine
 from ood.proxy.static.answers import StaticSite, frontends, statics
-from ood.proxy.sticky import Stickiness
-from ood.proxy.upstreampool import UpstreamPool
+from ood.proxy.upstream.pool import UpstreamPool
+from ood.proxy.upstream.sticky import Stickiness
 from ood.traffic.traffic import Traffic
 
 if TYPE_CHECKING:

@@ -13,7 +13,6 @@ from ood.net.ktls import LocalKtlsSocket, as_ktls
 from ood.net.listen import RawSocket
 from ood.net.returned import visitor_of
 from ood.proxy.assets.memory import may_be_asset
-from ood.proxy.client import ClientConnection
 from ood.proxy.connections import NEVER
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import localreply
@@ -21,7 +20,8 @@ from ood.proxy.core.clienthello import HANDSHAKE
 from ood.proxy.core.grammar import HEAD_BYTES_MAX, MalformedError
 from ood.proxy.core.heads import Preface, Request
 from ood.proxy.core.localreply import LocalReply
-from ood.proxy.fastpath import serve_fast
+from ood.proxy.http1.client import ClientConnection
+from ood.proxy.http1.fastpath import serve_fast
 from ood.proxy.http2.connection import serve_http2
 from ood.proxy.listener import EntryPoint, PendingLimiter, UnreadConnection, peek
 from ood.proxy.pending import Head, PendingConnection, ProxyProtocolConnection, classify_head

@@ -64,7 +64,7 @@ from ood.traffic.traffic import OpenRequest
 if TYPE_CHECKING:
     from ood.net.stream import FilePart
     from ood.proxy.static.files import File
-    from ood.proxy.upstream import UpstreamConnection
+    from ood.proxy.upstream.connection import UpstreamConnection
 
 
 def epoch_seconds() -> float:

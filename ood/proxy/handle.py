@@ -10,7 +10,6 @@ from ood.health import is_check
 from ood.proxy import limits
 from ood.proxy.assets.kept import kept_handler
 from ood.proxy.assets.memory import DOT, serve_asset
-from ood.proxy.buffered import BufferedRequest, needs_buffering
 from ood.proxy.cache.lookup import serve_cached
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import localreply
@@ -21,12 +20,13 @@ from ood.proxy.core.heads import Request
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.routed import RoutedRequest
 from ood.proxy.downstream import Downstream, Handler
-from ood.proxy.exchange import Exchange
+from ood.proxy.forwarding.buffered import BufferedRequest, needs_buffering
+from ood.proxy.forwarding.exchange import Exchange
 from ood.proxy.httpspolicy import PUSHES, VALIDATIONS
 from ood.proxy.listener import EntryPoint
 from ood.proxy.paused import PausedRequest
 from ood.proxy.pushes import PushHandler
-from ood.proxy.siterules import Hold
+from ood.proxy.rules.app_rules import Hold
 from ood.proxy.static.choice import file_handler
 from ood.traffic.traffic import OpenRequest
 

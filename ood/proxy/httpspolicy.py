@@ -8,8 +8,8 @@ from collections.abc import Mapping
 import msgspec
 
 from ood.interfaces import ICertificates, ReservedRequests
+from ood.model.deployment.pushes import ADDRESS
 from ood.model.document import App, Document
-from ood.model.pushes import ADDRESS
 from ood.proxy.core import localreply
 from ood.proxy.core.forward import Peer
 from ood.proxy.core.heads import Request, Response

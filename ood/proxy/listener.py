@@ -25,7 +25,7 @@ from ood.net.fdchannel import FdChannel
 from ood.net.listen import RawSocket
 from ood.proxy import limits
 from ood.proxy.core.forward import Peer, client_key
-from ood.proxy.ruleengine import RuleEngine
+from ood.proxy.rules.engine import RuleEngine
 from ood.proxy.selfprobe import SelfProbe, reply
 
 _log = Logger()

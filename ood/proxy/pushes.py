@@ -10,12 +10,12 @@ from twisted.internet.defer import Deferred, succeed
 from zope.interface import implementer
 
 from ood.interfaces import IPushHooks
-from ood.model.pushes import BODY_BYTES_MAX
+from ood.model.deployment.pushes import BODY_BYTES_MAX
 from ood.proxy import limits
-from ood.proxy import messages as m
 from ood.proxy.core.heads import Request
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.downstream import Downstream, Handler
+from ood.proxy.ipc import messages as m
 
 UNANSWERED_MAX = 64
 """Maximum number of webhooks awaiting the service; forges send few, and retry."""

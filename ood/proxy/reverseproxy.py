@@ -18,10 +18,10 @@ from ood.net.bytesonly import as_bytes_only
 from ood.proxy import limits
 from ood.proxy.context import ProxyContext
 from ood.proxy.dispatch import Dispatcher
-from ood.proxy.handedback import HandedBackStream
+from ood.proxy.http1.misrouted import HandedBackStream
 from ood.proxy.http2.connection import Http2Connection
+from ood.proxy.ipc.state import ClusterState
 from ood.proxy.listener import EntryPoint, Listener, Peers, Receiver
-from ood.proxy.state import ClusterState
 from ood.proxy.tls.acceptor import TlsAcceptor
 
 if TYPE_CHECKING:

@@ -15,7 +15,7 @@ from ood.common.cgroups import WorkerGroup
 from ood.common.system import SYSTEM_PATH
 from ood.errors import WorkerError
 from ood.model.document import App
-from ood.model.nodeversions import SYSTEM, Version, parse_version
+from ood.model.values.node_versions import SYSTEM, Version, parse_version
 from ood.system.accounts import SystemUser, describe, find, obstacle, retry_as
 from ood.system.confinement.policy import Confinement
 from ood.text.jsontext import parse_as_node

@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager
 
 from ood.common.userfiles import DIRECTORY_FLAGS
-from ood.model.written import Version
+from ood.model.data.persistent_files import Version
 
 UNREACHABLE = frozenset({errno.ENOENT, errno.ENOTDIR, errno.ELOOP, errno.EINVAL})
 """Errors that mean that a path is missing, behind a link, or of the wrong kind."""

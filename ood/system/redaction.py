@@ -13,7 +13,7 @@ from functools import partial
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 
-from ood.model.written import UNWATCHED
+from ood.model.data.persistent_files import UNWATCHED
 from ood.text.dotenv import assignments
 
 UNIQUE_LENGTH_MIN = 12

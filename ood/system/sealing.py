@@ -28,7 +28,7 @@ from pathlib import Path
 
 from ood.common import userfiles
 from ood.common.atomic import replace_file, room_bytes
-from ood.model.written import PACKAGES, STAGING
+from ood.model.data.persistent_files import PACKAGES, STAGING
 from ood.system import processes
 from ood.system.accounts import SystemUser
 from ood.system.cloning import clone, have_same_content, link_open, sync_disk

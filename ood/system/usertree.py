@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
 from ood.common import userfiles
-from ood.model.written import Version
+from ood.model.data.persistent_files import Version
 from ood.system import listing
 from ood.system.accounts import SystemUser
 from ood.system.cloning import have_same_content

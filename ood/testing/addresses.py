@@ -8,7 +8,7 @@ from zope.interface import implementer
 
 from ood.errors import NotFoundError, OodError
 from ood.interfaces import IFloatingAddresses
-from ood.model.addresses import AddressStatus, parse_address
+from ood.model.cluster.addresses import AddressStatus, parse_address
 
 
 @implementer(IFloatingAddresses)

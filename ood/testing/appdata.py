@@ -9,8 +9,8 @@ from twisted.internet.defer import Deferred, succeed
 from zope.interface import implementer
 
 from ood.interfaces import IAppData
+from ood.model.data.persistent_files import Written
 from ood.model.document import App
-from ood.model.written import Written
 
 OLD_USER = 1234
 """Previous owner of an app's files."""

@@ -7,7 +7,7 @@ from zope.interface import implementer
 
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.interfaces import IClusterAdmin, IClusterFounder
-from ood.model.cluster import (
+from ood.model.cluster.members import (
     Backup,
     ClusterStatus,
     Invitation,

@@ -15,19 +15,15 @@ from zope.interface import implementer
 
 from ood.errors import ConflictError, NotFoundError, OodError
 from ood.interfaces import IController, Notified
-from ood.model.audit import AuditReport
-from ood.model.confinement import ConfinementStatus
 from ood.model.conflicts import check_conflicts
 from ood.model.copies import KeptCopy, Replaced, rollback_command
 from ood.model.death import DeathList
+from ood.model.deployment.pushes import PushHook
+from ood.model.deployment.release import OnStep, Order, Release, Step
 from ood.model.document import App, Document, free_port
-from ood.model.names import unknown_app
-from ood.model.nodeversions import SYSTEM, NodeUpdate, NodeUse
-from ood.model.notify import TargetStatus, status_of
+from ood.model.http.rules import Maintenance
+from ood.model.monitoring.notify import TargetStatus, status_of
 from ood.model.plan import DECLARED, START, Entry, Plan
-from ood.model.pushes import PushHook
-from ood.model.release import OnStep, Order, Release, Step
-from ood.model.rules import Maintenance
 from ood.model.schema import (
     APP_KEYS,
     SETTINGS_KEYS,
@@ -40,7 +36,11 @@ from ood.model.schema import (
 from ood.model.schema.conditions import check_unchanged, split_conditions
 from ood.model.schema.key import every_key
 from ood.model.schema.settings import effective_settings
+from ood.model.security.sandbox import ConfinementStatus
+from ood.model.security.vulnerabilities import AuditReport
 from ood.model.status import AppStatus, LogLine, WorkerStatus
+from ood.model.values.names import unknown_app
+from ood.model.values.node_versions import SYSTEM, NodeUpdate, NodeUse
 
 FIRST_PID = 4001
 """Process id of the first simulated worker."""

@@ -10,7 +10,7 @@ from zope.interface import implementer
 from ood.errors import OodError
 from ood.interfaces import INodeVersions
 from ood.model.document import App
-from ood.model.nodeversions import NodeChoice, Version
+from ood.model.values.node_versions import NodeChoice, Version
 
 
 @implementer(INodeVersions)

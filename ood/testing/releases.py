@@ -13,9 +13,7 @@ from zope.interface import implementer
 
 from ood.errors import OodError
 from ood.interfaces import IDraft, IReleases
-from ood.model.document import App
-from ood.model.plan import Plan
-from ood.model.release import (
+from ood.model.deployment.release import (
     MIGRATING,
     NothingNewError,
     Order,
@@ -23,6 +21,8 @@ from ood.model.release import (
     placed,
     release_directory,
 )
+from ood.model.document import App
+from ood.model.plan import Plan
 
 T = TypeVar("T")
 

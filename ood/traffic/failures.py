@@ -6,7 +6,7 @@ import re
 from collections import Counter
 from urllib.parse import quote_from_bytes
 
-from ood.model.traffic import Failed
+from ood.model.monitoring.traffic import Failed
 
 PATHS_KEPT = 50
 """Paths that remain when the rarest are dropped, which happens at twice this number."""

@@ -20,9 +20,9 @@ from ood.common.background import InThread, Pending, in_slices
 from ood.common.clock import wall_time
 from ood.common.sqlitefile import SqliteFile
 from ood.interfaces import IHistory
-from ood.model.formernames import Rename
+from ood.model.apps.former_names import Rename
+from ood.model.monitoring.traffic import HOURS, WEEK_DAYS, SiteTraffic, Tally, most_failing
 from ood.model.status import History, Point, step_for
-from ood.model.traffic import HOURS, WEEK_DAYS, SiteTraffic, Tally, most_failing
 from ood.traffic import histogram, historyfile
 from ood.traffic.historyfile import HOUR, MINUTE, QUARTER, Periods, Row
 from ood.traffic.traffic import AppTraffic, Traffic

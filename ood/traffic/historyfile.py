@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterable, Sequence
 from sqlite3 import Connection
 from typing import Any, NamedTuple
 
+from ood.model.monitoring.traffic import HOURS, Failed, SiteTraffic, Tally
 from ood.model.status import Point
-from ood.model.traffic import HOURS, Failed, SiteTraffic, Tally
 
 HOUR = 3600
 MINUTE, QUARTER = 60, 900

@@ -27,12 +27,12 @@ from ood.api.uploads import UPLOADS_MAX
 from ood.common.clock import wall_time
 from ood.errors import ConflictError
 from ood.events import EventBus
-from ood.model.confinement import PENDING, AppConfinement, ConfinementStatus
+from ood.model.access.grants import with_grant_renamed
 from ood.model.document import App
-from ood.model.grants import with_grant_renamed
-from ood.model.passwords import HASH
-from ood.model.problems import Problem, ProblemList
+from ood.model.http.passwords import HASH
+from ood.model.monitoring.problems import Problem, ProblemList
 from ood.model.schema import APP_KEYS
+from ood.model.security.sandbox import PENDING, AppConfinement, ConfinementStatus
 from ood.store.file import FileStore
 from ood.testing.controller import MemoryController
 from tests.api.support import TOKEN, Answer

@@ -14,9 +14,9 @@ from ood.actionlog import ActionLog
 from ood.api.actions import recorded
 from ood.api.operations import OPERATIONS
 from ood.errors import OodError
-from ood.model.actions import API, DATA_REPLACED, Actor
-from ood.model.backups import Restored
 from ood.model.copies import Gap, Replaced
+from ood.model.data.backups import Restored
+from ood.model.monitoring.actions import API, DATA_REPLACED, Actor
 
 GAPS = (Gap(app="shop", text="its uploads"),)
 INCOMPLETE = "not complete: shop: its uploads"

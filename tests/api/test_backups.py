@@ -11,8 +11,8 @@ from zope.interface import implementer
 from ood.api.site import Api
 from ood.errors import OodError, UnavailableError
 from ood.interfaces.backups import IBackups
-from ood.model.backups import GOOD, BackupSet, BackupStatus, Restored, RestoreOrder
-from ood.model.release import OnStep, Step
+from ood.model.data.backups import GOOD, BackupSet, BackupStatus, Restored, RestoreOrder
+from ood.model.deployment.release import OnStep, Step
 from tests.api.support import TOKEN, ApiCase
 
 ROOT = "/api/v1/backups"

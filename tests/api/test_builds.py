@@ -8,8 +8,8 @@ from pathlib import Path
 from twisted.internet.defer import Deferred
 
 from ood.api.site import Api
-from ood.control.builds import Builds
-from ood.model.release import Order, Step
+from ood.control.records.builds import Builds
+from ood.model.deployment.release import Order, Step
 from ood.model.status import AppStatus
 from tests.api.support import TOKEN, ApiCase
 

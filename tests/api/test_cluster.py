@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ood.errors import UnavailableError
-from ood.model.cluster import NewCluster, NewMember
+from ood.model.cluster.members import NewCluster, NewMember
 from ood.testing.cluster import HERE, OTHER
 from tests.api.support import ApiCase
 

@@ -18,7 +18,7 @@ from ood.api.site import Api
 from ood.control.metrics import app_metrics, proxy_metrics, traffic_metrics
 from ood.interfaces import Histogram, Metric
 from ood.model.status import AppStatus, JobRun, JobStatus, UpstreamStatus, WorkerStatus
-from ood.proxy.messages import Totals
+from ood.proxy.ipc.messages import Totals
 from ood.traffic.traffic import Traffic
 from tests.api.support import TOKEN, ApiCase
 

@@ -20,7 +20,7 @@ from ood.api.public.accounts import INVITATION_SECONDS, LOGINS_MAX
 from ood.api.publiclistener import ANONYMOUS_BYTES_MAX, HEARTBEAT_SECONDS, public_site
 from ood.api.site import Api, PageFiles
 from ood.api.users import WRONG_SECONDS
-from ood.model import passwords
+from ood.model.http import passwords
 from ood.store.file import FileStore
 from tests.api.support import TOKEN, Answer, ApiCase
 from tests.support.authenticator import one_time_code

@@ -20,7 +20,7 @@ from ood.api.service import ApiService
 from ood.api.site import Api, ApiSite
 from ood.api.tls import ClientsWithCertificates
 from ood.errors import StartupError
-from ood.model.apitls import API_TLS, ApiTls
+from ood.model.http.api_tls import API_TLS, ApiTls
 from ood.service import Options, makeService
 from ood.testing.controller import MemoryController
 from tests.api.support import TOKEN

@@ -21,9 +21,9 @@ from ood.api.sessions import READ_ONLY_REQUESTS_MAX, REQUESTS_MAX, SESSIONS_MAX,
 from ood.api.site import Api, PageFiles
 from ood.api.users import USERS_MAX, WAITING_MAX, WRONG_SECONDS
 from ood.errors import StartupError
-from ood.model.passwords import verify
+from ood.model.deployment.release import Release
+from ood.model.http.passwords import verify
 from ood.model.plan import Plan, Suggestion
-from ood.model.release import Release
 from tests.api.support import TOKEN, Answer
 from tests.api.test_sessions import SETTINGS, BrowserCase
 

@@ -13,8 +13,8 @@ from ood.audit.core import verdict
 from ood.audit.core.advisories import Entry, affected
 from ood.deploy.core import pinning
 from ood.deploy.core.pinning import Pin
-from ood.model import semver
-from ood.model.audit import fixed_version
+from ood.model.security.vulnerabilities import fixed_version
+from ood.model.values import semver
 from tests.support.holes import POLLUTION_RANGES, REACT2SHELL_RANGES
 
 PUBLISHED = ("0.1.0", "0.1.1", "0.2.0", "1.0.0", "1.0.1", "1.0.2", "1.0.10", "1.1.0", "2.0.0")

@@ -36,11 +36,11 @@ from ood.errors import (
 )
 from ood.events import EventBus
 from ood.interfaces.data import ISiteData
-from ood.model.backups import RestoreOrder
+from ood.model.apps.former_names import Rename
 from ood.model.copies import Gap, Occasion, Replaced, rollback_command
+from ood.model.data.backups import RestoreOrder
+from ood.model.deployment.release import Step
 from ood.model.document import App
-from ood.model.formernames import Rename
-from ood.model.release import Step
 from ood.model.schema import changed_settings
 from ood.model.status import AppStatus
 from ood.store.file import FileStore

@@ -24,12 +24,12 @@ from ood.backups.errors import BackupError, KeyNeededError, NoRoomError, SilentE
 from ood.backups.repositories import Repositories
 from ood.backups.restic import Restic
 from ood.common import activity
-from ood.control.parts import changed
+from ood.control.dependencies import changed
 from ood.data.clients import DatabaseError
 from ood.errors import ConflictError, NotFoundError, OodError
-from ood.model.backups import FAILED, GOOD
+from ood.model.apps.former_names import Rename
 from ood.model.copies import Gap
-from ood.model.formernames import Rename
+from ood.model.data.backups import FAILED, GOOD
 from ood.problems import known
 from tests.backups.quick import KEY, make_repository
 from tests.backups.support import BackupCase

@@ -15,8 +15,8 @@ from ood.backups.restic import Restic
 from ood.data.contents.saved import FORMAT, SavedDirectory
 from ood.data.databases import Databases
 from ood.errors import OodError
-from ood.model.backups import GOOD
 from ood.model.copies import UPDATE
+from ood.model.data.backups import GOOD
 from ood.system import nofollow
 from tests.backups.support import AppBackupCase, texts
 from tests.data.support import NEW, OLD

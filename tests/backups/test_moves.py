@@ -21,9 +21,9 @@ from ood.backups.moves.side import MoveContext
 from ood.cli.move import transfer
 from ood.errors import ConflictError, InvalidError, OodError
 from ood.interfaces.backups import IMoves
-from ood.model import moves
-from ood.model.moves import MoveOrder, MoveState, MoveStep
-from ood.model.rules import Route
+from ood.model.data import moves
+from ood.model.data.moves import MoveOrder, MoveState, MoveStep
+from ood.model.http.rules import Route
 from tests.backups.support import Deployments
 from tests.data.support import NEW, OLD, Machine
 from tests.data.test_killed import all_moments, changes, done, some_moments

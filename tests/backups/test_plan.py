@@ -15,7 +15,7 @@ from ood.backups.core.selection import select_snapshots
 from ood.backups.core.snapshots import Origin, Snapshot, expired_snapshots, sets_of
 from ood.backups.restic import Lock, is_abandoned
 from ood.errors import InvalidError, NotFoundError, QuestionError
-from ood.model.backups import RestoreOrder
+from ood.model.data.backups import RestoreOrder
 from tests.backups.quick import KEY
 
 MONDAY = datetime(2026, 3, 2, 2, tzinfo=timezone.utc)

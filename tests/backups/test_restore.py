@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ood.errors import OodError
-from ood.model.backups import RestoreOrder
+from ood.model.data.backups import RestoreOrder
 from tests.backups.quick import KEY
 from tests.backups.support import BackupCase, Machine
 

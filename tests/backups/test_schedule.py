@@ -14,7 +14,7 @@ from ood.backups.schedule import Schedule
 from ood.common.recordfile import RecordFile
 from ood.errors import OodError
 from ood.events import EventBus
-from ood.model.backups import FAILED, GOOD, LATE, NONE, WAITING
+from ood.model.data.backups import FAILED, GOOD, LATE, NONE, WAITING
 
 BEGIN = datetime(2026, 3, 4, 12, tzinfo=timezone.utc)
 DAY = 86_400.0

@@ -25,7 +25,7 @@ from ood.certs.core.schedule import (
     why_worse,
 )
 from ood.certs.errors import DETAIL_CHARACTERS, MEANINGS, explain, problem_of
-from ood.model.hostnames import wildcard_of
+from ood.model.values.hostnames import wildcard_of
 
 DAY = 86_400.0
 

@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.certs.local import LEAF_DAYS, LocalAuthority
 from ood.common.clock import wall_time
-from ood.model.hostnames import LOCAL_SUFFIXES
+from ood.model.values.hostnames import LOCAL_SUFFIXES
 
 
 class LocalTests(SynchronousTestCase):

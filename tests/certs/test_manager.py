@@ -19,10 +19,10 @@ from ood.certs.store import DirectoryStore
 from ood.errors import ConflictError, NotFoundError
 from ood.interfaces import Certificate, ICertificateAdmin, ICertificateCopies, ICertificates
 from ood.model.document import App, Document, Settings
-from ood.model.notify import Event, NotifyTarget
+from ood.model.monitoring.notify import Event, NotifyTarget
 from ood.notify.core.selection import wants
-from ood.proxy.certificates import EdgeCertificates
-from ood.proxy.state import EdgeState
+from ood.proxy.ipc.certificates import EdgeCertificates
+from ood.proxy.ipc.state import EdgeState
 from tests.certs.ca import EPOCH
 from tests.certs.pki import make_pair, write_pair
 from tests.support.commands import run_command

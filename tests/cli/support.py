@@ -17,10 +17,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.api.site import Api
 from ood.cli import packages
-from ood.cli.access import ApiAccess
-from ood.cli.client import ApiClient
+from ood.cli.connection.access import ApiAccess
+from ood.cli.connection.client import ApiClient
+from ood.cli.console.output import Output
 from ood.cli.main import run
-from ood.cli.output import Output
 from ood.cli.session import CommandContext, Invocation, Work
 from ood.events import EventBus
 from ood.testing.certificate_admin import MemoryCertificateAdmin

@@ -12,8 +12,8 @@ from unittest import mock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.api.types import DEFAULT_PORT
-from ood.cli import access
-from ood.cli.access import (
+from ood.cli.connection import access
+from ood.cli.connection.access import (
     ANY_USER,
     find_access,
     is_taken,
@@ -21,7 +21,7 @@ from ood.cli.access import (
     not_running,
     resolve_home,
 )
-from ood.cli.offline import change_settings
+from ood.cli.settings.offline import change_settings
 from ood.errors import OodError
 
 HEAD = (

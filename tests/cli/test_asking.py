@@ -10,7 +10,7 @@ import sys
 import click
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli.asking import choose, confirm
+from ood.cli.console.prompts import choose, confirm
 
 
 class Interrupted(io.StringIO):

@@ -8,7 +8,7 @@ import msgspec
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cli.status.command import backup_sentence, backups_failing
-from ood.model.backups import BackupStatus
+from ood.model.data.backups import BackupStatus
 
 NOW = datetime(2026, 3, 4, 12, tzinfo=timezone.utc)
 NIGHT, LONG_AGO = "2026-03-04T02:00:00.000Z", "2026-02-28T12:00:00.000Z"

@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.serialization import (
 from cryptography.hazmat.primitives.serialization.pkcs12 import serialize_key_and_certificates
 
 from ood.certs.pem import load_signer
-from ood.cli.text import visible
+from ood.cli.console.text import visible
 from ood.common.clock import wall_time
 from ood.model.status import AppCertificate, AppStatus
 from tests.certs.pki import make_pair

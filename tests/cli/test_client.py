@@ -9,8 +9,8 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
-from ood.cli.access import ApiAccess
-from ood.cli.client import connect
+from ood.cli.connection.access import ApiAccess
+from ood.cli.connection.client import connect
 from ood.errors import UnavailableError
 
 

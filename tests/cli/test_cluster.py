@@ -10,10 +10,10 @@ from unittest import mock
 
 from twisted.internet.defer import succeed
 
-from ood.cli import asking
 from ood.cli.cluster import forming
+from ood.cli.console import prompts
 from ood.errors import Choice, OodError, QuestionError
-from ood.model.cluster import NO_ETCD
+from ood.model.cluster.members import NO_ETCD
 from ood.testing.addresses import MemoryAddresses
 from ood.testing.cluster import HERE, OTHER
 from tests.cli.support import CliCase, PackageCase, piped
@@ -111,8 +111,8 @@ class FormingTests(CliCase):
         choices = (Choice("10.0.0.1", "eth0"), Choice("192.0.2.1", "eth1"))
         self.cluster.failures.append(QuestionError("at which address?", "address", choices))
         with (
-            mock.patch("ood.cli.asking.is_interactive", return_value=True),
-            mock.patch("ood.cli.asking.choose", return_value="192.0.2.1"),
+            mock.patch("ood.cli.console.prompts.is_interactive", return_value=True),
+            mock.patch("ood.cli.console.prompts.choose", return_value="192.0.2.1"),
         ):
             self.assertEqual(self.ood("cluster", "create").status, 0)
         self.assertEqual(self.cluster.orders[-1].address, "192.0.2.1")
@@ -134,8 +134,8 @@ class FormingTests(CliCase):
         self.cluster.machines = (HERE, OTHER)
         questions = []
         self.patch(forming, "is_interactive", lambda _: True)
-        self.patch(asking, "is_interactive", lambda _: True)
-        self.patch(asking, "confirm", questions.append)
+        self.patch(prompts, "is_interactive", lambda _: True)
+        self.patch(prompts, "confirm", questions.append)
         self.patch(forming, "database_places", lambda _: succeed([("pinned", ""), ("shop", "")]))
         self.patch(forming, "_apps_elsewhere", lambda *_, **__: succeed({"shop", "wiki"}))
         self.assertNotEqual(self.ood("cluster", "leave").status, 0)

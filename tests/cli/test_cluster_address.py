@@ -6,7 +6,7 @@ from unittest import mock
 
 from ood.cli import packages
 from ood.errors import OodError
-from ood.model.addresses import NO_KEEPALIVED, Trouble
+from ood.model.cluster.addresses import NO_KEEPALIVED, Trouble
 from ood.testing.addresses import MemoryAddresses
 from tests.cli.support import CliCase
 

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred, fail
 
 from ood import __version__
-from ood.cli.client import ApiClient
+from ood.cli.connection.client import ApiClient
 from ood.errors import UnavailableError, WorkerError
 from ood.model.status import Advice, AppStatus
 from tests.cli.support import CliCase, Terminal, WaitingCase

@@ -6,9 +6,9 @@ import contextlib
 import io
 import os
 
-from ood.cli.access import NoAccessError
+from ood.cli.connection.access import NoAccessError
+from ood.cli.console.output import Output
 from ood.cli.main import run
-from ood.cli.output import Output
 from ood.cli.session import Invocation
 from tests.cli.support import CliCase, Result
 

@@ -241,7 +241,7 @@ class InitTests(AdminCase):
 
     def test_user_is_prompted_once_on_a_terminal(self) -> None:
         with (
-            mock.patch("ood.cli.database.is_interactive", return_value=True),
+            mock.patch("ood.cli.data.database.is_interactive", return_value=True),
             mock.patch("click.prompt", return_value="1") as asked,
         ):
             self.init()

@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred, fail
 
 from ood.errors import MissingProgramError, ReleaseError
 from ood.model.copies import KeptCopy
-from ood.model.release import MIGRATING, Order, Step
+from ood.model.deployment.release import MIGRATING, Order, Step
 from ood.model.status import AppStatus
 from tests.cli.support import CliCase, PackageCase, WaitingCase
 

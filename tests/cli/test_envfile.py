@@ -9,7 +9,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.api.adminpage import FILES
-from ood.cli.envfile import variables_in
+from ood.cli.settings.env_file import variables_in
 from ood.errors import InvalidError
 from ood.text.dotenv import format_dotenv
 from tests.support.apps import every_node

@@ -16,12 +16,12 @@ from unittest import SkipTest
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli import install as module
-from ood.cli.access import ApiError
-from ood.cli.client import NEW_VERSION
+from ood.cli.connection.access import ApiError
+from ood.cli.connection.client import NEW_VERSION
+from ood.cli.console.output import Output
 from ood.cli.doctor.facts import ListeningPort, Unit
-from ood.cli.install import Machine, install, uninstall
-from ood.cli.output import Output
+from ood.cli.server import install as module
+from ood.cli.server.install import Machine, install, uninstall
 from ood.cli.session import Invocation
 from ood.cli.systemd import AT_NEXT_START, WRITTEN, Installation, unit_text
 from ood.common.system import EDGE_USER, SYSTEM_PATH

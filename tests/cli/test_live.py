@@ -16,7 +16,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.api.snapshot import SharedState
 from ood.api.types import LOG_STREAMS
-from ood.cli.output import Output
+from ood.cli.console.output import Output
 from ood.cli.status.command import app_report
 from ood.cli.status.describe import is_healthy, one_line_status, remarks
 from ood.cli.status.live import LiveApps, at, merged

@@ -6,7 +6,7 @@ from treq.testing import StubTreq
 
 from ood.cli.status.tables import apps_over_machines
 from ood.model.death import DeathList, DeathReport
-from ood.model.problems import Trouble
+from ood.model.monitoring.problems import Trouble
 from tests.cli.support import CliCase
 from tests.support.seen import SeenCluster, SeenMachine
 

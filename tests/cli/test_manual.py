@@ -7,7 +7,7 @@ import re
 from pathlib import Path
 
 from ood.cli.help import PAGES
-from ood.cli.manual import INSTALLED, TOPICS, page
+from ood.cli.manual.topics import INSTALLED, TOPICS, page
 from tests.cli.support import CliCase
 
 ROOT = Path(__file__).parents[2]

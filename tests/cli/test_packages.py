@@ -19,7 +19,7 @@ from tests.support.ood import PATIENCE_SECONDS, wait_until
 
 INSTALL = """
 import sys
-from ood.cli.output import Output
+from ood.cli.console.output import Output
 from ood.cli.packages import Package, install
 from ood.cli.session import run_coroutine
 from ood.errors import OodError

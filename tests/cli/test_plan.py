@@ -9,9 +9,9 @@ import sys
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli import planreview
-from ood.cli.output import Output
-from ood.cli.plantext import show_changes
+from ood.cli.console.output import Output
+from ood.cli.deploying import plan_review
+from ood.cli.deploying.plan_text import show_changes
 from ood.errors import ReleaseError
 from ood.model.plan import DECLARED, Entry, PlanChanges, Suggestion
 from tests.cli.support import CliCase
@@ -119,7 +119,7 @@ class UnattendedTests(CliCase):
         self.addCleanup(os.close, self.keyboard)
         self.patch(sys, "stdin", os.fdopen(device))
         self.addCleanup(sys.stdin.close)
-        self.patch(planreview, "UNATTENDED_SECONDS", 0)
+        self.patch(plan_review, "UNATTENDED_SECONDS", 0)
         self.patch_environment("TERM", "xterm")
 
     def is_asked(self, *options: str) -> bool:

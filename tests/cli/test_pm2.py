@@ -15,7 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.cli.pm2.convert import translate, valid_name
 from ood.cli.pm2.files import entries_of, gather, load, non_app_notes
 from ood.errors import InvalidError
-from ood.model.passwords import verify
+from ood.model.http.passwords import verify
 from ood.model.schema import APP_KEYS, check_app
 from tests.cli.support import CliCase
 

@@ -8,7 +8,7 @@ from treq.testing import StubTreq
 
 from ood.api.operations.problems import ProblemHandlers
 from ood.api.site import Api
-from ood.model.problems import Trouble
+from ood.model.monitoring.problems import Trouble
 from ood.problems.service import Problems
 from tests.cli.support import TOKEN, CliCase
 

@@ -19,7 +19,7 @@ from twisted.web.server import Site
 
 from ood.common.home import Home
 from ood.composition.foundation import load_or_create_token
-from ood.model.release import STARTING, Step
+from ood.model.deployment.release import STARTING, Step
 from ood.model.status import AppStatus
 from tests.cli.process import ProcessCase
 

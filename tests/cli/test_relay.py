@@ -7,7 +7,7 @@ from unittest import TestCase
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ood.cli.relay import ScreenFilter
+from ood.cli.apps.relay import ScreenFilter
 
 DRAWING = (
     "\x1b[1;38:5:9mré\x1b[0m\r\n\t\x1b[2K\x1b[3;4H\x1b[?25l\x1b[?1049h\x1b(B\x1b7\a\b".encode()

@@ -12,7 +12,7 @@ import psutil
 from twisted.internet.threads import deferToThread
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
-from ood.cli.remote import KNOWN_ERRORS, SCRIPT, SshError, check_host
+from ood.cli.connection.ssh import KNOWN_ERRORS, SCRIPT, SshError, check_host
 from tests.cli.process import ProcessCase
 from tests.support.sshd import SshServer, is_missing
 

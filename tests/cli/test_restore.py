@@ -9,11 +9,12 @@ from treq.testing import StubTreq
 from twisted.internet.defer import Deferred, succeed
 
 from ood.api.site import Api
-from ood.cli import packages, restoring
-from ood.cli.access import ApiError
-from ood.cli.output import Output
-from ood.model.backups import PlannedSite, Restored, RestoreOrder, RestorePlan
-from ood.model.release import OnStep
+from ood.cli import packages
+from ood.cli.connection.access import ApiError
+from ood.cli.console.output import Output
+from ood.cli.data import restore
+from ood.model.data.backups import PlannedSite, Restored, RestoreOrder, RestorePlan
+from ood.model.deployment.release import OnStep
 from tests.cli.support import TOKEN, PackageCase
 
 TIME = "2026-03-04T02:00:00.000Z"
@@ -72,8 +73,8 @@ class RestoreTests(PackageCase):
 
     def test_user_is_asked_before_overwriting(self) -> None:
         self.unsafe = True
-        self.patch(restoring, "is_interactive", lambda _: True)
-        self.patch(restoring, "confirm", lambda *_, **__: True)
+        self.patch(restore, "is_interactive", lambda _: True)
+        self.patch(restore, "confirm", lambda *_, **__: True)
         done = self.ood("restore")
         self.assertEqual([order.overwrite for order, _ in self.orders], [(), ("shop",)])
         self.assertRegex(done.out, "Restored as of .*: blog, shop")

@@ -6,12 +6,12 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli.settings_doc import page
+from ood.cli.manual.settings_page import page
 
 PAGE = Path(__file__).parents[2] / "docs" / "settings.md"
 
 
 class PageTests(SynchronousTestCase):
     def test_up_to_date(self) -> None:
-        """Run ``python -m ood.cli.settings_doc > docs/settings.md`` when this fails."""
+        """Run ``python -m ood.cli.manual.settings_page > docs/settings.md`` when this fails."""
         self.assertEqual(PAGE.read_text(), page())

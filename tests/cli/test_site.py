@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import sys
 
-from ood.model import passwords
-from ood.model.passwords import verify
-from ood.model.rules import HOLD_MS_MAX, Maintenance
+from ood.model.http import passwords
+from ood.model.http.passwords import verify
+from ood.model.http.rules import HOLD_MS_MAX, Maintenance
 from tests.cli.support import CliCase, piped
 
 

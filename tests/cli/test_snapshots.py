@@ -9,14 +9,14 @@ from twisted.internet.task import deferLater
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.api.site import Api
+from ood.cli.console.text import local_time
 from ood.cli.status.storage import storage_facts
-from ood.cli.text import local_time
 from ood.common.background import deferred
 from ood.common.progress import metered
 from ood.errors import ConflictError
-from ood.model.backups import AppBackup
 from ood.model.copies import MANUAL, REPLACED, Gap, KeptCopy
-from ood.model.storage import AppStorage, SpaceUse
+from ood.model.data.backups import AppBackup
+from ood.model.data.storage import AppStorage, SpaceUse
 from tests.cli.support import TOKEN, CliCase
 
 APP, RELEASE = "shop.example", "20260102-030405-1a2b"

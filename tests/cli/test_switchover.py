@@ -9,9 +9,9 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli import switchover
-from ood.cli.access import ApiError
-from ood.cli.output import Output
+from ood.cli.connection.access import ApiError
+from ood.cli.console.output import Output
+from ood.cli.server import switchover
 from ood.cli.session import Invocation
 from ood.errors import ConflictError
 

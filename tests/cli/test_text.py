@@ -9,8 +9,16 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli.output import Output, plain_table
-from ood.cli.text import count, duration, format_value, size, visible, with_sudo, wrap_sentence
+from ood.cli.console.output import Output, plain_table
+from ood.cli.console.text import (
+    count,
+    duration,
+    format_value,
+    size,
+    visible,
+    with_sudo,
+    wrap_sentence,
+)
 
 
 class VisibleTests(SynchronousTestCase):

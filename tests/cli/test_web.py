@@ -9,7 +9,7 @@ from pathlib import Path
 from treq.testing import StubTreq
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli.web import open_page
+from ood.cli.accounts.web import open_page
 from tests.cli.support import CliCase
 from tests.support.ood import wait_until
 

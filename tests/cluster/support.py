@@ -19,7 +19,7 @@ from ood.cluster.features.channel import Channel
 from ood.cluster.membership.identity import Authority, Identity, new_authority
 from ood.common.clock import MonotonicClock, wall_time
 from ood.errors import OodError
-from ood.model.cluster import Machine
+from ood.model.cluster.members import Machine
 from ood.testing.controller import MemoryController
 from tests.support.cluster import SharedValues
 from tests.support.ports import free_ports

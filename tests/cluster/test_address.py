@@ -29,7 +29,7 @@ from ood.cluster.address.configuration import (
     interface_address,
 )
 from ood.errors import InvalidError
-from ood.model.addresses import FloatingAddress, parse_address
+from ood.model.cluster.addresses import FloatingAddress, parse_address
 from tests.support.machines import why_not
 
 FLOATING = FloatingAddress(address="203.0.113.10")

@@ -24,7 +24,7 @@ from ood.cluster.membership.invitations import Token
 from ood.cluster.membership.joining import Admission, JoinRequest, join
 from ood.common.clock import wall_time
 from ood.errors import ConflictError, InvalidError, NotFoundError, OodError, UnavailableError
-from ood.model.cluster import Machine
+from ood.model.cluster.members import Machine
 from ood.net.httpsclient import SILENT_SECONDS
 from tests.cluster.support import ADDRESS, ChannelCase, Member, until
 from tests.support.ipv6 import has_ipv6

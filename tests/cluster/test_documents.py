@@ -20,7 +20,7 @@ from ood.cluster.features.lifecycle.documents import (
     without_machine,
 )
 from ood.errors import ConflictError, InvalidError, QuestionError
-from ood.model.cluster import Machine
+from ood.model.cluster.members import Machine
 from ood.model.document import App, Document
 
 ONE = Machine(name="one", address="10.0.0.1")

@@ -20,7 +20,7 @@ from ood.cluster.membership.roster import Roster
 from ood.cluster.membership.tls import ServerTls
 from ood.common.clock import wall_time
 from ood.errors import NotFoundError, UnavailableError
-from ood.model.cluster import Machine
+from ood.model.cluster.members import Machine
 from tests.cluster.support import ADDRESS, ChannelCase, until
 from tests.support.cluster import SharedValues
 from tests.support.turns import settled

@@ -18,7 +18,7 @@ from urllib.parse import quote
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.common import landlock
-from ood.model.confinement import SHARED_TEMPORARY
+from ood.model.security.sandbox import SHARED_TEMPORARY
 from ood.system.confinement.policy import overlaps
 from tests.support.http import get
 from tests.support.ood import RunningOod, wait_until

@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 from pathlib import Path
 
-from ood.model.confinement import NO_MOUNTS, NO_PROPAGATION, SHARED_TEMPORARY
+from ood.model.security.sandbox import NO_MOUNTS, NO_PROPAGATION, SHARED_TEMPORARY
 from tests.confinement.support import PrivateTmpTestCase
 from tests.support.ood import wait_until
 

@@ -8,9 +8,9 @@ from pathlib import Path
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.control.builds import BUILDS_KEPT, Builds
+from ood.control.records.builds import BUILDS_KEPT, Builds
 from ood.errors import Choice, NotFoundError, QuestionError, WorkerError
-from ood.model.release import Order, Step
+from ood.model.deployment.release import Order, Step
 from ood.model.status import AppStatus
 
 RELEASE = "20260102-030400-0000"

@@ -1,11 +1,11 @@
-"""Tests of :mod:`ood.control.changes`."""
+"""Tests of :mod:`ood.control.records.changes`."""
 
 from __future__ import annotations
 
 import msgspec
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.control.changes import ConfigChangePublisher
+from ood.control.records.changes import ConfigChangePublisher
 from ood.events import Event, EventBus
 from ood.model.document import App, Document, Settings
 

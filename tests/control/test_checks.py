@@ -6,7 +6,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.control.checks import check_index
+from ood.control.settings.checks import check_index
 from ood.errors import InvalidError
 from ood.model.document import App
 

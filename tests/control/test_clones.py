@@ -11,13 +11,13 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.control.clones.rewriting import NOWHERE, Rewriter, database_variables
 from ood.control.clones.settings import Blueprint
-from ood.control.origins import on_release
-from ood.model.clones import CloneOrder
+from ood.control.settings.provenance import on_release
+from ood.model.access.grants import NO_GRANT
+from ood.model.deployment.clones import CloneOrder
+from ood.model.deployment.release import Release
 from ood.model.document import App, to_plain
-from ood.model.grants import NO_GRANT
+from ood.model.http.passwords import make_hash
 from ood.model.logins import Login
-from ood.model.passwords import make_hash
-from ood.model.release import Release
 from ood.model.schema import APP_KEYS, check_app
 from ood.model.settings.cloning import CHANGED, COPIED, DROPPED, REWRITTEN
 from ood.system.redaction import blank_env_file, edit_text, redacted

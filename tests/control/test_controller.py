@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
 from ood.control.controller import Controller
-from ood.control.parts import Parts
+from ood.control.dependencies import Parts
 from ood.errors import (
     ConflictError,
     InvalidError,
@@ -23,11 +23,11 @@ from ood.errors import (
 )
 from ood.events import EventBus
 from ood.interfaces import IApps, IController, IReleases
+from ood.model.deployment.release import Order, release_directory
 from ood.model.document import Settings
-from ood.model.nodeversions import NodeChoice
-from ood.model.release import Order, release_directory
 from ood.model.services import Service
 from ood.model.status import AppCertificate
+from ood.model.values.node_versions import NodeChoice
 from ood.net import interfaces
 from ood.procmon.logs import Logs
 from ood.store.file import FileStore

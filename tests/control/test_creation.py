@@ -6,7 +6,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
-from ood.control import creation
+from ood.control.apps import creation
 from ood.errors import (
     ConflictError,
     InvalidError,
@@ -16,11 +16,11 @@ from ood.errors import (
     SiteWithApi,
     WorkerError,
 )
+from ood.model.data.persistent_files import Written
+from ood.model.deployment.release import Order
 from ood.model.document import App
-from ood.model.release import Order
-from ood.model.rules import Route
+from ood.model.http.rules import Route
 from ood.model.status import AppStatus
-from ood.model.written import Written
 from tests.control.test_controller import ControllerCase
 
 SOURCE = "https://git.example/blog.git"

@@ -10,8 +10,8 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred, succeed
 from zope.interface import implementer
 
-from ood.control import deployments
-from ood.control.starts import Starts
+from ood.control.deploying import deployments
+from ood.control.deploying.startup_guard import Starts
 from ood.detect.facts import Facts
 from ood.detect.schema.facts import StartupFacts
 from ood.errors import (
@@ -24,8 +24,8 @@ from ood.errors import (
 )
 from ood.interfaces.data import ISiteCopies
 from ood.model.copies import REPLACED, UPDATE, Gap, KeptCopy, Occasion, Replaced
+from ood.model.deployment.release import Order, Step
 from ood.model.document import App
-from ood.model.release import Order, Step
 from tests.control.test_controller import ControllerCase
 
 SITE, PART = "example.com", "api"

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.control.earlier import matching_release
-from ood.model.release import Release
+from ood.control.deploying.rollback_target import matching_release
+from ood.model.deployment.release import Release
 
 
 def releases(*names: str, current: str = "") -> list[Release]:

@@ -10,8 +10,13 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.common.clock import stamp, wall_time
-from ood.control.firststart import READY_SECONDS_MAX, RETRY_SECONDS, SETTLING_SECONDS, FirstStart
-from ood.control.homepage import Page
+from ood.control.verification.first_start import (
+    READY_SECONDS_MAX,
+    RETRY_SECONDS,
+    SETTLING_SECONDS,
+    FirstStart,
+)
+from ood.control.verification.home_page import Page
 from ood.detect.building.facts import BuildFacts
 from ood.detect.facts import Facts
 from ood.errors import WorkerError

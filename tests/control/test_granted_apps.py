@@ -7,11 +7,11 @@ from tempfile import TemporaryDirectory
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.control.origins import with_release
+from ood.control.settings.provenance import with_release
 from ood.data.inventory import variables
+from ood.model.access.grants import with_grant
+from ood.model.deployment.release import Release
 from ood.model.document import App
-from ood.model.grants import with_grant
-from ood.model.release import Release
 from ood.system.confinement.ports import DEBUGGER_PORT, debugger_port
 
 NAME = "shop.example"

@@ -9,11 +9,11 @@ from types import SimpleNamespace
 from twisted.internet.defer import CancelledError
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.control.interruptions import Interruptions
+from ood.control.records.interruptions import Interruptions
 from ood.errors import OodError, ReleaseError
 from ood.model.copies import FAILED, UPDATE, KeptCopy
+from ood.model.deployment.release import Order
 from ood.model.document import App, Document
-from ood.model.release import Order
 
 OLD, OLDER, NEW = "20200102-000000-0000", "20200101-000000-0000", "29990101-000000-0000"
 

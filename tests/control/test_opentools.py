@@ -5,7 +5,7 @@ from __future__ import annotations
 from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.control.statuses import open_tool
+from ood.control.apps.statuses import open_tool
 from ood.model.document import App
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 from unittest import TestCase
 
-from ood.control.origins import (
+from ood.control.settings.provenance import (
     with_release,
     with_user_changes,
     with_written,
@@ -13,8 +13,8 @@ from ood.control.origins import (
     without_unset_variables,
 )
 from ood.errors import InvalidError
+from ood.model.deployment.release import Release
 from ood.model.document import App
-from ood.model.release import Release
 from ood.model.schema import changed_app
 
 NAME = "20260102-030405-0001"

@@ -4,11 +4,11 @@ from msgspec.structs import replace
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.control.progress import DeploymentProgress, PlanReport
+from ood.control.deploying.progress import DeploymentProgress, PlanReport
 from ood.deploy.planning.recorded import recorded_plan
 from ood.errors import InvalidError
+from ood.model.deployment.release import Order, Release
 from ood.model.plan import BUILD, DECLARED, START, Entry, Plan, PlanChanges, Suggestion, merged
-from ood.model.release import Order, Release
 from tests.control.test_creation import SOURCE, SourceCase
 
 BUILDS = Entry(kind=BUILD, value="tsc", basis=DECLARED, evidence="a:1", setting="buildCommand")

@@ -11,16 +11,16 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.control.checks import check_unused
 from ood.control.previews.queue import QUEUED_MAX, SWEEP_SECONDS, PreviewQueue
+from ood.control.settings.checks import check_unused
 from ood.errors import ConflictError
+from ood.model.apps.former_names import Rename
+from ood.model.deployment.forges import FAILURE, SUCCESS, status_body, status_url
+from ood.model.deployment.previews import BranchEvent, branch_events, preview_name, previews_of
+from ood.model.deployment.pushes import GITEA, GITHUB, GITLAB, read_push
+from ood.model.deployment.renames import renamed
 from ood.model.document import App, Document
-from ood.model.forges import FAILURE, SUCCESS, status_body, status_url
-from ood.model.formernames import Rename
-from ood.model.names import parse_app_name
-from ood.model.previews import BranchEvent, branch_events, preview_name, previews_of
-from ood.model.pushes import GITEA, GITHUB, GITLAB, read_push
-from ood.model.renames import renamed
+from ood.model.values.names import parse_app_name
 from ood.net.httpsclient import escape_url
 from ood.store.file import FileStore
 

@@ -18,9 +18,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.actionlog import ActionLog
 from ood.control.pushes import BUSY_SECONDS, PushHooks
 from ood.errors import ConflictError, ReleaseError
+from ood.model.deployment.pushes import derived_secret
+from ood.model.deployment.release import Order, PushOrder, Step
 from ood.model.document import App
-from ood.model.pushes import derived_secret
-from ood.model.release import Order, PushOrder, Step
 from ood.store.file import FileStore
 from ood.testing.controller import MemoryController
 

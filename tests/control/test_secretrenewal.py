@@ -7,9 +7,9 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.control.generatedsecrets import generated_variables, new_value
+from ood.control.settings.generated_secrets import generated_variables, new_value
 from ood.data.secrets import SiteSecrets
-from ood.model.builtin import ACTIONS_KEY
+from ood.model.deployment.build_variables import ACTIONS_KEY
 from ood.model.document import FOUND, App
 
 

@@ -14,10 +14,10 @@ from twisted.trial.unittest import TestCase
 from ood.common.background import deferred
 from ood.common.clock import MonotonicClock
 from ood.common.home import Home
-from ood.control.parts import Parts
-from ood.control.storage import FRESH_SECONDS, WAIT_SECONDS, StorageReports
-from ood.model.backups import BackupStatus
-from ood.model.storage import AppStorage
+from ood.control.dependencies import Parts
+from ood.control.housekeeping.storage import FRESH_SECONDS, WAIT_SECONDS, StorageReports
+from ood.model.data.backups import BackupStatus
+from ood.model.data.storage import AppStorage
 from ood.system.runner import Runner
 from tests.data.support import OLD, Machine
 

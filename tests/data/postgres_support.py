@@ -12,7 +12,7 @@ from twisted.trial.unittest import TestCase
 
 from ood.data.clients import Clients
 from ood.data.engines.postgres import PostgresEngine
-from ood.data.engines.postgresserver import Superuser
+from ood.data.engines.postgres_server import Superuser
 from ood.errors import OodError
 from ood.model.logins import Login
 from tests.support.databases import NO_POSTGRES, CopiedPostgres, managed, psql

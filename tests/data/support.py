@@ -15,7 +15,7 @@ from twisted.internet.defer import maybeDeferred, succeed
 from twisted.internet.task import Clock
 from zope.interface import implementer
 
-from ood.control.origins import on_release
+from ood.control.settings.provenance import on_release
 from ood.data.appdata.store import AppData
 from ood.data.clients import IEmptyingEngine
 from ood.data.contents.checking import DamagedError
@@ -27,9 +27,9 @@ from ood.detect.schema.facts import StartupFacts
 from ood.errors import UnavailableError
 from ood.interfaces import ICertificateCopies
 from ood.interfaces.data import IDatabaseEngine, IDatabases, IRetainingEngine
+from ood.model.deployment.release import Release
 from ood.model.document import App, Document
 from ood.model.logins import Login
-from ood.model.release import Release
 from ood.store.file import FileStore
 from ood.system.accounts import find
 from ood.testing.monitor import MemoryMonitor

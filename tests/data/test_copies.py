@@ -15,7 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.data.contents.copying import UnreadableError
 from ood.data.contents.directories import ReplaceableDirectory
 from ood.data.contents.recovery import RETRY_SECONDS
-from ood.data.core.copies import KEPT, before_last_update, retained
+from ood.data.core.snapshot_retention import KEPT, before_last_update, retained
 from ood.errors import ConflictError, UnavailableError, UnsafeError
 from ood.model.copies import FAILED, MANUAL, REPLACED, UNSTARTED, UPDATE, Gap, KeptCopy
 from ood.model.logins import Login

@@ -32,7 +32,7 @@ from ood.data.contents.copying import (
 from ood.data.contents.directories import opened
 from ood.data.contents.reuse import EarlierFiles, Index
 from ood.errors import UnavailableError
-from ood.model.written import ASIDE
+from ood.model.data.persistent_files import ASIDE
 from tests.support.ood import wait_until
 
 SITE, OTHER = 61_001, 61_002

@@ -12,7 +12,7 @@ from twisted.trial.unittest import SkipTest
 
 from ood.data.contents.directories import ReplaceableDirectory
 from ood.errors import ConflictError, PartlySavedError, UnavailableError, UnsafeError
-from ood.model.apptypes import STATIC
+from ood.model.apps.types import STATIC
 from ood.system.accounts import find
 from tests.data.support import NEW, Machine
 from tests.data.test_sitedata import SiteDataCase

@@ -18,7 +18,7 @@ from ood.data.contents import dumping
 from ood.data.contents.interruption import Interruption
 from ood.data.dumpoutput import DumpOutput
 from ood.data.engines import postgres_background
-from ood.model.dumps import DumpOptions
+from ood.model.data.dumps import DumpOptions
 from ood.model.logins import ClientProgram
 from tests.data.postgres_support import PostgresCase
 from tests.support.mariadb import MariadbTestCase

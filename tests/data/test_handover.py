@@ -19,14 +19,14 @@ from twisted.internet.task import Clock
 from twisted.internet.threads import deferToThread
 
 from ood.common.clock import MonotonicClock
-from ood.data.appdata.carrying import gather
+from ood.data.appdata.move_written_files import gather
 from ood.data.appdata.rebuilt import inherit
 from ood.data.appdata.release import CACHE_SIGNATURE, SiteFiles, keep_manifest
 from ood.data.appdata.store import AppData, rescue
 from ood.data.core.written import SIBLINGS_MAX
 from ood.errors import ReleaseError
-from ood.model.release import Commit, Release
-from ood.model.written import ASIDE, STAGING
+from ood.model.data.persistent_files import ASIDE, STAGING
+from ood.model.deployment.release import Commit, Release
 from ood.system.accounts import find
 from tests.data.test_appdata import AppDataCase
 from tests.deploy.test_releases import run

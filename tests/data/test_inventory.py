@@ -9,7 +9,7 @@ from pathlib import Path
 from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.data.core import gaps as gaps_module
+from ood.data.core import external_data as gaps_module
 from ood.data.inventory import take_inventory
 from ood.deploy.releases.deploykeys import key_path
 from ood.detect.core.project import Project
@@ -20,7 +20,7 @@ from ood.detect.request import RUNNING, Request
 from ood.errors import UnsafeError
 from ood.model.document import Settings
 from ood.model.logins import Login
-from ood.model.notify import NotifyTarget
+from ood.model.monitoring.notify import NotifyTarget
 from ood.system import mounts
 from tests.data.support import OLD, Machine
 from tests.data.test_sitedata import SiteDataCase

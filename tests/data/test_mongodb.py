@@ -21,7 +21,7 @@ from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from ood.data.clients import DatabaseError
 from ood.data.core.dumpfiles import DumpError, check_beginning
-from ood.data.core.gaps import uses
+from ood.data.core.external_data import uses
 from ood.data.core.mongodb import MongodbError, destinations, exit_cause, installation
 from ood.data.databases import Databases
 from ood.data.dumpoutput import DumpOutput
@@ -31,7 +31,7 @@ from ood.data.engines.mongodb_archive import Collection, Reader, Writer
 from ood.data.engines.mongodb_server import PREVIOUS, READY
 from ood.data.logins import includes, new_login, parse_url, url_of
 from ood.errors import MissingPackagesError, UnavailableError
-from ood.model.dumps import DumpOptions
+from ood.model.data.dumps import DumpOptions
 from ood.model.logins import Login
 from tests.support.databases import NO_MONGODB, clock, server_directory, server_user
 from tests.support.ports import free_port

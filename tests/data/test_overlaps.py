@@ -14,8 +14,8 @@ from ood.data.contents.directories import ReplaceableDirectory
 from ood.data.contents.replacing import _with_changes as with_changes
 from ood.errors import UnavailableError
 from ood.model.document import App
+from ood.model.http.rules import PathRule
 from ood.model.logins import Login
-from ood.model.rules import PathRule
 from tests.data.support import NEW, OLD
 from tests.data.test_sitedata import SiteDataCase
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from ood.data.engines.postgresserver import program
+from ood.data.engines.postgres_server import program
 from tests.data.postgres_support import PostgresCase
 from tests.support.databases import server_directory
 

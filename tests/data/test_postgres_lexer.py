@@ -10,10 +10,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.data.core.postgresdigest import digest
-from ood.data.core.postgreslexer import READ_BYTES, DumpError, Item, Lexer, Rows, Statement
-from ood.data.core.postgresoutline import Outline
-from ood.data.core.postgresstatements import Kind, kind_of, shown, with_roles
+from ood.data.core.postgres_digest import digest
+from ood.data.core.postgres_lexer import READ_BYTES, DumpError, Item, Lexer, Rows, Statement
+from ood.data.core.postgres_outline import Outline
+from ood.data.core.postgres_statements import Kind, kind_of, shown, with_roles
 
 STATEMENTS = (
     b"SELECT 'a;''b\\', \"c;\"\"d\"",

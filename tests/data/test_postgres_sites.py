@@ -14,7 +14,7 @@ from twisted.trial.unittest import TestCase
 from ood.data import clients
 from ood.data.contents import loads
 from ood.data.databases import Databases
-from ood.data.engines import postgresprogram
+from ood.data.engines import postgres_program
 from ood.data.logins import url_of
 from ood.detect.databases.facts import DatabaseFacts, Need
 from ood.errors import ConflictError, OodError, UnsafeError
@@ -209,7 +209,7 @@ class PostgresSitesTests(TestCase):
         def noted(
             reactor: Any, process: RootProcess, command: Any, *more: Any, **named: Any
         ) -> None:
-            if postgresprogram.__name__ in " ".join(command.argv):
+            if postgres_program.__name__ in " ".join(command.argv):
                 processes.append(process)
             spawn(reactor, process, command, *more, **named)
 

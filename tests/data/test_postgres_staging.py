@@ -15,12 +15,12 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.threads import deferToThread
 from zope.interface.verify import verifyObject
 
-from ood.cli.databaseclient import ProgramError, write_dump
+from ood.cli.data.database_client import ProgramError, write_dump
 from ood.data.clients import Clients
 from ood.data.databases import SCRATCH
-from ood.data.engines import postgresserver
+from ood.data.engines import postgres_server
 from ood.data.engines.postgres import PostgresEngine
-from ood.data.engines.postgresdumps import COMPANION
+from ood.data.engines.postgres_dumps import COMPANION
 from ood.interfaces.data import IRetainingEngine
 from tests.data.postgres_support import PostgresCase
 from tests.support.databases import server_directory
@@ -387,11 +387,11 @@ INSERT INTO pages VALUES ('Home');
 
     async def test_newer_programs_do_not_write_the_dump(self) -> None:
         programs = server_directory(self)
-        for installed in postgresserver.PROGRAMS.iterdir():
+        for installed in postgres_server.PROGRAMS.iterdir():
             (programs / installed.name).symlink_to(installed)
         (programs / "99/bin").mkdir(parents=True)
         (programs / "99/bin/pg_dump").symlink_to("/bin/false")
-        self.patch(postgresserver, "PROGRAMS", programs)
+        self.patch(postgres_server, "PROGRAMS", programs)
         await self.sql(ORDERS)
         await self.restore(await self.dumped())
         self.assertNotIn("/99/", self.engine.dumping(self.shop).arguments[0])
@@ -426,7 +426,7 @@ class RoleTests(PostgresCase):
         script = Path(self.mktemp())
         script.write_text("SELECT pg_sleep(600);")
         holder = subprocess.Popen(
-            [postgresserver.program("pgbench"), "-n", f"-c{number}", f"-f{script}", shop.database],
+            [postgres_server.program("pgbench"), "-n", f"-c{number}", f"-f{script}", shop.database],
             env={
                 "PGHOST": shop.host,
                 "PGPORT": str(shop.port),

@@ -29,12 +29,12 @@ from ood.data.engines.redis import RedisEngine
 from ood.deploy.releases.steps import Progress
 from ood.errors import UnavailableError, UnsafeError
 from ood.interfaces.data import ISiteData
-from ood.model.apptypes import PROXY, WORKER
+from ood.model.apps.types import PROXY, WORKER
+from ood.model.data.persistent_files import STAGING
+from ood.model.deployment.release import Order
 from ood.model.document import App
-from ood.model.release import Order
-from ood.model.rules import Route
-from ood.model.upstreams import UPSTREAMS
-from ood.model.written import STAGING
+from ood.model.http.rules import Route
+from ood.model.http.upstreams import UPSTREAMS
 from ood.system.accounts import find
 from tests.data.support import NEW, OLD, LineDatabases, LineEngine, Machine
 

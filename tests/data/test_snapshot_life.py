@@ -15,7 +15,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface import implementer
 
-from ood.data.contents import cloning, copies, snapshots, treejobs
+from ood.data.contents import cloning, snapshot_store, snapshots, treejobs
 from ood.data.contents.copying import NoRoomError
 from ood.data.contents.saved import FORMAT, PLAIN_FORMAT, SavedDirectory
 from ood.data.dumpoutput import DumpOutput, IPipingEngine
@@ -201,7 +201,7 @@ class BackgroundDumpTests(SnapshotCase):
 @skipUnless(os.geteuid() == 0, "needs root to mount a disk")
 class SmallDiskTests(SnapshotCase):
     def mount(self, *arguments: str | Path) -> None:
-        self.patch(copies, "ROOM_STEP_BYTES", 1)
+        self.patch(snapshot_store, "ROOM_STEP_BYTES", 1)
         disk = self.top / "disk"
         disk.mkdir()
         subprocess.run(["mount", *arguments, disk], check=True)

@@ -14,9 +14,9 @@ from twisted.internet.defer import Deferred
 from ood.data.contents.recovery import PENDING_SECONDS
 from ood.errors import ConflictError, UnavailableError
 from ood.model.copies import Replaced
+from ood.model.data.persistent_files import STAGING
 from ood.model.document import Document
 from ood.model.logins import Login
-from ood.model.written import STAGING
 from tests.data.support import NEW, OLD, Machine
 from tests.data.test_sitedata import SiteDataCase
 

@@ -16,8 +16,8 @@ from ood.data.appdata.store import rescue
 from ood.deploy.releases.archive import platform, sha256_of
 from ood.deploy.releases.copies import ReleaseCopies
 from ood.errors import ReleaseError
+from ood.model.deployment.release import Release
 from ood.model.document import App
-from ood.model.release import Release
 from ood.system.accounts import find
 from ood.system.sealing import programs
 from ood.system.usertree import change_owner

@@ -13,8 +13,8 @@ from ood.data.appdata.store import rescue
 from ood.data.clients import DatabaseError
 from ood.deploy.store import ReleaseStore
 from ood.errors import ReleaseError
+from ood.model.deployment.release import Release
 from ood.model.logins import Login
-from ood.model.release import Release
 from tests.deploy.test_releases import ReleasesCase, run
 from tests.support.sources import write_sources
 

@@ -17,9 +17,9 @@ from ood.deploy.planning.migration import Database, decide
 from ood.deploy.planning.situation import Situation
 from ood.detect.facts import Facts
 from ood.detect.schema.facts import ADAPTS, MIGRATES, SETS_UP, SchemaFacts, StartupFacts, Step
+from ood.model.deployment.release import Order, Release, Tables
 from ood.model.document import App
 from ood.model.plan import DECLARED, Entry, Plan
-from ood.model.release import Order, Release, Tables
 
 SCRIPT = Step(command="npm run migrate", script="migrate", kind=MIGRATES, inputs={"up.js": "1"})
 CHANGED = replace(SCRIPT, inputs={"up.js": "2"})

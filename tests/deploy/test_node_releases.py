@@ -20,7 +20,7 @@ from ood.deploy.nodes.versions import NodeVersions
 from ood.errors import InvalidError, UnavailableError
 from ood.model.document import App
 from ood.system.command import NodeRuntime
-from tests.integration.workers import run
+from tests.integration.processes.workers import run
 from tests.support.nodemirror import NPM, NodeMirror, archive, node
 from tests.support.nodewheel import CLOSED, only_wheels
 

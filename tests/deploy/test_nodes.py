@@ -23,11 +23,11 @@ from ood.deploy.nodes.wheel import unpack
 from ood.detect.facts import Facts
 from ood.errors import InvalidError, UnavailableError
 from ood.model.document import App, Document
-from ood.model.nodeversions import NodeChoice, supported_lts
+from ood.model.values.node_versions import NodeChoice, supported_lts
 from ood.procmon.crashes import site as crash_site
 from ood.procmon.crashes.site import site_facts
 from ood.system.command import NodeRuntime
-from tests.integration.workers import run
+from tests.integration.processes.workers import run
 from tests.procmon.support import until
 from tests.support.nodemirror import NodeMirror
 from tests.support.nodewheel import only_wheels, tiny_wheel, write_wheel

@@ -11,7 +11,7 @@ from pathlib import Path
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from ood.deploy.planning.ownapi import ApiAddress
-from ood.deploy.releases.ownapi import REWRITE
+from ood.deploy.releases.api_url_rewrite import REWRITE
 from ood.errors import SiteWithApi
 
 SITE = SiteWithApi("client", "server", ("/api",), strip=True, port=5000)

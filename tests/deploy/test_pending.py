@@ -8,8 +8,8 @@ from ood.deploy.planning.migration import Database
 from ood.deploy.planning.situation import Situation
 from ood.detect.facts import Facts
 from ood.detect.schema.facts import MIGRATES, SchemaFacts
+from ood.model.deployment.release import Order
 from ood.model.document import App
-from ood.model.release import Order
 from tests.deploy.test_migration_policy import CHANGED, PUSH, SCRIPT, release
 
 APPLIED = SchemaFacts(

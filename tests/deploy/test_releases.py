@@ -28,12 +28,12 @@ from zope.interface.verify import verifyObject
 
 from ood.common.clock import MonotonicClock
 from ood.data.appdata.store import rescue
-from ood.deploy.releases import steps, unfinished
+from ood.deploy.releases import failed_build_cache, steps
 from ood.deploy.store import ReleaseStore
 from ood.errors import InvalidError, OodError, ReleaseError, UnavailableError
 from ood.interfaces import IReleases
+from ood.model.deployment.release import Order
 from ood.model.document import App, Settings
-from ood.model.release import Order
 from ood.system.accounts import find
 from ood.system.command import NodeRuntime, ResolvedCommand
 from ood.system.runner import Runner
@@ -905,7 +905,7 @@ class KeepingTests(ReleasesCase):
         self.assertIn(("reusing the installed dependencies", ""), self.progress)
         if users[1] is not None:
             self.assertEqual({path.owner() for path in release.rglob("*")}, {users[1]})
-        self.patch(unfinished, "KEPT_SECONDS_MAX", -60.0)
+        self.patch(failed_build_cache, "KEPT_SECONDS_MAX", -60.0)
         self.app = structs.replace(self.app, env={})
         await self.refused_again()
 

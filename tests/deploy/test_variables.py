@@ -8,11 +8,11 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.deploy.planning.situation import Situation
 from ood.deploy.planning.variables import Supply, plan_variables
-from ood.deploy.releases.successor import build_settings
+from ood.deploy.releases.inherited_state import build_settings
 from ood.detect.facts import Facts
+from ood.model.data.engines import FILE
+from ood.model.deployment.release import Order, Release
 from ood.model.document import BY_HAND, App
-from ood.model.engines import FILE
-from ood.model.release import Order, Release
 from tests.detect.test_variables import analysed
 
 SECRET = "ab" * 32

@@ -14,7 +14,7 @@ from ood.detect.core.project import Project
 from ood.detect.detection import detectors, plan, result
 from ood.detect.request import RUNNING, Request, Start
 from ood.detect.runtime.analysis import analyse_runtime
-from ood.detect.runtime.saving import Saving, saving_of
+from ood.detect.runtime.in_memory_state import Saving, saving_of
 from ood.detect.variables.envfiles import (
     absent_files,
 )

@@ -12,10 +12,10 @@ from ood.detect.core.project import Project
 from ood.detect.orms.migrationfiles import count_migrations
 from ood.detect.schema.facts import ADAPTS, SETS_UP, Step
 from ood.detect.schema.tooling import needs_tools
-from ood.model.tables import has_own_tables
+from ood.model.data.tables import has_own_tables
 from tests.detect.schemas import schema_of
 from tests.detect.support import Tree, package
-from tests.integration import orms
+from tests.integration.databases import orms
 
 
 def step_of(files: Mapping[str, Any], **scripts: str) -> Step | None:

@@ -12,7 +12,7 @@ from ood.detect.orms.analysis import PROVIDERS, find_orms
 from ood.detect.orms.facts import Orm
 from ood.detect.orms.versions import version_of
 from tests.detect.support import Tree, package
-from tests.integration.orms import ORMS
+from tests.integration.databases.orms import ORMS
 
 
 def orm_of(files: Mapping[str, Any], *dependencies: str, **values: Any) -> Orm:

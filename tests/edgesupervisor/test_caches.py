@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.edgesupervisor.caches import EdgeCaches
-from ood.proxy import messages as m
+from ood.proxy.ipc import messages as m
 
 
 class Edge:

@@ -14,9 +14,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.edgesupervisor.counts import EdgeCounts
 from ood.model.document import App, Document
-from ood.proxy import messages as m
-from ood.proxy.counters import ProxyCounters, TlsCounters
-from ood.proxy.counts import REPORT_SECONDS, Reporter, totals_of
+from ood.proxy.ipc import messages as m
+from ood.proxy.ipc.counts import REPORT_SECONDS, Reporter, totals_of
+from ood.proxy.reporting.counters import ProxyCounters, TlsCounters
 from ood.traffic.access import AccessLogs
 from ood.traffic.traffic import Traffic
 

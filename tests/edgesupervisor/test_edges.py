@@ -15,7 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.edgesupervisor.edges import Edges
 from ood.model.document import App, Document, Settings
-from ood.proxy import messages as m
+from ood.proxy.ipc import messages as m
 
 
 class EdgesCase(SynchronousTestCase):

@@ -17,7 +17,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.edgesupervisor import helper
 from ood.edgesupervisor.helper import ForkServer, start_helper
 from ood.errors import StartupError
-from ood.proxy.messages import Begin
+from ood.proxy.ipc.messages import Begin
 from tests.procmon.test_fdstore import saved
 
 BEGIN = Begin(1, b"", (0, 0), 100)
@@ -25,7 +25,7 @@ NO_MORE_IMPORTS = """
 import sys
 from ood.edgesupervisor.helper import start_helper
 from socket import socketpair
-from ood.proxy.messages import Begin
+from ood.proxy.ipc.messages import Begin
 
 _, store = start_helper()
 store.end()

@@ -9,8 +9,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.edgesupervisor.openable import GRACE_SECONDS, AllowedFiles, openable
 from ood.model.document import App, Document
-from ood.model.upstreams import UPSTREAMS
-from ood.proxy.opener import Openable
+from ood.model.http.upstreams import UPSTREAMS
+from ood.proxy.ipc.opener import Openable
 
 
 def site(root: str, **more: Any) -> App:

@@ -21,7 +21,7 @@ from ood.edgesupervisor.opener import server
 from ood.edgesupervisor.opener.server import OpenerServer
 from ood.net.fdchannel import close_all
 from ood.proxy.external.resolver import Address, begin
-from ood.proxy.opener import Answer, Kind, Opener, Request, decode_answer, encode
+from ood.proxy.ipc.opener import Answer, Kind, Opener, Request, decode_answer, encode
 from ood.proxy.static.files import Root, UnreadableError
 from ood.proxy.tls.upstream import NamedFiles
 from tests.support.edges import as_edge, forked
@@ -305,7 +305,7 @@ class AnswerTests(SynchronousTestCase):
 
     def test_request_fails_on_timeout_or_without_a_server(self) -> None:
         """A request fails if it times out or the server is gone."""
-        with mock.patch("ood.proxy.opener.ANSWER_SECONDS", 0.01):
+        with mock.patch("ood.proxy.ipc.opener.ANSWER_SECONDS", 0.01):
             opener = Opener(Clock(), self.ours)
         error = self.assertRaises(TimeoutError, opener.tls_file, "/key")
         self.assertTrue(error.strerror)

@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.common.background import Background
 from ood.edgesupervisor.probes import ANSWER_SECONDS, PROBE_INTERVAL_SECONDS, EdgeProbes
 from ood.errors import WorkerError
-from ood.proxy import messages as m
+from ood.proxy.ipc import messages as m
 
 
 class Edge:

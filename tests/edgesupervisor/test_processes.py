@@ -19,7 +19,7 @@ from ood.edgesupervisor.processes import (
 )
 from ood.errors import StartupError
 from ood.net.link import Link
-from ood.proxy import messages as m
+from ood.proxy.ipc import messages as m
 
 
 class ProcessesTests(SynchronousTestCase):

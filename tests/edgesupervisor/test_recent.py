@@ -10,7 +10,7 @@ from shutil import rmtree
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.proxy.opener import RECENT_MAX, RECENT_SECONDS, Opened, RecentFiles
+from ood.proxy.ipc.opener import RECENT_MAX, RECENT_SECONDS, Opened, RecentFiles
 from tests.support.descriptors import open_descriptors
 
 

@@ -9,8 +9,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.edgesupervisor.edges import RedactedSites
 from ood.edgesupervisor.sync import EdgeSync
 from ood.model.document import App, Document, Settings
-from ood.proxy import messages as m
-from ood.proxy.state import EdgeState, Port, Update
+from ood.proxy.ipc import messages as m
+from ood.proxy.ipc.state import EdgeState, Port, Update
 
 
 class Edge:

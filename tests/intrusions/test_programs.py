@@ -13,7 +13,7 @@ import msgspec
 
 import ood.procmon.guard
 from ood.intrusions.busy import BUSY_SECONDS, BusyProcesses, SiteProcesses
-from ood.model.apptypes import JOB
+from ood.model.apps.types import JOB
 from ood.system import processes
 from ood.system.command import NodeRuntime
 from tests.intrusions.support import SCRIPT, SiteCase, write

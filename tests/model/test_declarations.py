@@ -5,13 +5,13 @@ from typing import Annotated
 import msgspec
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.model import valuetypes
 from ood.model.document import App, Settings
 from ood.model.settings.key import Key, declarations, fields_where, keys_where
+from ood.model.values import kinds
 
 
 class Extended(App, frozen=True, kw_only=True):
-    new_limit: Annotated[int, Key(valuetypes.DURATION, "A new limit.")] = 0
+    new_limit: Annotated[int, Key(kinds.DURATION, "A new limit.")] = 0
 
 
 class DeclarationTests(SynchronousTestCase):

@@ -2,7 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.model.health import Health
+from ood.model.monitoring.health import Health
 
 
 class HealthTests(SynchronousTestCase):

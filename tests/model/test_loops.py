@@ -7,8 +7,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.errors import InvalidError
 from ood.model.conflicts import check_change, check_conflicts
 from ood.model.document import App, Document, Settings
-from ood.model.rules import Route
-from ood.model.upstreams import UPSTREAMS
+from ood.model.http.rules import Route
+from ood.model.http.upstreams import UPSTREAMS
 
 MACHINE = frozenset(("192.0.2.7", "2001:db8::7"))
 KIT = App(cwd="/srv", port=3001)

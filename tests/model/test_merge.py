@@ -5,8 +5,8 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import InvalidError
+from ood.model.cluster.merge import merged, on_machine, shared_part
 from ood.model.document import App, Document, Settings
-from ood.model.merge import merged, on_machine, shared_part
 from ood.model.schema import SETTINGS_KEYS, changed_app
 
 apps = st.builds(

@@ -4,7 +4,7 @@ from datetime import date
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.model.nodeversions import (
+from ood.model.values.node_versions import (
     NODE_VERSION,
     best,
     format_version,

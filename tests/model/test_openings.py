@@ -5,14 +5,14 @@ from __future__ import annotations
 from hypothesis import given, strategies
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.model.access.changes import openings, site_openings
 from ood.model.document import App, Document
-from ood.model.openings import openings, site_openings
-from ood.model.passwords import make_hash
-from ood.model.rules import PathRule
+from ood.model.http.passwords import make_hash
+from ood.model.http.rules import PathRule
+from ood.model.http.urlpath import read_target
 from ood.model.schema import changed_app
-from ood.model.urlpath import read_target
 from ood.proxy.core.forward import Peer
-from ood.proxy.siterules import SiteRules
+from ood.proxy.rules.app_rules import SiteRules
 
 HASH = make_hash(b"secret", bytes(16))
 USERS = {"basicAuth.ann": HASH, "basicAuth.bob": HASH}

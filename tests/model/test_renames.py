@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.model.apps.former_names import Rename, identity
+from ood.model.deployment.renames import renamed
 from ood.model.document import App, Document, Settings
-from ood.model.formernames import Rename, identity
-from ood.model.names import APP, APPS
-from ood.model.notify import NotifyTarget
-from ood.model.renames import renamed
-from ood.model.rules import Redirect, Route
+from ood.model.http.rules import Redirect, Route
+from ood.model.monitoring.notify import NotifyTarget
 from ood.model.settings.key import fields_where
+from ood.model.values.names import APP, APPS
 
 RENAME = Rename("a.test", "b.test")
 

@@ -10,11 +10,11 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import InvalidError
-from ood.model.apptypes import SITES
+from ood.model.apps.types import SITES
 from ood.model.conflicts import check_conflicts
 from ood.model.document import App, Document, to_plain
-from ood.model.passwords import make_hash
-from ood.model.rules import Maintenance, PathRule, Redirect, Route
+from ood.model.http.passwords import make_hash
+from ood.model.http.rules import Maintenance, PathRule, Redirect, Route
 from ood.model.schema import APP_KEYS, changed_app, changed_settings, check_app
 from ood.model.settings.key import keys_where
 

@@ -8,7 +8,6 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import InvalidError
-from ood.model import valuetypes
 from ood.model.conflicts import check_conflicts
 from ood.model.document import App, Document, free_port, to_plain
 from ood.model.schema import (
@@ -18,7 +17,8 @@ from ood.model.schema import (
     check_document,
 )
 from ood.model.schema.changes import scaled
-from ood.model.units import format_duration_ms, parse_duration_ms, parse_size_bytes
+from ood.model.values import kinds
+from ood.model.values.units import format_duration_ms, parse_duration_ms, parse_size_bytes
 
 plain_values = st.recursive(
     st.none() | st.booleans() | st.integers() | st.floats() | st.text(max_size=20),
@@ -44,7 +44,7 @@ class Units(SynchronousTestCase):
         for text in ("", "s", "-1", "1y", "1s2", "٣x"):
             self.assertRaises(ValueError, parse_duration_ms, text)
 
-    @given(st.integers(0, valuetypes.DURATION_MS_MAX))
+    @given(st.integers(0, kinds.DURATION_MS_MAX))
     def test_durations_read_back(self, milliseconds):
         """Formatting and parsing a duration is lossless."""
         self.assertEqual(parse_duration_ms(format_duration_ms(milliseconds)), milliseconds)

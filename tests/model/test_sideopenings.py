@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from ood.model.access.route_changes import side_openings
 from ood.model.document import App, Document
 from ood.model.schema import changed_app
-from ood.model.sideopenings import side_openings
 
 OFFICE = "allow=192.0.2.0/24"
 GUARDED = {"routes./admin": "panel strip", "rules./admin": OFFICE}

@@ -8,9 +8,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import InvalidError
 from ood.model.document import App
-from ood.model.names import parse_app_name
-from ood.model.rules import Redirect
+from ood.model.http.rules import Redirect
 from ood.model.schema import changed_app, check_document
+from ood.model.values.names import parse_app_name
 from ood.proxy.core.rules.networks import AccessRules
 
 APP = App(cwd="/srv", port=3001)

@@ -9,9 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.control.origins import with_coming_guards, with_release, with_tight_guards
+from ood.control.settings.provenance import with_coming_guards, with_release, with_tight_guards
 from ood.model.document import App, Document, to_plain
-from ood.model.passwords import make_hash
+from ood.model.http.passwords import make_hash
 from ood.model.schema import changed_app
 from ood.proxy.core.rules.networks import AccessRules
 from tests.control.test_origins import NAME, release

@@ -4,8 +4,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import InvalidError
 from ood.model.document import App, to_plain
+from ood.model.http.upstreams import UPSTREAMS, Tls, Upstream, parse_address, unverified
 from ood.model.schema import changed_app, check_app
-from ood.model.upstreams import UPSTREAMS, Tls, Upstream, parse_address, unverified
 
 
 class AddressTests(SynchronousTestCase):

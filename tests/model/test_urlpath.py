@@ -8,8 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.model.readings import Scope, readings_of
-from ood.model.urlpath import parse_path, read_target
+from ood.model.http.path_variants import Scope, readings_of
+from ood.model.http.urlpath import parse_path, read_target
 
 targets = st.lists(
     st.sampled_from(

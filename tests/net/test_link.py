@@ -10,8 +10,8 @@ from twisted.trial.unittest import TestCase
 
 from ood.net import link
 from ood.net.link import Link
-from ood.proxy import messages as m
-from ood.proxy.state import EdgeState, SiteFiles, Update
+from ood.proxy.ipc import messages as m
+from ood.proxy.ipc.state import EdgeState, SiteFiles, Update
 from tests.support.descriptors import all_closed
 
 

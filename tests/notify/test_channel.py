@@ -15,7 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.common.background import Background
 from ood.events import EventBus
 from ood.model.document import Document, Settings
-from ood.model.notify import NotifyTarget
+from ood.model.monitoring.notify import NotifyTarget
 from ood.notify.channel import KEPT_FOR, LOG_AGAIN_SECONDS, QUEUE_MAX, RETRY_SECONDS, TargetQueue
 from ood.notify.core.coalesce import WINDOW_SECONDS, Notification
 from ood.notify.senders import POST_SECONDS, Sender, SendError

@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import InvalidError
 from ood.model.document import Settings
-from ood.model.notify import DEFAULT_EVENTS, Event, NotifyTarget, mask
+from ood.model.monitoring.notify import DEFAULT_EVENTS, Event, NotifyTarget, mask
 from ood.model.schema import changed_settings, check_settings
 from ood.notify.core import message, selection
 from ood.notify.core.coalesce import (

@@ -12,7 +12,7 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.model.mail import SMTP
+from ood.model.monitoring.mail import SMTP
 from ood.notify.senders import COURIER
 from tests.certs.pki import Authority
 from tests.support.mailserver import ADDRESS, MailServer

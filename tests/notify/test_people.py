@@ -15,8 +15,8 @@ from ood.common.clock import wall_time
 from ood.errors import InvalidError
 from ood.events import EventBus
 from ood.model.document import Document, Settings
-from ood.model.notify import NotifyTarget, masked
-from ood.model.problems import Problem
+from ood.model.monitoring.notify import NotifyTarget, masked
+from ood.model.monitoring.problems import Problem
 from ood.model.schema import changed_settings, check_settings
 from ood.notify.core.coalesce import MESSAGES_PER_HOUR_MAX, WINDOW_SECONDS
 from ood.notify.core.message import Evidence

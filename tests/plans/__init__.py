@@ -8,7 +8,8 @@ carried out in their order:
 ``-- built: PATH --``
     The same for a file that only exists after the build.
 ``-- remove: PATH --``, ``-- copy: DIRECTORY --``, ``-- orm: NAME --``
-    Removes a file; copies a project from ``tests/apps``, or from ``tests/integration/orms.py``.
+    Removes a file; copies a project from ``tests/apps``, or from
+    ``tests/integration/databases/orms.py``.
 ``-- settings --``, ``-- answers --``
     The administrator's, as JSON: ``{"buildCommand": "none"}``, ``{"database": "postgres"}``.
 ``-- databases --``

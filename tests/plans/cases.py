@@ -11,7 +11,7 @@ from tempfile import TemporaryDirectory
 
 from ood.errors import OodError
 from ood.model.plan import KINDS, Entry, Plan
-from tests.integration.orms import ORMS
+from tests.integration.databases.orms import ORMS
 from tests.plans.deployments import Deployments
 from tests.support.sources import write_sources
 

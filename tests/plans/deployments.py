@@ -13,7 +13,7 @@ import msgspec
 from twisted.internet.task import Clock
 
 from ood.analyzer.service import Analyzer
-from ood.control.pipeline import dry_run
+from ood.control.deploying.pipeline import dry_run
 from ood.data.clients import DatabaseError
 from ood.data.databases import Databases
 from ood.deploy.store import ReleaseStore
@@ -24,10 +24,10 @@ from ood.detect.facts import Facts
 from ood.detect.request import Request
 from ood.errors import ReleaseError
 from ood.interfaces import IDraft
+from ood.model.deployment.release import Order, Release
 from ood.model.document import App
 from ood.model.logins import Login
 from ood.model.plan import Plan
-from ood.model.release import Order, Release
 from ood.system.accounts import SystemUser
 from ood.system.command import ResolvedCommand
 from ood.system.runner import CommandResult

@@ -9,7 +9,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cluster.features.view.problemlist import machine_troubles
-from ood.model.backups import BackupStatus
+from ood.model.data.backups import BackupStatus
 from ood.model.status import CertificateStatus
 from ood.problems import known
 

@@ -14,8 +14,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import NotFoundError
 from ood.events import Event, EventBus
-from ood.model.backups import BackupStatus
-from ood.model.problems import Relation, Trouble
+from ood.model.data.backups import BackupStatus
+from ood.model.monitoring.problems import Relation, Trouble
 from ood.problems import known
 from ood.problems.probe import Probe
 from ood.problems.service import LOOK_SECONDS, Problems

@@ -5,11 +5,11 @@ from __future__ import annotations
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.model.networks import CLOUDFLARE, parse_networks
+from ood.model.values.networks import CLOUDFLARE, parse_networks
 from ood.problems.sources.loops import _trouble
 from ood.proxy.core.forward import Peer
 from ood.proxy.core.heads import parse_request
-from ood.proxy.loops import RedirectLoops
+from ood.proxy.reporting.redirect_loops import RedirectLoops
 
 PROXY = "192.0.2.1"
 

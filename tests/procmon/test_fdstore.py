@@ -24,7 +24,7 @@ from ood.procmon.core.join import Stats
 from ood.procmon.fdstore import process
 from ood.procmon.fdstore.store import FdStore
 from ood.procmon.upgrade import UNKNOWN, SavedEndpoint, SavedWorker
-from ood.proxy.messages import Begin
+from ood.proxy.ipc.messages import Begin
 from ood.system import processes
 from tests.support.ood import PATIENCE_SECONDS
 

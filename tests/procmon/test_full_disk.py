@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.data.appdata.records import KeptPaths
 from ood.deploy.releases.files import ReleaseFiles
 from ood.errors import ReleaseError
-from ood.model.release import Release
+from ood.model.deployment.release import Release
 
 
 @contextmanager

@@ -16,7 +16,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.errors import WorkerError
 from ood.interfaces import Backend, ReservedRequests
 from ood.model.document import App, Document, Settings, urls
-from ood.model.rules import Maintenance, Redirect
+from ood.model.http.rules import Maintenance, Redirect
 from ood.net import messagecost
 from ood.net.fdchannel import FdChannel
 from ood.net.handoff import REST_SECONDS

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 
-from ood.model.tasks import CronJob
+from ood.model.apps.tasks import CronJob
 from ood.procmon.jobs.app import JobApp
 from ood.procmon.leftovers import OLD_PROCESSES
 from tests.procmon.machine import ContainerTestCase

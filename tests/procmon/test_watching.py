@@ -7,8 +7,8 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import InvalidError
-from ood.model.globs import Globs
 from ood.model.schema import check_app
+from ood.model.values.globs import Globs
 from ood.procmon.core.watching import (
     IN_A_ROW_MAX,
     PAUSE_SECONDS_MAX,

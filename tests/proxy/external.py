@@ -12,11 +12,11 @@ from twisted.internet.task import Clock
 
 from ood.interfaces import IBackends
 from ood.model.document import App, Document
-from ood.model.health import Health
-from ood.model.upstreams import UPSTREAMS
+from ood.model.http.upstreams import UPSTREAMS
+from ood.model.monitoring.health import Health
 from ood.net.listen import bind
-from ood.proxy import messages as m
 from ood.proxy.external.loadbalancer import ExternalApps, LoadBalancer
+from ood.proxy.ipc import messages as m
 from ood.testing.workerpool import FakeWorkerPool
 from tests.proxy.support import LOOPBACK, ProxyTestCase, Server, Wire
 from tests.support.ports import free_port

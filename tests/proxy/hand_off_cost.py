@@ -14,8 +14,8 @@ from typing import Any
 
 from twisted.internet.task import Clock
 
-from ood.proxy.pool import WorkerPools
-from ood.proxy.state import EdgeState, Update, WorkerState
+from ood.proxy.ipc.state import EdgeState, Update, WorkerState
+from ood.proxy.ipc.workers import WorkerPools
 from tests.procmon.machine import Machine
 
 BATCH = 60

@@ -11,7 +11,7 @@ from ood.interfaces import Backend, BackendConnection, Refused
 from ood.model.document import App, Document
 from ood.net.stream import READ_BYTES_MAX, WRITE_HIGH_BYTES
 from ood.proxy import limits
-from ood.proxy.client import PIPELINE_BYTES_MAX, ClientConnection
+from ood.proxy.http1.client import PIPELINE_BYTES_MAX, ClientConnection
 from ood.proxy.listener import Listener
 from ood.testing.workerpool import FakeBackend
 from tests.proxy.support import ProxyTestCase, Server, Wire

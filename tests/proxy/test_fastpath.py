@@ -10,8 +10,8 @@ from ood.model.document import App, Document
 from ood.net.listen import bind
 from ood.proxy import limits
 from ood.proxy.core.heads import parse_request
-from ood.proxy.fastpath import FastPath
-from ood.proxy.upstream import UpstreamConnection
+from ood.proxy.http1.fastpath import FastPath
+from ood.proxy.upstream.connection import UpstreamConnection
 from ood.traffic.access import AccessLog
 from ood.traffic.records import RequestRecord
 from tests.proxy.support import LOOPBACK, ProxyTestCase, Wire, free_port

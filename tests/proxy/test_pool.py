@@ -19,9 +19,9 @@ from ood.interfaces import IBackends
 from ood.net.handoff import BLOCKED, REST_SECONDS
 from ood.net.ktls import as_ktls
 from ood.net.returned import ReturnedSocket
-from ood.proxy import messages as m
-from ood.proxy.pool import REFUSED_RETRY_SECONDS, SETTLE_SECONDS_MAX, Worker, WorkerPools
-from ood.proxy.state import Availability, EdgeState, Update, WorkerState
+from ood.proxy.ipc import messages as m
+from ood.proxy.ipc.state import Availability, EdgeState, Update, WorkerState
+from ood.proxy.ipc.workers import REFUSED_RETRY_SECONDS, SETTLE_SECONDS_MAX, Worker, WorkerPools
 from tests.procmon.machine import Machine
 
 

@@ -6,7 +6,7 @@ from twisted.internet.defer import Deferred, succeed
 from zope.interface import implementer
 
 from ood.interfaces import IPushHooks
-from ood.model.pushes import ADDRESS, BODY_BYTES_MAX
+from ood.model.deployment.pushes import ADDRESS, BODY_BYTES_MAX
 from tests.proxy.h2client import GET, Http2TestCase
 
 KNOWN = f"{ADDRESS}known".encode()

@@ -10,8 +10,8 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import TestCase
 
 from ood.errors import UnavailableError, WorkerError
-from ood.model.health import Health
-from ood.model.upstreams import parse_address
+from ood.model.http.upstreams import parse_address
+from ood.model.monitoring.health import Health
 from ood.proxy.external import backend
 from ood.proxy.external.resolver import Address, resolve_name
 from tests.proxy.external import GET, OK, RemoteTestCase

@@ -5,7 +5,7 @@ from ood.proxy.core.framing import CHUNKED
 from ood.proxy.core.heads import Request, Response
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.routed import BodyFilter, ResponseChange, RoutedRequest
-from ood.proxy.ruleengine import RuleEngine
+from ood.proxy.rules.engine import RuleEngine
 from tests.proxy.support import ProxyTestCase
 
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\nX-Old: 1\r\n\r\nhello"

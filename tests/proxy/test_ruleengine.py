@@ -20,15 +20,15 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.common.background import Background
 from ood.edgesupervisor import sitefiles
 from ood.edgesupervisor.sitefiles import SiteFilesWatch, read_pages
-from ood.model import passwords
 from ood.model.document import App, Document, Settings
-from ood.model.passwords import make_hash
-from ood.model.rules import Maintenance, PathRule, Route
+from ood.model.http import passwords
+from ood.model.http.passwords import make_hash
+from ood.model.http.rules import Maintenance, PathRule, Route
 from ood.proxy import limits
 from ood.proxy.core.forward import Peer
 from ood.proxy.core.heads import parse_request
 from ood.proxy.core.localreply import LocalReply
-from ood.proxy.ruleengine import RuleEngine
+from ood.proxy.rules.engine import RuleEngine
 from tests.proxy.support import LOOPBACK, ProxyTestCase, Wire
 from tests.proxy.test_fastpath import Lines
 from tests.support.ports import free_port

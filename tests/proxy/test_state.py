@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.model.document import App, Settings
-from ood.model.health import Health
-from ood.proxy import messages as m
-from ood.proxy.state import EdgeState, Port, Update, WorkerState, difference
+from ood.model.monitoring.health import Health
+from ood.proxy.ipc import messages as m
+from ood.proxy.ipc.state import EdgeState, Port, Update, WorkerState, difference
 
 NAMES = st.sampled_from(("shop", "blog", "docs", "api"))
 NUMBERS = st.integers(1, 5)

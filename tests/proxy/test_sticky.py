@@ -10,12 +10,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.interfaces import Backend
 from ood.model.document import App, Document
-from ood.model.rules import Route
+from ood.model.http.rules import Route
 from ood.proxy.core import cookie
 from ood.proxy.core.forward import Peer
 from ood.proxy.core.heads import Request, parse_request, parse_response
 from ood.proxy.core.routed import RoutedRequest
-from ood.proxy.sticky import Stickiness
+from ood.proxy.upstream.sticky import Stickiness
 from ood.testing.workerpool import FakeBackend, FakeWorkerPool
 from tests.proxy.support import ProxyTestCase, Server, Wire
 from tests.support.ports import free_port

@@ -25,59 +25,46 @@ GROUPS = {
     "long": Group(
         """raft.*.Long* proxy.attacks.*.Long* data.*.Long* integration.*.Long*
         integration.*.Heavy* integration.*.KilledTests
-        *.EveryKillPointTests integration.test_killed_loads
-        integration.test_backups.*.test_many_kills*""",
+        *.EveryKillPointTests integration.databases.test_killed_loads
+        integration.backups.test_backups.*.test_many_kills*""",
         jobs=2,
     ),
     "conformance": Group(
         """raft.oracle.test_oracle.OracleTests raft.test_spec.SpecificationTests certs.test_txacme
         cluster.test_etcd.NewerVersionTests proxy.attacks.test_llhttp *.test_promtool*
-        integration.test_varnishtest"""
+        integration.proxy.test_varnishtest"""
     ),
-    "package": Group(
-        """integration.test_upgrade integration.test_installed integration.test_package
-        integration.test_unit integration.test_demo""",
-        jobs=2,
-    ),
-    "debian": Group("integration.test_debian", jobs=1),
+    "debian": Group("integration.package.test_debian", jobs=1),
+    "vm": Group("integration.package.test_small_server", jobs=2),
+    "package": Group("integration.package", jobs=2),
     "projects": Group(
-        """integration.test_projects integration.test_nextjs integration.test_open_tabs
-        integration.test_audit.*ManagerTests deploy.test_releases.PackageTests
-        integration.test_private_tmp""",
+        """integration.projects integration.security.test_audit.*ManagerTests
+        deploy.test_releases.PackageTests""",
         jobs=3,
     ),
-    "orms": Group("integration.test_tables.*OrmTests integration.test_prisma", jobs=3),
+    "orms": Group(
+        "integration.databases.test_tables.*OrmTests integration.databases.test_prisma", jobs=3
+    ),
     "databases": Group(
         """data.test_postgres data.test_postgres_dumps data.test_postgres_sites
         data.test_postgres_staging data.test_mariadb data.test_mariadb_dumps.LoadTests
-        data.test_mongodb.ServerTests integration.test_database* integration.test_mariadb_commands
-        integration.test_postgres_recipes data.test_dumping.*ServerTests"""
+        data.test_mongodb.ServerTests integration.databases data.test_dumping.*ServerTests"""
     ),
-    "deployments": Group(
-        """integration.test_tables integration.test_readiness integration.test_site_variables
-        integration.test_data_guard integration.clones integration.test_rename
-        integration.test_*release* integration.test_push_and_overlap integration.test_uploads_kept
-        integration.test_assets integration.test_example_values integration.test_by_hand"""
-    ),
+    "deployments": Group("integration.clones integration.deployments"),
     "backups": Group(
-        """integration.test_backups integration.test_restore integration.test_move
-        integration.test_incomplete integration.test_data_rollback compat.test_backup
-        integration.test_snapshots
-        compat.test_site_data compat.test_sandboxed_site"""
+        "integration.backups compat.test_backup compat.test_site_data compat.test_sandboxed_site"
     ),
     "promises": Group(
-        "integration.promises integration.guarded integration.test_random_commands", jobs=3
+        "integration.promises integration.guarded integration.commands.test_random_commands", jobs=3
     ),
-    "cluster": Group("integration.cluster integration.raft integration.test_machines_page", jobs=2),
-    "kernel": Group("integration.ktls integration.test_cgroups integration.balancer", jobs=3),
-    "vm": Group("integration.test_small_server", jobs=2),
+    "cluster": Group("integration.cluster integration.raft integration.web.test_cluster", jobs=2),
+    "kernel": Group(
+        "integration.ktls integration.processes.test_cgroups integration.balancer", jobs=3
+    ),
     "certificates": Group("integration.certs"),
-    "web": Group("integration.test_web_*", jobs=3),
-    "alerts": Group(
-        """integration.alerts integration.test_problems integration.test_mail
-        integration.test_notify integration.test_ordinary_life"""
-    ),
-    "attacks": Group("integration.test_attacks integration.test_h2_attacks", jobs=2),
+    "web": Group("integration.web", jobs=3),
+    "alerts": Group("integration.alerts"),
+    "attacks": Group("integration.proxy.test_attacks integration.proxy.test_h2_attacks", jobs=2),
     "service": Group("integration"),
     "unit": Group("*"),
 }
@@ -85,9 +72,13 @@ GROUPS = {
 
 LISTS = {
     "smoke": """
-        integration.test_releases integration.test_rolling.LoadTests.*_under_npm
-        integration.test_service_restart integration.test_static integration.test_remote
-        integration.test_https.*.test_https_works* integration.test_import.*.test_ecosystem_file*
+        integration.deployments.test_releases
+        integration.processes.test_rolling.LoadTests.*_under_npm
+        integration.service.test_service_restart
+        integration.deployments.test_static
+        integration.commands.test_remote
+        integration.proxy.test_https.*.test_https_works*
+        integration.commands.test_import.*.test_ecosystem_file*
         """,
     "journeys": Path(__file__).with_name("journeys.txt").read_text(),
 }

@@ -21,8 +21,8 @@ from ood.analyzer.service import Analyzer
 from ood.cluster.features.apps import connect
 from ood.cluster.features.parts import Cluster, Parts
 from ood.control.controller import Controller
+from ood.control.dependencies import Parts as ControlParts
 from ood.control.machines import Apps
-from ood.control.parts import Parts as ControlParts
 from ood.data.appdata.store import rescue
 from ood.data.databases import Databases
 from ood.deploy.releases.files import ReleaseFiles
@@ -30,10 +30,10 @@ from ood.deploy.store import ReleaseStore
 from ood.errors import WorkerError
 from ood.events import EventBus
 from ood.interfaces import IApp
-from ood.model.apptypes import PROGRAMS, PROXY
+from ood.model.apps.types import PROGRAMS, PROXY
 from ood.model.death import DeathList
+from ood.model.deployment.release import Order
 from ood.model.document import App, Document
-from ood.model.release import Order
 from ood.model.status import AppStatus
 from ood.procmon.logs import Logs
 from ood.store.file import FileStore

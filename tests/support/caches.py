@@ -5,7 +5,7 @@ from __future__ import annotations
 from zope.interface import implementer
 
 from ood.interfaces import ICaches
-from ood.model.notify import Event
+from ood.model.monitoring.notify import Event
 from ood.model.status import CacheStatus
 
 

@@ -10,7 +10,7 @@ from zope.interface import implementer
 
 from ood.errors import UnavailableError
 from ood.interfaces import IMembers, IShared
-from ood.model.cluster import Machine
+from ood.model.cluster.members import Machine
 
 Changed = Callable[[Mapping[str, "bytes | None"]], None]
 FAR_SECONDS = 2.0**31

@@ -7,7 +7,7 @@ import pickle
 from collections.abc import Callable
 from typing import Any
 
-from ood.proxy.privileges import edge_user, give_up_privileges
+from ood.proxy.process.privileges import edge_user, give_up_privileges
 
 
 def forked(work: Callable[[], None]) -> int:

@@ -36,10 +36,10 @@ PROGRAMS: Mapping[str, tuple[str, str]] = {
 }
 """Entry point of each program."""
 IMPORTED = (
-    "ood.cli.client",
-    "ood.cli.config",
+    "ood.cli.connection.client",
+    "ood.cli.settings.config",
     "ood.cli.init",
-    "ood.cli.lifecycle",
+    "ood.cli.apps.lifecycle",
     "ood.cli.status.command",
     "ood.cli.status.logs",
     "ood.composition",

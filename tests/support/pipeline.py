@@ -5,10 +5,10 @@ from contextlib import nullcontext
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 
-from ood.control.pipeline import Pipeline
-from ood.control.progress import DeploymentProgress
+from ood.control.deploying.pipeline import Pipeline
+from ood.control.deploying.progress import DeploymentProgress
 from ood.data.contents.guard.watch import Watch
-from ood.model.release import NothingNewError
+from ood.model.deployment.release import NothingNewError
 
 
 class Target:

@@ -13,9 +13,9 @@ from ood.edgesupervisor.sync import EdgeSync
 from ood.edgesupervisor.workers import WorkerSync
 from ood.model.document import App
 from ood.procmon.endpoints.pool import EndpointPool
-from ood.proxy import messages as m
-from ood.proxy.pool import WorkerPools
-from ood.proxy.state import Update
+from ood.proxy.ipc import messages as m
+from ood.proxy.ipc.state import Update
+from ood.proxy.ipc.workers import WorkerPools
 
 
 class PoolEdge:

@@ -14,7 +14,7 @@ from threading import Thread
 from typing import Any
 from urllib.parse import unquote
 
-from ood.model.semver import allows
+from ood.model.values.semver import allows
 
 
 class FileServer:

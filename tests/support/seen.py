@@ -22,16 +22,16 @@ from ood.api.guard import Mount
 from ood.api.members import MemberRoutes
 from ood.api.metrics import MetricsResource
 from ood.api.site import Api
-from ood.cli.access import ApiError
+from ood.cli.connection.access import ApiError
 from ood.cluster.features.parts import Cluster, Parts
 from ood.cluster.features.view.api import connect
 from ood.cluster.features.view.machines import RECONNECT_SECONDS
 from ood.errors import UnavailableError
 from ood.events import EventBus
 from ood.interfaces import IHistory, IMembers, Metric
-from ood.model.problems import Trouble
+from ood.model.monitoring.problems import Trouble
+from ood.model.monitoring.traffic import SiteTraffic, Tally
 from ood.model.status import History, Point
-from ood.model.traffic import SiteTraffic, Tally
 from ood.problems.service import Problems
 from ood.testing.controller import MemoryController
 from tests.support.caches import MemoryCaches

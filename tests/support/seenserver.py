@@ -16,7 +16,7 @@ from twisted.protocols.basic import LineOnlyReceiver
 
 from ood.api.site import ApiSite
 from ood.common.clock import MonotonicClock
-from ood.model.actions import DONE, PUSH, Actor
+from ood.model.monitoring.actions import DONE, PUSH, Actor
 from tests.support.seen import SeenCluster, SeenMachine
 
 APP = "shop.example"

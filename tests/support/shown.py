@@ -9,9 +9,9 @@ from ood.certs.part import CertificatesPart
 from ood.common.clock import wall_time
 from ood.edgesupervisor.edges import served
 from ood.interfaces import Certificate
-from ood.proxy import messages as m
-from ood.proxy.certificates import EdgeCertificates
-from ood.proxy.state import EdgeState
+from ood.proxy.ipc import messages as m
+from ood.proxy.ipc.certificates import EdgeCertificates
+from ood.proxy.ipc.state import EdgeState
 
 
 def told(part: CertificatesPart, now: Callable[[], datetime] = wall_time) -> EdgeCertificates:

@@ -10,7 +10,7 @@ from contextlib import suppress
 
 from ood.cluster.address import check
 from ood.cluster.address.configuration import Binding, Instance, configuration
-from ood.model.addresses import FloatingAddress
+from ood.model.cluster.addresses import FloatingAddress
 from tests.support.machines import Machine, Machines
 
 ADDRESS = "10.20.0.100"

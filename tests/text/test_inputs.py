@@ -16,8 +16,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from ood.api.requests import json_body
 from ood.balancer.requests import body
 from ood.certs.account import account_binding
-from ood.cli.asking import read_password
-from ood.cli.input import read_line, read_text
+from ood.cli.console.input import read_line, read_text
+from ood.cli.console.prompts import read_password
 from ood.cli.lb.options import read_json
 from ood.cli.pm2 import files as pm2file
 from ood.deploy.nodes.requirements import read_requirements

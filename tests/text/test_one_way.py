@@ -32,11 +32,15 @@ def calls() -> tuple[tuple[str, int, str, ast.Call], ...]:
 
 class OneWayTests(TestCase):
     def test_only_the_input_module_reads_stdin(self) -> None:
-        """Only ood.cli.input reads stdin, as piped input needn't use the terminal's encoding."""
+        """Piped input needn't use the terminal's encoding."""
         readers = (".stdin.read", ".stdin.readline", ".stdin.buffer.read", ".stdin.buffer.readline")
         found = {module for module, _, called, _ in calls() if called.endswith(readers)}
-        others = {"audit/program.py", "analyzer/program.py", "cli/asking.py"}  # JSON, a terminal
-        self.assertEqual(found, {"cli/input.py", *others})
+        others = {
+            "audit/program.py",
+            "analyzer/program.py",
+            "cli/console/prompts.py",
+        }  # JSON, a terminal
+        self.assertEqual(found, {"cli/console/input.py", *others})
 
     def test_no_text_io_depends_on_the_locale(self) -> None:
         """No text I/O depends on the locale's encoding."""

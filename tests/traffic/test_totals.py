@@ -14,7 +14,7 @@ from twisted.internet.defer import execute
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.model.traffic import PATHS_SHOWN, SiteTraffic, Tally, added_traffic
+from ood.model.monitoring.traffic import PATHS_SHOWN, SiteTraffic, Tally, added_traffic
 from ood.traffic.failures import PATH_LENGTH_MAX, PATHS_KEPT, FailingPaths, path_of
 from ood.traffic.history import HistoryKeeper
 from ood.traffic.historyfile import FAILING_KEPT, TABLE

@@ -18,9 +18,9 @@ from ood.api.requests import peek_body, read_query
 from ood.api.sessions import Grantee
 from ood.api.uploads import Uploads
 from ood.errors import NotFoundError
+from ood.model.access.grants import covered_apps
+from ood.model.deployment.release import SNAPSHOT_REQUIRED
 from ood.model.document import Document
-from ood.model.grants import covered_apps
-from ood.model.release import SNAPSHOT_REQUIRED
 from ood.model.schema import APP_KEYS
 from ood.model.schema.conditions import split_conditions
 

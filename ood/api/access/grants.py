@@ -10,9 +10,9 @@ from ood.api.operation import available
 from ood.common.system import USER_PREFIX
 from ood.errors import ConflictError
 from ood.interfaces import IController, IStore
-from ood.model.confinement import PENDING, ConfinementStatus
+from ood.model.access.grants import covered_apps, grant_of, granted_apps, with_grant
 from ood.model.document import Document
-from ood.model.grants import covered_apps, grant_of, granted_apps, with_grant
+from ood.model.security.sandbox import PENDING, ConfinementStatus
 
 GRANT_BYTES = 12
 """Random bytes of a grant, which is unique but no secret."""

@@ -15,7 +15,7 @@ from ood.api.jsonschema import (
 )
 from ood.api.types import JSON_TYPE, STATUS_EVENT
 from ood.events import KINDS
-from ood.model.notify import TARGET_SCHEMA
+from ood.model.monitoring.notify import TARGET_SCHEMA
 
 _APPS = {
     "type": "object",

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from ood.api.jsonschema import CHANGED, WARNINGS, Schema, nullable, object_of
-from ood.model import appvalues
+from ood.model.apps import program
 from ood.model.document import App, Settings
-from ood.model.names import APP_NAME_ALLOWED
 from ood.model.schema import APP_KEYS, SETTINGS_KEYS, Key
 from ood.model.schema.conditions import IF_UNCHANGED, OVERWRITE
 from ood.model.schema.key import every_key
+from ood.model.values.names import APP_NAME_ALLOWED
 
 TEXT_LIKE = ("string", "number")
 """Types that are accepted as strings in arguments and environment variables, as in ``PORT:
@@ -34,7 +34,7 @@ def _as_text(entry: Key) -> Schema:
     if schema.get("type") == "string":
         return schema
     for inner in {"items", "additionalProperties"} & set(schema):
-        if entry.kind in (appvalues.ARGUMENTS, appvalues.ENVIRONMENT):
+        if entry.kind in (program.ARGUMENTS, program.ENVIRONMENT):
             schema[inner] = {"type": list(TEXT_LIKE)}
     return {"anyOf": [schema, {"type": "string", "description": f"{entry.kind.allowed}, as text"}]}
 
@@ -62,7 +62,7 @@ def _entries(table: Mapping[str, Key]) -> Schema:
     """Return the schemas of single entries, by the pattern of their keys."""
     patterns: Schema = {}
     for name, entry in _public(table).items():
-        if entry.kind is appvalues.ENVIRONMENT:
+        if entry.kind is program.ENVIRONMENT:
             patterns[rf"^{name}\.[A-Za-z_][A-Za-z0-9_]*$"] = {"type": [*TEXT_LIKE, "null"]}
         elif entry.kind.entries:
             value = dict(entry.kind.json_schema["additionalProperties"])

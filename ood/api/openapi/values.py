@@ -10,10 +10,17 @@ from ood.api.jsonschema import Schema, reference
 from ood.api.operations.tokens import Token
 from ood.api.sessions import Who
 from ood.events import KINDS, Event
-from ood.model.actions import CHANNELS, OUTCOMES, Action
-from ood.model.addresses import AddressStatus
-from ood.model.audit import AuditReport
-from ood.model.backups import (
+from ood.model.cluster.addresses import AddressStatus
+from ood.model.cluster.members import (
+    Backup,
+    ClusterStatus,
+    Invitation,
+    NewCluster,
+    Newcomer,
+    NewMember,
+)
+from ood.model.copies import Gap, KeptCopy, Replaced
+from ood.model.data.backups import (
     BACKUP_STATES,
     BackupPlace,
     BackupSet,
@@ -22,20 +29,21 @@ from ood.model.backups import (
     RestoreOrder,
     RestorePlan,
 )
-from ood.model.breakins import Dismissed, Renewal
-from ood.model.clones import Cloned, CloneOrder, Rehearsal
-from ood.model.cluster import Backup, ClusterStatus, Invitation, NewCluster, Newcomer, NewMember
-from ood.model.confinement import ConfinementStatus
-from ood.model.copies import Gap, KeptCopy, Replaced
+from ood.model.data.moves import MoveOrder, MoveState, MoveStep
+from ood.model.data.storage import AppStorage
 from ood.model.death import DeathList
+from ood.model.deployment.clones import Cloned, CloneOrder, Rehearsal
+from ood.model.deployment.release import BUILD_STATES, Build, Order, Release, Step
+from ood.model.deployment.renames import Renamed
 from ood.model.logins import ClientProgram, Connections, Database
-from ood.model.machine import MachineUsage
-from ood.model.moves import MoveOrder, MoveState, MoveStep
-from ood.model.nodeversions import NodeUpdate, NodeUse
-from ood.model.notify import TargetStatus
-from ood.model.problems import ProblemList
-from ood.model.release import BUILD_STATES, Build, Order, Release, Step
-from ood.model.renames import Renamed
+from ood.model.monitoring.actions import CHANNELS, OUTCOMES, Action
+from ood.model.monitoring.notify import TargetStatus
+from ood.model.monitoring.problems import ProblemList
+from ood.model.monitoring.resources import MachineUsage
+from ood.model.monitoring.traffic import SiteTraffic
+from ood.model.security.incidents import Dismissed, Renewal
+from ood.model.security.sandbox import ConfinementStatus
+from ood.model.security.vulnerabilities import AuditReport
 from ood.model.status import (
     APP_CERTIFICATE_STATES,
     CERTIFICATE_STATES,
@@ -45,8 +53,7 @@ from ood.model.status import (
     History,
     LogLine,
 )
-from ood.model.storage import AppStorage
-from ood.model.traffic import SiteTraffic
+from ood.model.values.node_versions import NodeUpdate, NodeUse
 
 
 def values() -> Schema:

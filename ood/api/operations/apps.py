@@ -17,13 +17,13 @@ from ood.api.requests import FLAG, Body, Parameter, json_body, read_query, typed
 from ood.api.types import PREFIX
 from ood.errors import Fault, InvalidError, NotFoundError
 from ood.interfaces import IController
-from ood.model.appvalues import INSTANCES_MAX, USER_SIGNAL
-from ood.model.names import parse_app_name
-from ood.model.rules import HOLD_MS_MAX, MESSAGE_LENGTH_MAX
-from ood.model.rulevalues import MAINTENANCE
+from ood.model.apps.program import INSTANCES_MAX, USER_SIGNAL
+from ood.model.http.rule_parsers import MAINTENANCE
+from ood.model.http.rules import HOLD_MS_MAX, MESSAGE_LENGTH_MAX
 from ood.model.schema.needs import NEEDS_FILES
 from ood.model.status import AppStatus
-from ood.model.valuetypes import ValueType
+from ood.model.values.kinds import ValueType
+from ood.model.values.names import parse_app_name
 
 PURGE_QUERY = (
     Parameter(

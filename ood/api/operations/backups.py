@@ -15,9 +15,9 @@ from ood.api.problems import WebRequest
 from ood.api.requests import json_body, parse_order
 from ood.errors import Fault, InvalidError
 from ood.interfaces.backups import IBackups, IMoves
-from ood.model.backups import PLACE, BackupPlace, RestoreOrder
-from ood.model.moves import MoveOrder, MoveState, MoveStep
-from ood.model.release import OnStep
+from ood.model.data.backups import PLACE, BackupPlace, RestoreOrder
+from ood.model.data.moves import MoveOrder, MoveState, MoveStep
+from ood.model.deployment.release import OnStep
 
 T = TypeVar("T")
 

@@ -14,7 +14,7 @@ from ood.api.types import PREFIX
 from ood.api.uploads import Uploads
 from ood.errors import OodError
 from ood.interfaces import ICertificateAdmin
-from ood.model.valuetypes import ValueType
+from ood.model.values.kinds import ValueType
 
 
 def _file(description: str, *, required: bool = False) -> ValueType:

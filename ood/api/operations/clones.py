@@ -14,10 +14,10 @@ from ood.api.requests import Body, json_body, read_query, typed
 from ood.errors import Fault
 from ood.interfaces import IController
 from ood.interfaces.clones import IClones
-from ood.model.appvalues import REF
-from ood.model.clones import Cloned, CloneOrder, Rehearsal
-from ood.model.names import APP
-from ood.model.release import Order
+from ood.model.apps.program import REF
+from ood.model.deployment.clones import Cloned, CloneOrder, Rehearsal
+from ood.model.deployment.release import Order
+from ood.model.values.names import APP
 
 _SWITCH = typed({"type": "boolean"}, "true or false")
 _CLONE = Body(
@@ -30,7 +30,7 @@ _CLONE = Body(
     },
     required=("name",),
 )
-"""Used for validation only; the schema is generated from :class:`~ood.model.clones.CloneOrder`."""
+"""Used for validation only; the schema is generated from :class:`CloneOrder`."""
 _FOR_NEW_CLONES = {"data": True, "start": True, "config": {}}
 """Keys that a refresh accepts only with their defaults."""
 REHEARSAL = Body("RehearsalOrder", {"ref": REF, "unisolated": _SWITCH})

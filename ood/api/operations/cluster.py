@@ -12,7 +12,7 @@ from ood.api.problems import WebRequest
 from ood.api.requests import FLAG, Parameter, json_body, parse_order, read_query
 from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, UnavailableError
 from ood.interfaces import IClusterAdmin, IClusterFounder, IFloatingAddresses
-from ood.model.cluster import Backup, ClusterStatus, NewCluster, Newcomer, NewMember
+from ood.model.cluster.members import Backup, ClusterStatus, NewCluster, Newcomer, NewMember
 
 FORCE_QUERY = (
     Parameter(

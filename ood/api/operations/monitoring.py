@@ -35,10 +35,10 @@ from ood.common.clock import stamp, wall_time
 from ood.errors import UnavailableError
 from ood.events import KINDS
 from ood.interfaces import IController, IHistory
-from ood.model.actions import FAILED, Action
+from ood.model.monitoring.actions import FAILED, Action
+from ood.model.monitoring.traffic import SiteTraffic
 from ood.model.status import HOURS_MAX, LogLine
-from ood.model.traffic import SiteTraffic
-from ood.model.valuetypes import ValueType
+from ood.model.values.kinds import ValueType
 
 FOLLOWERS_MAX = 128
 """Maximum number of followed logs: each keeps a connection and a backlog in memory."""

@@ -20,8 +20,8 @@ from ood.api.types import UI_PATH, UPLOAD_BYTES_MAX
 from ood.api.uploads import Uploads
 from ood.api.users import PASSWORD_BYTES, Users
 from ood.errors import ConflictError
-from ood.model.names import APPS
-from ood.model.valuetypes import ValueType
+from ood.model.values.kinds import ValueType
+from ood.model.values.names import APPS
 
 PASSWORD = Body("Password", {"password": ANY_TEXT}, ("password",))
 

@@ -13,9 +13,9 @@ from ood.api.operations.releases import DETACHED_QUERY, parse_first_order, parse
 from ood.api.problems import WebRequest
 from ood.api.requests import json_body, read_query
 from ood.errors import ConflictError, Fault, InvalidError, NotFoundError
+from ood.model.deployment.plan_masking import masked
+from ood.model.deployment.release import Order
 from ood.model.plan import Plan
-from ood.model.planmasking import masked
-from ood.model.release import Order
 
 _dry_run = partial(
     operation,

@@ -11,8 +11,8 @@ from ood.api.operation import Handlers, Place, Role, Scope, available, operation
 from ood.api.problems import WebRequest
 from ood.api.requests import Body, typed
 from ood.interfaces.problems import IProblems
-from ood.model.machine import MachineUsage
-from ood.model.problems import SILENCE_SECONDS_MAX, ProblemList
+from ood.model.monitoring.problems import SILENCE_SECONDS_MAX, ProblemList
+from ood.model.monitoring.resources import MachineUsage
 
 _SECONDS = typed(
     {"type": "integer", "minimum": 1, "maximum": SILENCE_SECONDS_MAX},

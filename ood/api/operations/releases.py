@@ -19,8 +19,8 @@ from ood.api.requests import FLAG, WRONG, Body, Parameter, json_body, read_query
 from ood.api.snapshot import Plain
 from ood.errors import Fault, InvalidError, OodError, UnavailableError, without_logins
 from ood.interfaces import IBuilds, IController
+from ood.model.deployment.release import SNAPSHOT_CHOICES, OnStep, Order, Step
 from ood.model.plan import Plan
-from ood.model.release import SNAPSHOT_CHOICES, OnStep, Order, Step
 from ood.model.schema.changes import with_entries_nested
 from ood.model.status import AppStatus
 
@@ -67,7 +67,7 @@ _ORDER = Body(
         ),
     },
 )
-"""Used for validation only; the schema is generated from :class:`~ood.model.release.Order`."""
+"""Used for validation only; the schema is generated from :class:`Order`."""
 
 
 def _without_tokens(records: object) -> object:

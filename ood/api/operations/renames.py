@@ -7,7 +7,7 @@ from ood.api.problems import WebRequest
 from ood.api.requests import Body, typed
 from ood.interfaces import IController
 from ood.interfaces.renames import IRenames
-from ood.model.names import APP
+from ood.model.values.names import APP
 
 RENAME = Body(
     "RenameOrder",

@@ -18,7 +18,7 @@ from ood.errors import Fault, OodError
 from ood.interfaces import IController
 from ood.interfaces.storage import ISnapshotAdmin, IStorageReports
 from ood.metering import reporting_tasks
-from ood.model.release import OnStep
+from ood.model.deployment.release import OnStep
 
 _RELEASE = text("A release, or cwd for the app's own directory; by default the previous release.")
 _COPY = text(

@@ -13,7 +13,7 @@ from ood.api.requests import Body, typed
 from ood.api.types import TOKEN_SECONDS_MAX
 from ood.common.clock import stamp
 from ood.errors import Fault, InvalidError
-from ood.model.names import APPS
+from ood.model.values.names import APPS
 
 NEW_TOKEN = Body(
     "NewToken",

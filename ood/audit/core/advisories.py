@@ -9,8 +9,8 @@ from itertools import groupby
 import msgspec
 
 from ood.audit.core.scan import Advisory, Affected, Stretch
-from ood.model import semver
-from ood.model.audit import ADVISORY_ID, CRITICAL, SEVERITIES
+from ood.model.security.vulnerabilities import ADVISORY_ID, CRITICAL, SEVERITIES
+from ood.model.values import semver
 
 TEXT_CHARACTERS_MAX = 200
 """Longest title or URL: usual titles have 80 characters."""

@@ -7,8 +7,8 @@ from itertools import groupby
 from shlex import quote
 
 from ood.audit.core.scan import Affected
-from ood.model import semver
-from ood.model.audit import (
+from ood.model.security.findings import HOLE, UNCHECKED, Finding
+from ood.model.security.vulnerabilities import (
     CRITICAL,
     SEVERITIES,
     AuditReport,
@@ -17,7 +17,7 @@ from ood.model.audit import (
     after_malware,
     fixed_version,
 )
-from ood.model.findings import HOLE, UNCHECKED, Finding
+from ood.model.values import semver
 
 FINDINGS_MAX = 10
 """Packages to show in the status of one app; ``ood audit`` has all."""

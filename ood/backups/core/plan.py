@@ -7,9 +7,9 @@ from datetime import datetime, timedelta
 
 import msgspec
 
-from ood.model.backups import FAILED, GOOD, LATE, NONE, OFF, WAITING
+from ood.model.apps.former_names import Rename
 from ood.model.copies import Gap
-from ood.model.formernames import Rename
+from ood.model.data.backups import FAILED, GOOD, LATE, NONE, OFF, WAITING
 
 FIRST_HOUR, HOURS = 1, 4
 """Hours of the night in which backups start, at a minute that depends on the machine."""
@@ -54,7 +54,7 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     :ivar wanted: whether a user has enabled them.
     :ivar place: the place that was initialized for them.
     :ivar tried: start of the last backup; for ``good`` and ``checked`` see
-        :class:`~ood.model.backups.BackupStatus`.
+        :class:`~ood.model.data.backups.BackupStatus`.
     :ivar begun: whether a backup was started and hasn't ended.
     :ivar failures: failed attempts since the last good one, or since this night's first.
     :ivar error: why the last backup failed; ``fault`` is why its test failed.
@@ -104,7 +104,7 @@ class BackupRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
 
 
 def state_of(record: BackupRecord, place: str, now: datetime, *, installed: bool) -> str:
-    """Return one of :data:`~ood.model.backups.BACKUP_STATES`."""
+    """Return one of :data:`~ood.model.data.backups.BACKUP_STATES`."""
     if place == OFF:
         return OFF
     if not installed:

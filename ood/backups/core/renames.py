@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from functools import reduce
 
 from ood.backups.core.snapshots import Contents, Origin, Piece, Snapshot
-from ood.model.formernames import Rename
+from ood.model.apps.former_names import Rename
 
 
 def present_name(name: str, renames: Sequence[Rename]) -> str:

@@ -10,7 +10,7 @@ from shlex import quote
 from ood.backups.core.periods import Period, name_of, parse_period
 from ood.backups.core.snapshots import Machine, Origin, Snapshot, machines_of
 from ood.errors import Choice, NotFoundError, QuestionError
-from ood.model.backups import RestoreOrder
+from ood.model.data.backups import RestoreOrder
 
 LISTING = "to list the backups: ood backup list"
 

@@ -9,8 +9,8 @@ from datetime import datetime, timedelta, timezone
 from typing import Any, NamedTuple
 
 from ood.backups.core.periods import name_of
-from ood.model.backups import BackupSet, SavedSite
-from ood.model.formernames import Rename
+from ood.model.apps.former_names import Rename
+from ood.model.data.backups import BackupSet, SavedSite
 
 TAG = "ood"
 """Tag of ood's snapshots of apps and settings."""

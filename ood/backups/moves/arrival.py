@@ -17,9 +17,8 @@ from ood.common.atomic import room_bytes
 from ood.common.clock import Periodic
 from ood.common.recordfile import RecordFile
 from ood.errors import ConflictError, UnavailableError
-from ood.model.apptypes import JOB, PROXY
-from ood.model.document import App
-from ood.model.moves import (
+from ood.model.apps.types import JOB, PROXY
+from ood.model.data.moves import (
     ALIVE,
     ALIVE_SECONDS,
     CHECK,
@@ -33,6 +32,7 @@ from ood.model.moves import (
     MoveState,
     MoveStep,
 )
+from ood.model.document import App
 
 SILENT_SECONDS = 6 * ALIVE_SECONDS
 """Time without contact after which the command that controls the move is considered dead."""

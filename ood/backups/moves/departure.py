@@ -13,13 +13,13 @@ import msgspec
 from ood.backups.moves.differences import write_lists
 from ood.backups.moves.side import MoveSide
 from ood.errors import ConflictError, OodError
-from ood.model.apptypes import PROXY
+from ood.model.apps.types import PROXY
 from ood.model.copies import Gap, KeptCopy, Occasion, rollback_command
+from ood.model.data.moves import COPY, HOLD, LEAVE, MoveState, MoveStep
 from ood.model.document import App, Document
-from ood.model.moves import COPY, HOLD, LEAVE, MoveState, MoveStep
-from ood.model.rules import PathRule
+from ood.model.http.rules import PathRule
+from ood.model.http.upstreams import UPSTREAMS
 from ood.model.settings.key import fields_where
-from ood.model.upstreams import UPSTREAMS
 
 KEPT = fields_where(App, lambda key: key.forwarded)
 """Settings of a site that remain effective while its requests are forwarded."""

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from itertools import groupby
 from pathlib import Path
 
-from ood.model.moves import CHANGED, UNCHANGED
+from ood.model.data.moves import CHANGED, UNCHANGED
 
 
 def write_lists(first: Path, last: Path, directory: Path) -> None:

@@ -16,8 +16,8 @@ from ood.backups.moves.side import MoveContext, MoveSide
 from ood.common.background import Background, TaskService, to_the_end
 from ood.errors import ConflictError, NotFoundError
 from ood.interfaces.backups import IMoves
-from ood.model.moves import RECEIVE, MoveOrder, MoveState, MoveStep
-from ood.model.release import OnStep
+from ood.model.data.moves import RECEIVE, MoveOrder, MoveState, MoveStep
+from ood.model.deployment.release import OnStep
 
 
 @implementer(IMoves)

@@ -20,7 +20,7 @@ from ood.common.recordfile import RecordFile
 from ood.errors import ConflictError, Fault, InvalidError, OodError, UnavailableError
 from ood.interfaces import IStore
 from ood.interfaces.data import ISiteCopies, ISiteData
-from ood.model.moves import ABANDON, MoveState, MoveStep
+from ood.model.data.moves import ABANDON, MoveState, MoveStep
 
 
 class MoveRecord(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

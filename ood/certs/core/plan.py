@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
 
-from ood.model.hostnames import LOCAL_SUFFIXES, wildcard_of
+from ood.model.values.hostnames import LOCAL_SUFFIXES, wildcard_of
 
 RESERVED_SUFFIXES = ("invalid", "onion", "alt", "arpa")
 """More suffixes that no public CA certifies (RFC 6761, 7686, 9476)."""

@@ -13,11 +13,11 @@ from urllib.parse import quote as url_quote
 
 import click
 
-from ood.cli.access import ApiError
-from ood.cli.input import STDIN, read_file, read_line, read_text
+from ood.cli.connection.access import ApiError
+from ood.cli.console.input import STDIN, read_file, read_line, read_text
+from ood.cli.console.text import count
 from ood.cli.root import command, group
 from ood.cli.session import CommandContext, DegradedError, Invocation
-from ood.cli.text import count
 from ood.common.atomic import remedy, replace_file
 from ood.errors import OodError
 
@@ -298,7 +298,7 @@ async def address(session: CommandContext, addresses: Sequence[str], off: bool) 
 
 
 async def _add_address(session: CommandContext, address: str) -> None:
-    from ood.model.addresses import NO_KEEPALIVED
+    from ood.model.cluster.addresses import NO_KEEPALIVED
 
     body = {"address": address}
     try:
@@ -331,7 +331,7 @@ async def _show_addresses(session: CommandContext) -> None:
 
 def _address_problems(addresses: Iterable[Value]) -> Iterable[str]:
     """Return the distinct reasons why machines can't acquire addresses."""
-    from ood.model.addresses import NO_KEEPALIVED
+    from ood.model.cluster.addresses import NO_KEEPALIVED
 
     return dict.fromkeys(
         f"{machine} can't take {'any' if one['code'] == NO_KEEPALIVED else status['address']}: "

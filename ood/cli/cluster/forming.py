@@ -8,13 +8,13 @@ from contextlib import suppress
 from shlex import quote
 from typing import Any
 
-from ood.cli.access import ApiError
-from ood.cli.asking import ask_question, is_interactive, require_confirmation
+from ood.cli.connection.access import ApiError
+from ood.cli.console.prompts import ask_question, is_interactive, require_confirmation
 from ood.cli.session import CommandContext
 from ood.errors import OodError, UnavailableError
-from ood.model.addresses import FLOATING
-from ood.model.apptypes import PROXY
-from ood.model.cluster import NO_ETCD
+from ood.model.apps.types import PROXY
+from ood.model.cluster.addresses import FLOATING
+from ood.model.cluster.members import NO_ETCD
 
 READY_SECONDS_MAX = 60.0
 """Timeout for the service to restart after joining or leaving: its etcd has to find its peers."""

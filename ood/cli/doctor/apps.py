@@ -7,8 +7,8 @@ from shlex import quote
 
 from ood.cli.doctor.facts import FAIL, OK, WARN, Finding, MachineFacts
 from ood.detect.runtime.scaling import NEEDS_STICKY
-from ood.model.networks import is_among
-from ood.model.upstreams import unverified
+from ood.model.http.upstreams import unverified
+from ood.model.values.networks import is_among
 
 ADDRESSES_SHOWN = 3
 

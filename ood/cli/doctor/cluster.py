@@ -6,8 +6,8 @@ from collections.abc import Iterator, Mapping
 from shlex import quote
 from typing import Any
 
+from ood.cli.console.text import count
 from ood.cli.doctor.facts import FAIL, OK, WARN, Finding, MachineFacts
-from ood.cli.text import count
 
 CLOCK_SKEW_MS_MAX = 1000
 """Clock skew to report: it exceeds the response latency, and misorders merged logs."""

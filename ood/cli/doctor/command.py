@@ -7,14 +7,14 @@ from contextlib import suppress
 from dataclasses import asdict
 from typing import Any
 
-from ood.cli.access import ApiError
+from ood.cli.connection.access import ApiError
+from ood.cli.console.output import Output, adapt_sudo
+from ood.cli.console.text import count
 from ood.cli.doctor import apps, cluster, confinement, exposure, firewall, machine, service
 from ood.cli.doctor.facts import FAIL, OK, WARN, Finding, MachineFacts
 from ood.cli.doctor.gather import gather
-from ood.cli.output import Output, adapt_sudo
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
-from ood.cli.text import count
 from ood.errors import OodError
 
 CHECKS: tuple[Callable[[MachineFacts], Iterator[Finding]], ...] = (

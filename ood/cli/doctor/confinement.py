@@ -8,7 +8,8 @@ from shlex import quote
 from ood.cli.doctor.facts import OK, WARN, Finding, MachineFacts
 from ood.cli.systemd import UNIT_NAME
 from ood.common.landlock import REFER_SINCE, TRUNCATE_SINCE
-from ood.model.confinement import (
+from ood.model.document import App
+from ood.model.security.sandbox import (
     NO_MOUNTS,
     NO_PROPAGATION,
     NOT_ROOT,
@@ -17,7 +18,6 @@ from ood.model.confinement import (
     AppConfinement,
     ConfinementStatus,
 )
-from ood.model.document import App
 
 CHECK = "confinement"
 NO_FORWARDING = {

@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any
 
-from ood.cli.text import local_time
+from ood.cli.console.text import local_time
 from ood.common.clock import wall_time
-from ood.model.confinement import ConfinementStatus
 from ood.model.document import App, Document
+from ood.model.security.sandbox import ConfinementStatus
 
 OK, WARN, FAIL = "ok", "warn", "fail"
 

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from ood.cli.doctor.facts import WARN, Finding, MachineFacts
-from ood.model.publicurl import USUAL_PORTS
+from ood.model.deployment.public_url import USUAL_PORTS
 
 _UFW_CLOSED = re.compile(r"^Default: (?:deny|reject) \(incoming\)", re.MULTILINE)
 _UFW_ALLOWED = re.compile(r"^(.+?) +(?:ALLOW|LIMIT) IN\b", re.MULTILINE)

@@ -20,7 +20,7 @@ import msgspec
 import psutil
 
 from ood import __version__
-from ood.cli.access import NoAccessError
+from ood.cli.connection.access import NoAccessError
 from ood.cli.doctor.facts import AppFacts, DiskSpace, ListeningPort, MachineFacts, Ownership, Unit
 from ood.cli.systemd import UNIT_NAME
 from ood.common.paths import (
@@ -37,14 +37,14 @@ from ood.common.programs import run_program
 from ood.common.system import SYSTEM_PATH
 from ood.common.userfiles import Identity, user_of
 from ood.errors import OodError
-from ood.model.apptypes import PROXY, STATIC
-from ood.model.cluster import Machine, runs_on
-from ood.model.confinement import ConfinementStatus
+from ood.model.apps.types import PROXY, STATIC
+from ood.model.cluster.members import Machine, runs_on
 from ood.model.conflicts import check_listeners
+from ood.model.deployment.release import placed
 from ood.model.document import App, Document
-from ood.model.hostnames import LOCAL_SUFFIXES
-from ood.model.release import placed
 from ood.model.schema.checks import read_document
+from ood.model.security.sandbox import ConfinementStatus
+from ood.model.values.hostnames import LOCAL_SUFFIXES
 from ood.net.interfaces import addresses
 from ood.system.command import NodeRuntime, command, package
 

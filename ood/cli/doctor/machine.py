@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterator
 from shlex import quote
 
+from ood.cli.console.text import size
 from ood.cli.doctor.facts import FAIL, OK, WARN, Finding, MachineFacts
-from ood.cli.text import size
-from ood.model.nodeversions import GUARDED_SINCE, parse_version, shortcoming
+from ood.model.values.node_versions import GUARDED_SINCE, parse_version, shortcoming
 
 FREE_FRACTION_FAIL = 0.02
 """A disk with less than this fraction free counts as full."""

@@ -8,13 +8,13 @@ from shlex import quote
 from typing import Any
 
 from ood.cli.doctor.facts import FAIL, OK, WARN, Finding, ListeningPort, MachineFacts
-from ood.cli.gaps import gap_text
+from ood.cli.omissions import gap_text
 from ood.cli.status.command import backup_sentence, backups_failing
 from ood.cli.status.describe import is_healthy, unlisted
 from ood.cli.status.problems import cause_of, is_listed
 from ood.cli.systemd import UNIT_NAME
 from ood.common.paths import DOCUMENT_FILE, SYSTEM_HOME, TOKEN_FILE
-from ood.model.apptypes import PROGRAMS
+from ood.model.apps.types import PROGRAMS
 from ood.model.document import Document
 
 EXPIRY_WARNING_DAYS = 14

@@ -8,8 +8,8 @@ from urllib.parse import quote, unquote
 
 import click
 
-from ood.cli.access import ApiError
-from ood.cli.input import read_text
+from ood.cli.connection.access import ApiError
+from ood.cli.console.input import read_text
 from ood.cli.lb.options import (
     FROM_JSON,
     INTERFACE,

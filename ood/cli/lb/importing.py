@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
+from ood.cli.console.text import count
 from ood.cli.session import CommandContext, Invocation
-from ood.cli.text import count
 from ood.errors import InvalidError, OodError
 from ood.model.schema.services import read_service
 

@@ -10,7 +10,7 @@ from urllib.parse import quote
 
 import click
 
-from ood.cli.input import STDIN, read_bytes
+from ood.cli.console.input import STDIN, read_bytes
 from ood.cli.names import APP
 from ood.errors import NotFoundError
 from ood.text.encoding import TextError

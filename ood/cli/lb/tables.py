@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from ood.cli.output import Output
-from ood.cli.text import count, size
+from ood.cli.console.output import Output
+from ood.cli.console.text import count, size
 
 COLUMNS = (
     "service",

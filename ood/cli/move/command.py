@@ -37,8 +37,8 @@ def move(invocation: Invocation, app: str, server: str, address: str | None) -> 
     The site keeps running until most data is copied; then visitors wait a few seconds. This
     machine forwards them until you change the DNS records. USER is the user that ood runs as there.
     """
+    from ood.cli.connection.ssh import SshError, tunnel
     from ood.cli.move.moving import Peer, move
-    from ood.cli.remote import SshError, tunnel
 
     invocation.require_local("move")
     host, remote_home = server_of(server)

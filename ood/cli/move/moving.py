@@ -15,18 +15,18 @@ from twisted.internet.threads import deferToThread
 from twisted.python.failure import Failure
 
 from ood.api.types import app_path
-from ood.cli.access import ApiAccess, ApiError
-from ood.cli.client import ApiClient, connect
-from ood.cli.gaps import gap_lines, report_gaps
+from ood.cli.connection.access import ApiAccess, ApiError
+from ood.cli.connection.client import ApiClient, connect
+from ood.cli.connection.ssh import SshTunnel
+from ood.cli.console.progress import Steps
+from ood.cli.console.text import decimal_size
 from ood.cli.move.transfer import full_copy, incremental_copy, send
+from ood.cli.omissions import gap_lines, report_gaps
 from ood.cli.packages import install_over_ssh
-from ood.cli.progress import Steps
-from ood.cli.remote import SshTunnel
 from ood.cli.session import CommandContext
-from ood.cli.text import decimal_size
 from ood.common.clock import Periodic
 from ood.errors import NotFoundError, OodError, UnavailableError, UnsafeError
-from ood.model.moves import (
+from ood.model.data.moves import (
     ABANDON,
     ALIVE,
     ALIVE_SECONDS,
@@ -41,7 +41,7 @@ from ood.model.moves import (
     LOAD,
     RECEIVE,
 )
-from ood.model.networks import is_among
+from ood.model.values.networks import is_among
 
 CONNECT_SECONDS = 10.0
 """Timeout for connecting to the other machine's public port."""

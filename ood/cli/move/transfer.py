@@ -12,10 +12,10 @@ from typing import Any, BinaryIO
 
 from twisted.internet.threads import deferToThread
 
-from ood.cli.remote import SshTunnel
+from ood.cli.connection.ssh import SshTunnel
 from ood.common import activity
 from ood.errors import OodError
-from ood.model.moves import CHANGED, UNCHANGED
+from ood.model.data.moves import CHANGED, UNCHANGED
 
 CREATE = ("tar", "--create", "--file=-", "--format=posix", "--sparse", "--numeric-owner")
 EXTRACT = (

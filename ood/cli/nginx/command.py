@@ -12,7 +12,7 @@ from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
 from ood.errors import ConflictError
 from ood.model.document import App
-from ood.model.networks import is_among
+from ood.model.values.networks import is_among
 
 GUIDE = "see: ood help behind-nginx"
 SERVER_BLOCK = """\

@@ -13,16 +13,16 @@ from typing import Any
 import click
 
 from ood.api.types import app_path
-from ood.cli.access import ApiError
-from ood.cli.asking import ROOT
+from ood.cli.connection.access import ApiError
+from ood.cli.console.prompts import ROOT
 from ood.cli.pm2.convert import Imported, translate
 from ood.cli.pm2.files import entries_of, gather, is_dump, load, non_app_notes
 from ood.cli.root import command
-from ood.cli.runtimefacts import runtime_facts
+from ood.cli.runtime_facts import runtime_facts
 from ood.cli.session import CommandContext, Invocation
 from ood.detect.runtime.facts import NO_OVERLAP_NOTE
 from ood.errors import OodError
-from ood.model.apptypes import JOB, NODE, PROGRAMS, SITES, WORKER
+from ood.model.apps.types import JOB, NODE, PROGRAMS, SITES, WORKER
 
 
 async def _add(session: CommandContext, one: Imported) -> None:

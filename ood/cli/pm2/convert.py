@@ -16,10 +16,10 @@ from shlex import quote
 from typing import Any
 
 from ood.cli.pm2.scripts import Find, interpreter_of, normalized, package_script
-from ood.model.apptypes import JOB, STATIC
-from ood.model.passwords import SALT_BYTES, make_hash
-from ood.model.placeholders import INSTANCE
+from ood.model.apps.types import JOB, STATIC
+from ood.model.http.passwords import SALT_BYTES, make_hash
 from ood.model.schema.apptypes import UNSUPPORTED_KEYS
+from ood.model.values.placeholders import INSTANCE
 
 RENAMED: Mapping[str, str] = {
     "script": "script",

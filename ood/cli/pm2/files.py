@@ -16,7 +16,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from ood.cli.input import read_file
+from ood.cli.console.input import read_file
 from ood.cli.pm2.convert import SERVE_PREFIX
 from ood.cli.pm2.scripts import KEY_ALIASES
 from ood.common.programs import run_program

@@ -9,11 +9,11 @@ from typing import Any
 import click
 
 from ood.api.types import app_path
-from ood.cli.access import ApiError
-from ood.cli.gaps import gap_lines
-from ood.cli.localbackups import restore_advice
+from ood.cli.connection.access import ApiError
+from ood.cli.console.output import Output
+from ood.cli.console.text import age, moment
 from ood.cli.names import APP
-from ood.cli.output import Output
+from ood.cli.omissions import gap_lines
 from ood.cli.root import command
 from ood.cli.session import CommandContext, DegradedError
 from ood.cli.status.describe import (
@@ -29,6 +29,7 @@ from ood.cli.status.describe import (
     task_lines,
     unlisted,
 )
+from ood.cli.status.local_backups import restore_advice
 from ood.cli.status.problems import Problem, any_unsilenced, ask_problems, concerning, show_problems
 from ood.cli.status.storage import ask_storage, storage_facts
 from ood.cli.status.tables import (
@@ -41,7 +42,6 @@ from ood.cli.status.tables import (
     upstream_rows,
     worker_rows,
 )
-from ood.cli.text import age, moment
 from ood.common.clock import wall_time
 
 FACT_CHARACTERS = 14
@@ -88,7 +88,7 @@ def chosen(apps: Sequence[Status], names: Sequence[str]) -> list[Status]:
     by_name = {app["name"]: app for app in apps}
     for name in names:
         if name not in by_name:
-            from ood.model.names import unknown_app
+            from ood.model.values.names import unknown_app
 
             raise unknown_app(name, by_name)
     return [by_name[name] for name in names or by_name]

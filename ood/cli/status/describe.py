@@ -7,9 +7,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import Any, TypeAlias
 
+from ood.cli.console.text import count, duration, milliseconds, moment, restart_line, size
 from ood.cli.status.problems import Problem, is_listed
-from ood.cli.text import count, duration, milliseconds, moment, restart_line, size
-from ood.model.apptypes import PROGRAMS
+from ood.model.apps.types import PROGRAMS
 from ood.model.remarks import HELD, NOT_READY, OLDER_SETTINGS, OPEN_PORTS
 
 Status: TypeAlias = Mapping[str, Any]

@@ -8,7 +8,7 @@ from typing import Any
 from twisted.internet.task import deferLater
 
 from ood.api.types import STATUS_EVENT, app_path
-from ood.cli.access import ApiError
+from ood.cli.connection.access import ApiError
 from ood.cli.session import CommandContext
 from ood.cli.status.problems import Problem, concerning
 from ood.errors import OodError, UnavailableError

@@ -15,17 +15,17 @@ import click
 from twisted.internet.defer import Deferred, FirstError, gatherResults
 
 from ood.api.types import LOG_LINES_DEFAULT, LOG_LINES_MAX, LOG_STREAMS, app_path
-from ood.cli import history
-from ood.cli.history import Filter, Line
+from ood.cli.console.output import Output
 from ood.cli.names import APP
-from ood.cli.output import Output
 from ood.cli.root import command
 from ood.cli.session import CommandContext, Invocation
+from ood.cli.status import log_filter as history
+from ood.cli.status.log_filter import Filter, Line
 from ood.cli.status.tables import warn_of_unreachable
 from ood.common.clock import stamp, wall_time
 from ood.errors import UnavailableError
 from ood.model.status import ACCESS_STREAM
-from ood.model.units import parse_duration_ms
+from ood.model.values.units import parse_duration_ms
 
 MOMENTS = "10m, 2h, 3d, today, yesterday, 14:30, 2026-01-02 or 2026-01-02T03:04:05Z"
 """Accepted time formats, for help and error messages."""

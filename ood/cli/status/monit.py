@@ -15,16 +15,16 @@ from rich.text import Text
 from twisted.internet.defer import Deferred
 
 from ood.api.types import LOG_STREAMS, app_path
-from ood.cli.history import Filter
+from ood.cli.console.terminal import NAME, STATE_COLOURS, fit_columns
+from ood.cli.console.text import count, local_time, shortened, size, visible
 from ood.cli.root import command
 from ood.cli.session import CommandContext
 from ood.cli.status.describe import is_healthy, shared_remarks
 from ood.cli.status.live import LiveApps
+from ood.cli.status.log_filter import Filter
 from ood.cli.status.logs import LOG_COLOURS, origin_of
 from ood.cli.status.screen import NoTerminalError, Screen
 from ood.cli.status.tables import NUMBERS, cells, machine_problems
-from ood.cli.terminal import NAME, STATE_COLOURS, fit_columns
-from ood.cli.text import count, local_time, shortened, size, visible
 from ood.errors import OodError
 
 COLUMNS = (

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any, TypeAlias
 
-from ood.cli.access import ApiError
-from ood.cli.output import Output
+from ood.cli.connection.access import ApiError
+from ood.cli.console.output import Output
+from ood.cli.console.text import age, moment
 from ood.cli.session import CommandContext
-from ood.cli.text import age, moment
 from ood.common.clock import wall_time
 
 Problem: TypeAlias = Mapping[str, Any]

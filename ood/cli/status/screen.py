@@ -17,9 +17,9 @@ from twisted.internet.interfaces import IReactorFDSet, IReactorTime, IReadDescri
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from ood.cli.output import Output
+from ood.cli.console.output import Output
+from ood.cli.console.terminal import console_of
 from ood.cli.status.live import LiveApps
-from ood.cli.terminal import console_of
 from ood.errors import OodError
 
 READ_BYTES = 1024

@@ -7,9 +7,9 @@ from contextlib import suppress
 from datetime import datetime
 
 from ood.api.types import app_path
+from ood.cli.console.text import age, decimal_size, local_time, moment
 from ood.cli.session import CommandContext
 from ood.cli.status.describe import Status
-from ood.cli.text import age, decimal_size, local_time, moment
 from ood.errors import OodError
 
 ANSWER_SECONDS = 2.0

@@ -6,7 +6,8 @@ from collections.abc import Iterable, Sequence
 from shutil import get_terminal_size
 from typing import Any
 
-from ood.cli.output import Output
+from ood.cli.console.output import Output
+from ood.cli.console.text import duration, milliseconds, size
 from ood.cli.status.describe import (
     DURATIONS,
     UNKNOWN,
@@ -16,7 +17,6 @@ from ood.cli.status.describe import (
     task_lines,
 )
 from ood.cli.status.problems import Problem, concerning, is_listed
-from ood.cli.text import duration, milliseconds, size
 
 COLUMNS = (
     "name",

@@ -7,6 +7,8 @@ from collections.abc import Sequence
 from rich.console import Group, RenderableType
 from rich.text import Text
 
+from ood.cli.console.terminal import make_table
+from ood.cli.console.text import visible
 from ood.cli.session import CommandContext
 from ood.cli.status.describe import facts, one_line_status, shared_remarks
 from ood.cli.status.live import LiveApps
@@ -22,8 +24,6 @@ from ood.cli.status.tables import (
     upstream_rows,
     worker_rows,
 )
-from ood.cli.terminal import make_table
-from ood.cli.text import visible
 
 
 async def watch(session: CommandContext, names: Sequence[str]) -> None:

@@ -9,16 +9,16 @@ from typing import Any, TypeAlias
 import click
 
 from ood.api.types import app_path
-from ood.cli.access import ApiError
+from ood.cli.connection.access import ApiError
+from ood.cli.console.output import Output, adapt_sudo
+from ood.cli.console.text import count, duration, one_line, size
 from ood.cli.names import APP
-from ood.cli.output import Output, adapt_sudo
 from ood.cli.root import command
 from ood.cli.session import CommandContext
 from ood.cli.status.problems import Problem, ask_problems, concerning, show_problems
 from ood.cli.status.tables import warn_of_unreachable
-from ood.cli.text import count, duration, one_line, size
-from ood.model.findings import INTRUSION
 from ood.model.remarks import NOT_READY, UNREADY
+from ood.model.security.findings import INTRUSION
 
 Death: TypeAlias = Mapping[str, Any]
 """A death, from the API."""

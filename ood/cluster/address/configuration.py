@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface
 
 from ood.errors import StartupError
-from ood.model.addresses import FloatingAddress
+from ood.model.cluster.addresses import FloatingAddress
 
 ADVERT_SECONDS = 0.5
 """Interval between advertisements. Another machine takes over the address after three missed

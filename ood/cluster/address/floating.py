@@ -33,8 +33,8 @@ from ood.common.background import BackgroundService, deferred
 from ood.common.clock import Periodic
 from ood.errors import OodError, UnavailableError
 from ood.interfaces import IMembers, IShared
-from ood.model.addresses import ADDRESSES, FLOATING, FloatingAddress, Trouble
-from ood.model.cluster import Machine
+from ood.model.cluster.addresses import ADDRESSES, FLOATING, FloatingAddress, Trouble
+from ood.model.cluster.members import Machine
 
 MACHINES = f"{ADDRESSES}from/"
 """Key prefix for per-machine data."""

@@ -19,7 +19,7 @@ from ood.common.background import Background
 from ood.common.daemons import SYSTEM_PATH, RunningProcess, start_program
 from ood.common.waiting import Waiters
 from ood.errors import OodError, StartupError
-from ood.model.addresses import NO_KEEPALIVED
+from ood.model.cluster.addresses import NO_KEEPALIVED
 
 PROGRAM = "keepalived"
 CONFIGURATION = "keepalived.conf"

@@ -24,7 +24,7 @@ from ood.common.background import Background, deferred
 from ood.common.daemons import RunningProcess, running_in, start_program
 from ood.common.programs import run_program
 from ood.errors import ConflictError, OodError, StartupError
-from ood.model.cluster import ETCD_CLIENTS_PORT, ETCD_PEERS_PORT
+from ood.model.cluster.members import ETCD_CLIENTS_PORT, ETCD_PEERS_PORT
 
 LOOPBACK = "127.0.0.1"
 HISTORY_KEPT = "1h"

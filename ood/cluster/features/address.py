@@ -21,7 +21,7 @@ from ood.common.background import deferred
 from ood.common.paths import KEEPALIVED_DIRECTORY, MEMBER_FILE
 from ood.errors import ConflictError, NotFoundError, UnavailableError
 from ood.interfaces import IFloatingAddresses, IMembers
-from ood.model.addresses import AddressStatus, parse_address
+from ood.model.cluster.addresses import AddressStatus, parse_address
 
 TOPIC = "addresses"
 SETTLED_SECONDS = 15.0

@@ -41,7 +41,7 @@ from ood.common.clock import stamp, wall_time
 from ood.common.rights import Right
 from ood.control.machines import RemoteRequest
 from ood.errors import ConflictError, InvalidError, OodError, ReleaseError, UnavailableError
-from ood.model.cluster import runs_on
+from ood.model.cluster.members import runs_on
 from ood.model.document import App, Document, to_plain
 from ood.model.remarks import MISSED
 from ood.model.schema import check_app

@@ -32,7 +32,7 @@ from ood.cluster.membership.roster import Roster
 from ood.cluster.membership.tls import ServerTls, pin_of_peer
 from ood.errors import Fault, InvalidError
 from ood.interfaces import IShared
-from ood.model.cluster import Machine
+from ood.model.cluster.members import Machine
 from ood.net.connect import keep_alive
 from ood.net.httpsclient import SILENT_SECONDS
 from ood.net.listen import bind

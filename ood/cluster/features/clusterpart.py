@@ -40,7 +40,7 @@ from ood.cluster.store.document import ClusterStore
 from ood.cluster.versions import check_readable
 from ood.common.home import Home
 from ood.errors import StartupError
-from ood.model.cluster import ETCD_CLIENTS_PORT
+from ood.model.cluster.members import ETCD_CLIENTS_PORT
 from ood.store.file import FileStore
 
 FEATURES = (

@@ -35,7 +35,7 @@ from ood.common.background import Background, BackgroundService
 from ood.common.paths import CLUSTER_DIRECTORY
 from ood.data.databases import RemoteDatabase
 from ood.errors import ConflictError, NotFoundError, OodError, UnavailableError
-from ood.model.cluster import runs_on
+from ood.model.cluster.members import runs_on
 from ood.model.logins import Login
 from ood.net.connect import LOOPBACK
 from ood.net.listen import port_is_free

@@ -26,7 +26,7 @@ from ood.cluster.membership.members import while_answering
 from ood.common.background import TaskService
 from ood.errors import InvalidError, OodError, QuestionError
 from ood.model.copies import KeptCopy
-from ood.model.release import Step
+from ood.model.deployment.release import Step
 from ood.model.schema import APP_KEYS, parse_value
 
 Body = Mapping[str, Any]

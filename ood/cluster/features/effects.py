@@ -36,12 +36,12 @@ from ood.cluster.versions import first_series, is_first_series, spokesman, too_n
 from ood.common.background import BackgroundService, cancellable
 from ood.common.leafresource import LeafResource
 from ood.errors import OodError, UnavailableError
-from ood.model.cluster import Machine
-from ood.model.hostnames import parse_name
-from ood.model.merge import shared_part
-from ood.model.problems import Trouble
+from ood.model.cluster.members import Machine
+from ood.model.cluster.merge import shared_part
+from ood.model.monitoring.problems import Trouble
 from ood.model.schema import MACHINE_SETTINGS
 from ood.model.schema.conditions import IF_UNCHANGED
+from ood.model.values.hostnames import parse_name
 
 TOPIC = "effects"
 CONFIRM_SECONDS = 10.0

@@ -24,8 +24,8 @@ from ood.common.background import BackgroundService
 from ood.common.clock import Condition
 from ood.control.machines import Machines
 from ood.errors import NotFoundError, OodError
-from ood.model.apptypes import PROXY
-from ood.model.cluster import Machine, runs_on
+from ood.model.apps.types import PROXY
+from ood.model.cluster.members import Machine, runs_on
 from ood.model.document import App, to_plain
 from ood.procmon.baseapp import needs_new_workers
 

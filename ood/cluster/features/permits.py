@@ -23,7 +23,7 @@ from ood.common.paths import CLUSTER_DIRECTORY
 from ood.common.rights import Right, check_rights
 from ood.errors import OodError
 from ood.interfaces import IStore
-from ood.model.apptypes import JOB
+from ood.model.apps.types import JOB
 
 JOBS = "jobs/"
 RETRY_SECONDS = 2.0

@@ -13,8 +13,8 @@ from ood.cluster.features.deleted import DeletedApps
 from ood.cluster.features.local import LocalApps
 from ood.cluster.features.parts import Cluster, Parts
 from ood.errors import ConflictError, OodError, UnavailableError
-from ood.model.apptypes import PROXY
-from ood.model.cluster import runs_on
+from ood.model.apps.types import PROXY
+from ood.model.cluster.members import runs_on
 from ood.model.document import App
 
 

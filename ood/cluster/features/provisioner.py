@@ -11,9 +11,9 @@ from ood.cluster.features.releases import SharedReleases
 from ood.data.appdata.users import home_of
 from ood.data.core.usernames import PREFIX as OWN_USERS
 from ood.errors import OodError
+from ood.model.data.persistent_files import Written
 from ood.model.document import App
-from ood.model.nodeversions import SYSTEM
-from ood.model.written import Written
+from ood.model.values.node_versions import SYSTEM
 from ood.system.accounts import find
 
 

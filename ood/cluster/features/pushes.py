@@ -21,9 +21,9 @@ from ood.cluster.features.parts import Cluster, Parts
 from ood.common.background import BackgroundService
 from ood.common.clock import wall_time
 from ood.errors import OodError, UnavailableError
+from ood.model.deployment.previews import BranchEvent
+from ood.model.deployment.pushes import PushSecret, may_be_git
 from ood.model.document import App, Document
-from ood.model.previews import BranchEvent
-from ood.model.pushes import PushSecret, may_be_git
 
 TOPIC = "pushes"
 KEYS = f"{TOPIC}/"

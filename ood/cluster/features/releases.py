@@ -36,10 +36,10 @@ from ood.deploy.releases.copies import ReleaseCopies
 from ood.deploy.releases.files import PARTIAL
 from ood.deploy.releases.steps import Progress
 from ood.errors import NotFoundError, OodError, ReleaseError, UnavailableError
-from ood.model.cluster import Machine, runs_on
+from ood.model.cluster.members import Machine, runs_on
+from ood.model.deployment.release import Release
 from ood.model.document import App
-from ood.model.nodeversions import SYSTEM, NodeChoice
-from ood.model.release import Release
+from ood.model.values.node_versions import SYSTEM, NodeChoice
 
 KEYS = "releases/"
 TOPIC = "releases"

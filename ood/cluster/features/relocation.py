@@ -27,10 +27,10 @@ from ood.common.background import BackgroundService
 from ood.common.clock import Periodic
 from ood.data.inventory import outside_data
 from ood.errors import Fault, InvalidError, OodError, UnsafeError
-from ood.model.apptypes import LASTING, PROXY
-from ood.model.cluster import runs_on
+from ood.model.apps.types import LASTING, PROXY
+from ood.model.cluster.members import runs_on
+from ood.model.deployment.release import data_directory
 from ood.model.document import App
-from ood.model.release import data_directory
 
 TOPIC = "written"
 REPORT_SECONDS = 60.0

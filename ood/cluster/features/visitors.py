@@ -29,11 +29,11 @@ from ood.common.background import BackgroundService
 from ood.common.clock import wall_time
 from ood.common.signing import key_pem, unsigned
 from ood.errors import StartupError, UnavailableError
-from ood.model.apptypes import PROXY, STATIC
-from ood.model.cluster import VISITORS_PORT, runs_on
+from ood.model.apps.types import PROXY, STATIC
+from ood.model.cluster.members import VISITORS_PORT, runs_on
 from ood.model.document import App
 from ood.net.listen import bind
-from ood.proxy.state import ClusterState, MachinesCertificate, MachineState
+from ood.proxy.ipc.state import ClusterState, MachinesCertificate, MachineState
 
 PREFIX = "visitors/"
 KEYS = f"{PREFIX}keys"

@@ -27,8 +27,8 @@ from ood.cluster.membership.tls import DATE_ERRORS, client_connection, new_conte
 from ood.common.clock import stamp, wall_time
 from ood.common.signing import unsigned
 from ood.errors import ConflictError, UnavailableError
-from ood.model.cluster import MEMBERS_PORT, Machine
-from ood.model.hostnames import parse_host
+from ood.model.cluster.members import MEMBERS_PORT, Machine
+from ood.model.values.hostnames import parse_host
 
 JOIN_PATH = "/cluster/join"
 INVITE = "get another one on a machine of the cluster: ood cluster invite"

@@ -9,7 +9,7 @@ import msgspec
 from ood.common.atomic import replace_file
 from ood.common.paths import MEMBER_FILE
 from ood.errors import StartupError
-from ood.model.cluster import Machine
+from ood.model.cluster.members import Machine
 
 ETCD_DIRECTORY = "etcd"
 """Name of the directory with this machine's etcd data."""

@@ -28,7 +28,7 @@ from ood.common.background import TaskService, deferred
 from ood.common.clock import Periodic
 from ood.errors import NotFoundError, UnavailableError
 from ood.interfaces import IMembers, IShared
-from ood.model.cluster import Machine
+from ood.model.cluster.members import Machine
 from ood.net.passing import Side
 from ood.net.responses import Received
 

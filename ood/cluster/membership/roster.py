@@ -26,7 +26,7 @@ from ood.common.background import Background
 from ood.common.clock import stamp, wall_time
 from ood.errors import ConflictError, NotFoundError, UnavailableError
 from ood.interfaces import IShared, Lease
-from ood.model.cluster import Machine
+from ood.model.cluster.members import Machine
 
 MACHINES = "machines/"
 REMOVED = "removed/"

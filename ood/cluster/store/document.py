@@ -21,9 +21,9 @@ from ood.common.background import BackgroundService, InThread, Pending
 from ood.common.rights import check_rights
 from ood.errors import ConflictError, InvalidError, OodError, StoreError, UnavailableError
 from ood.interfaces import IStore
+from ood.model.cluster.merge import merged, on_machine, shared_part
 from ood.model.conflicts import check_conflicts
 from ood.model.document import Document, Settings
-from ood.model.merge import merged, on_machine, shared_part
 from ood.model.schema import parse_document
 from ood.store.file import FileStore
 

@@ -14,31 +14,31 @@ from msgspec.structs import replace
 
 from ood.common.atomic import replace_file
 from ood.common.background import completed
+from ood.control.apps.configuration import Configuration
+from ood.control.apps.new_app import NewApp
 from ood.control.clones.envfiles import keep_env_files
 from ood.control.clones.rewriting import Rewriter
 from ood.control.clones.saved import make_clone
 from ood.control.clones.settings import Blueprint, source_digest
-from ood.control.configuration import Configuration
-from ood.control.deployments import Deployments
+from ood.control.dependencies import Parts, changed
+from ood.control.deploying.deployments import Deployments
+from ood.control.deploying.pipeline import Pipeline
+from ood.control.deploying.progress import DeploymentProgress
 from ood.control.machines import Machines
-from ood.control.newapp import NewApp
-from ood.control.origins import remembered
-from ood.control.parts import Parts, changed
-from ood.control.pipeline import Pipeline
-from ood.control.progress import DeploymentProgress
+from ood.control.settings.provenance import remembered
 from ood.data.contents.saved import SavedDirectory
-from ood.data.core.gaps import SYSTEM_DIRECTORIES
+from ood.data.core.external_data import SYSTEM_DIRECTORIES
 from ood.data.inventory import TOP_DIRECTORIES, used_paths, variables
 from ood.deploy.planning.recorded import recorded_plan
 from ood.deploy.releases.files import ReleaseFiles
 from ood.errors import ConflictError, UnsafeError
 from ood.interfaces.data import IDatabases, ISiteData
 from ood.model import logins, plan
-from ood.model.backups import DisturbedError
-from ood.model.clones import CloneOrder
+from ood.model.data.backups import DisturbedError
+from ood.model.data.tables import listed
+from ood.model.deployment.clones import CloneOrder
+from ood.model.deployment.release import FACTS, Order, data_directory, release_directory
 from ood.model.document import App, Document
-from ood.model.release import FACTS, Order, data_directory, release_directory
-from ood.model.tables import listed
 from ood.system.accounts import find, obstacle
 
 

@@ -12,8 +12,8 @@ from ood.data.appdata.release import SiteFiles
 from ood.data.contents.excluded import Layout
 from ood.data.contents.saved import SavedDirectory
 from ood.data.inventory import DATA, RELEASE
+from ood.model.data.persistent_files import UNWATCHED
 from ood.model.document import App
-from ood.model.written import UNWATCHED
 from ood.system.accounts import find
 from ood.system.redaction import TEXT_BYTES_MAX, entries, is_env_file
 from ood.text.dotenv import parse_dotenv

@@ -12,17 +12,17 @@ from msgspec.structs import replace
 from twisted.logger import Logger
 
 from ood.common.background import Retries, to_the_end
-from ood.control.checks import check_unused
 from ood.control.clones.copying import Copier
 from ood.control.clones.settings import Blueprint, source_digest
 from ood.control.clones.unfinished import UnfinishedClones
 from ood.control.clones.unmanaged import check_logins
-from ood.control.progress import DeploymentProgress
+from ood.control.deploying.progress import DeploymentProgress
+from ood.control.settings.checks import check_unused
 from ood.errors import ConflictError, OodError, OtherSourcesError
-from ood.model.clones import CloneOrder, check_isolated
+from ood.model.deployment.clones import CloneOrder, check_isolated
+from ood.model.deployment.release import NO_SNAPSHOT_WANTED, Order
 from ood.model.document import App
-from ood.model.passwords import SALT_BYTES, make_hash
-from ood.model.release import NO_SNAPSHOT_WANTED, Order
+from ood.model.http.passwords import SALT_BYTES, make_hash
 from ood.model.schema import check_app
 
 USER = "staging"

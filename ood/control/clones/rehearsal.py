@@ -11,14 +11,14 @@ from msgspec.structs import replace
 
 from ood.control.clones.copying import Copier
 from ood.control.clones.lifecycle import Lifecycle
-from ood.control.firststart import SERVER_ERROR, UNAVAILABLE, AskPage
-from ood.control.progress import DeploymentProgress
+from ood.control.deploying.progress import DeploymentProgress
+from ood.control.verification.first_start import SERVER_ERROR, UNAVAILABLE, AskPage
 from ood.data.core.losses import ANY_ROW
 from ood.errors import ConflictError, OodError, WorkerError
 from ood.interfaces import IController
-from ood.model.apptypes import NODE
-from ood.model.clones import CloneOrder, Rehearsal, RehearsalError, new_password
-from ood.model.release import OnStep, Order, Step
+from ood.model.apps.types import NODE
+from ood.model.deployment.clones import CloneOrder, Rehearsal, RehearsalError, new_password
+from ood.model.deployment.release import OnStep, Order, Step
 from ood.model.settings.snapshots import NEVER
 
 WARNING = "warning: "

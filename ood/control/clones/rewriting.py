@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from ood.data.core.gaps import content_options, references
+from ood.data.core.external_data import content_options, references
 from ood.model.logins import Login
 from ood.system.redaction import redacted
 

@@ -15,12 +15,12 @@ from msgspec.structs import replace
 
 from ood.control.clones.rewriting import Rewriter
 from ood.control.clones.settings import Blueprint
-from ood.control.origins import on_release
+from ood.control.settings.provenance import on_release
 from ood.data import namedfiles, secrets
 from ood.data.appdata import offloading
 from ood.data.contents.saved import CERTIFICATES, RECORDS, SavedDirectory
 from ood.data.inventory import DATA, RELEASE
-from ood.model.release import Release
+from ood.model.deployment.release import Release
 from ood.system.redaction import edit_text, entries, is_env_file, redacted, without_variables
 
 

@@ -15,14 +15,14 @@ from ood.common.background import TaskService
 from ood.control.clones.copying import Copier
 from ood.control.clones.lifecycle import USER, Lifecycle
 from ood.control.clones.rehearsal import Rehearser
-from ood.control.firststart import AskPage
-from ood.control.progress import DeploymentProgress
+from ood.control.deploying.progress import DeploymentProgress
+from ood.control.verification.first_start import AskPage
 from ood.errors import ConflictError, UnavailableError, WorkerError
 from ood.interfaces import IController
 from ood.interfaces.clones import IClones
 from ood.metering import reporting_tasks
-from ood.model.clones import Cloned, CloneOrder, Rehearsal, UnisolatedError, new_password
-from ood.model.release import OnStep, Order
+from ood.model.deployment.clones import Cloned, CloneOrder, Rehearsal, UnisolatedError, new_password
+from ood.model.deployment.release import OnStep, Order
 from ood.model.schema import check_settable
 from ood.model.settings.snapshots import UNISOLATED
 

@@ -12,21 +12,22 @@ from typing import Any
 from msgspec.structs import replace
 
 from ood.control.clones.rewriting import NOWHERE, Rewriter, database_variables, passwords_in
-from ood.control.generatedsecrets import generated_variables, new_value
-from ood.control.origins import without_release
+from ood.control.settings.generated_secrets import generated_variables, new_value
+from ood.control.settings.provenance import without_release
 from ood.deploy.planning.ownapi import ApiAddress
 from ood.detect.building.facts import API
-from ood.model import outgoing, placeholders
-from ood.model.apptypes import BUILT, NODE
-from ood.model.clones import CloneOrder, PreviewOrder
+from ood.model.access.grants import NO_GRANT
+from ood.model.apps.types import BUILT, NODE
+from ood.model.apps.variables import is_credential
+from ood.model.deployment.clones import CloneOrder, PreviewOrder
+from ood.model.deployment.release import Release
 from ood.model.document import App, to_plain
-from ood.model.grants import NO_GRANT
+from ood.model.http.rules import headers_with
 from ood.model.logins import Login
-from ood.model.release import Release
-from ood.model.rules import headers_with
 from ood.model.schema import changed_app, check_app
+from ood.model.security import outgoing
 from ood.model.settings.cloning import COPIED, REWRITTEN, TASKS, may_supply
-from ood.model.variables import is_credential
+from ood.model.values import placeholders
 
 NOINDEX = {"X-Robots-Tag": "noindex"}
 FOR_PARTS = ("env", "allowOutgoing", "confine", "snapshots", "backups")

@@ -19,12 +19,12 @@ from msgspec.structs import replace
 
 from ood.control.clones.copying import Copier
 from ood.control.clones.settings import Blueprint
-from ood.control.progress import DeploymentProgress
+from ood.control.deploying.progress import DeploymentProgress
 from ood.data.inventory import site_trees
-from ood.model.clones import ANYWAY, UnisolatedError
+from ood.model.data.persistent_files import UNWATCHED
+from ood.model.deployment.clones import ANYWAY, UnisolatedError
 from ood.model.document import to_plain
 from ood.model.logins import Catalog
-from ood.model.written import UNWATCHED
 from ood.system.accounts import find
 from ood.system.redaction import SNIFFED_BYTES, TEXT_BYTES_MAX
 from ood.system.usertree import Tree

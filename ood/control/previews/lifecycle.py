@@ -15,19 +15,26 @@ from shlex import quote
 from ood.common.clock import wall_time
 from ood.control.clones.service import Clones
 from ood.control.controller import Controller
-from ood.control.deployments import Deployments
-from ood.control.parts import Parts, changed
+from ood.control.dependencies import Parts, changed
+from ood.control.deploying.deployments import Deployments
+from ood.control.housekeeping.storage import KINDS, StorageReports
 from ood.control.previews.reports import Reports
-from ood.control.storage import KINDS, StorageReports
 from ood.errors import ConflictError, OodError
-from ood.model import forges
-from ood.model.appvalues import REF
-from ood.model.clones import PreviewOrder, UnisolatedError
+from ood.model.apps.program import REF
+from ood.model.deployment import forges
+from ood.model.deployment.clones import PreviewOrder, UnisolatedError
+from ood.model.deployment.previews import (
+    USER,
+    BranchEvent,
+    expiry,
+    original_for,
+    preview_name,
+    previews_of,
+)
+from ood.model.deployment.pushes import BRANCH
+from ood.model.deployment.release import Order
 from ood.model.document import App, Document
-from ood.model.passwords import SALT_BYTES, make_hash
-from ood.model.previews import USER, BranchEvent, expiry, original_for, preview_name, previews_of
-from ood.model.pushes import BRANCH
-from ood.model.release import Order
+from ood.model.http.passwords import SALT_BYTES, make_hash
 from ood.model.settings.snapshots import NEVER
 
 

@@ -9,8 +9,8 @@ from twisted.internet.task import deferLater
 
 from ood.common.background import BackgroundService
 from ood.interfaces import IStore
+from ood.model.deployment.previews import BranchEvent
 from ood.model.document import App, Document
-from ood.model.previews import BranchEvent
 
 QUEUED_MAX = 100
 """Branches of one app that may wait: as many as can have a preview."""

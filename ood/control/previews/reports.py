@@ -13,9 +13,9 @@ from twisted.internet.task import deferLater
 from ood.actionlog import ActionLog, outcome_of
 from ood.errors import OodError, WorkerError
 from ood.interfaces import IStore
-from ood.model.actions import DONE, PUSH, Actor
-from ood.model.forges import status_body, status_url
-from ood.model.previews import BranchEvent
+from ood.model.deployment.forges import status_body, status_url
+from ood.model.deployment.previews import BranchEvent
+from ood.model.monitoring.actions import DONE, PUSH, Actor
 from ood.notify.senders import Sender, SendError
 
 RETRY_SECONDS = (2.0, 10.0)

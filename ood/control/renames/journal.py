@@ -9,8 +9,8 @@ import msgspec
 from ood.common.atomic import replace_file
 from ood.errors import StartupError
 from ood.interfaces import IStore
-from ood.model.formernames import Rename, identity
-from ood.model.rules import Maintenance
+from ood.model.apps.former_names import Rename, identity
+from ood.model.http.rules import Maintenance
 
 
 class Unfinished(msgspec.Struct, frozen=True):

@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterator
 from shlex import quote
 
+from ood.model.apps.former_names import Rename
 from ood.model.document import Document
-from ood.model.formernames import Rename
 
 
 def notes(before: Document, after: Document, rename: Rename) -> Iterator[str]:

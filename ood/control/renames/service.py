@@ -25,21 +25,21 @@ from ood.common.atomic import remedy
 from ood.common.background import RETRY_SECONDS, Retries, TaskService, to_the_end
 from ood.control.clones.rewriting import Rewriter
 from ood.control.controller import Controller
-from ood.control.interruptions import Interruptions
-from ood.control.parts import changed
+from ood.control.dependencies import changed
+from ood.control.records.interruptions import Interruptions
 from ood.control.renames.files import AppFiles
 from ood.control.renames.journal import RenameJournal, Unfinished
 from ood.control.renames.notes import notes
 from ood.data.appdata.store import AppData
-from ood.data.contents.sitecopies import SiteCopies
+from ood.data.contents.app_snapshots import SiteCopies
 from ood.data.databases import Databases
 from ood.errors import ConflictError, OodError, UnavailableError, WorkerError
 from ood.interfaces import IApps, ILogs, IStore
 from ood.interfaces.renames import IRenames
-from ood.model.apptypes import PROXY
+from ood.model.apps.former_names import Rename
+from ood.model.apps.types import PROXY
+from ood.model.deployment.renames import Renamed, renamed
 from ood.model.document import App, Document, to_plain
-from ood.model.formernames import Rename
-from ood.model.renames import Renamed, renamed
 from ood.system.processtree import POLL_SECONDS
 from ood.traffic.access import AccessLogs
 from ood.traffic.history import HistoryKeeper

@@ -12,7 +12,7 @@ from shlex import join
 from ood.data.appdata.records import is_installed
 from ood.data.appdata.release import NAMED_MAX, ReleaseTree, named
 from ood.data.core.written import belongs_to_release
-from ood.model.written import DATABASES
+from ood.model.data.persistent_files import DATABASES
 
 COMMITTED = ".committed"
 """Directory in the data directory for the versions that wait."""

@@ -9,15 +9,15 @@ from collections.abc import Sequence
 from contextlib import AbstractContextManager
 from pathlib import Path
 
-from ood.data.appdata import carrying, created, migrating, owndirectory, records, rotation
+from ood.data.appdata import created, migrating, move_written_files, owndirectory, records, rotation
 from ood.data.appdata.committed import CommittedFiles
 from ood.data.appdata.release import BESIDE, ReleaseTree, SiteFiles, below, prepare
 from ood.data.appdata.sharing import Sharing, set_aside_abandoned
 from ood.data.core.loading import LoadPaths
 from ood.data.core.written import is_below, outermost
 from ood.deploy.core.releases import began_ns
+from ood.model.data.persistent_files import Written
 from ood.model.document import App
-from ood.model.written import Written
 from ood.system.accounts import find
 
 
@@ -114,7 +114,7 @@ def _predecessor(site: SiteFiles, before: App, new: ReleaseTree) -> ReleaseTree 
     name = site.pending.replaced
     if name is None or name == new.name or not site.has(name):
         return None
-    carrying.follow_renames(site.release(name, site.pending.releases[name]))
+    move_written_files.follow_renames(site.release(name, site.pending.releases[name]))
     old = site.release(name, site.pending.releases[name])
     old.adopt(new)
     return old

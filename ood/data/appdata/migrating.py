@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from time import time_ns
 
 from ood.data.appdata import created, records, replacements
-from ood.data.appdata.carrying import follow_renames
+from ood.data.appdata.move_written_files import follow_renames
 from ood.data.appdata.owndirectory import copy_shared, is_copied
 from ood.data.appdata.records import Attachment, Migration
 from ood.data.appdata.release import BESIDE, ReleaseTree, below, named
@@ -30,8 +30,8 @@ from ood.data.core.written import (
     written,
 )
 from ood.errors import ReleaseError
+from ood.model.data.persistent_files import STAGING, UNWATCHED
 from ood.model.document import App
-from ood.model.written import STAGING, UNWATCHED
 from ood.system.usertree import BLOCKED
 
 REPLACED = "because the release command has left them empty or as links, and the site keeps its own"

@@ -17,7 +17,7 @@ from typing import TypeVar
 
 from ood.common.progress import Meter
 from ood.errors import UnavailableError
-from ood.model.written import UNWATCHED
+from ood.model.data.persistent_files import UNWATCHED
 from ood.system.accounts import find
 from ood.system.child import run_in_child
 from ood.system.usertree import Tree

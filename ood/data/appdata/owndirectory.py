@@ -29,8 +29,8 @@ from ood.data.core.written import (
     is_same,
 )
 from ood.deploy.core.releases import began_ns
-from ood.detect.core.running import cache_test
-from ood.model.written import CODE, DATABASES, MANIFESTS, UNWATCHED
+from ood.detect.core.framework_caches import cache_test
+from ood.model.data.persistent_files import CODE, DATABASES, MANIFESTS, UNWATCHED
 from ood.system.sealing import unseal
 
 FROM_CWD = "because the site may have written them in its own directory, which no longer has them"

@@ -26,7 +26,7 @@ import msgspec
 
 from ood.common.atomic import replace_file
 from ood.data.core.written import Files, held_directories, is_link, parents
-from ood.model.written import UNWATCHED, Version
+from ood.model.data.persistent_files import UNWATCHED, Version
 
 T = TypeVar("T")
 

@@ -26,10 +26,10 @@ from ood.data.core.written import (
     parents,
     written,
 )
-from ood.detect.core.running import working_directory
+from ood.detect.core.framework_caches import working_directory
+from ood.model.data.persistent_files import ASIDE, CODE, STAGING, Version
+from ood.model.deployment.release import Release
 from ood.model.document import App
-from ood.model.release import Release
-from ood.model.written import ASIDE, CODE, STAGING, Version
 from ood.system.accounts import SystemUser, owner_of
 from ood.system.executables import executable
 from ood.system.usertree import DIRECTORY_MODE, Tree, change_owner

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from ood.data.appdata.release import ReleaseTree, named
 from ood.errors import ReleaseError
-from ood.model.written import ASIDE
+from ood.model.data.persistent_files import ASIDE
 from ood.system.cloning import sync_disk
 from ood.system.sealing import open_for_writing
 from ood.system.usertree import Tree

@@ -12,7 +12,7 @@ from itertools import islice
 from shlex import join
 
 from ood.data.appdata.release import ReleaseTree
-from ood.model.written import UNWATCHED
+from ood.model.data.persistent_files import UNWATCHED
 
 LIST_SUFFIX = "-audit.json"
 HEAD_BYTES = 4096

@@ -12,7 +12,14 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 
-from ood.data.appdata.carrying import ABANDONED, CODE_WINS, CONFLICT, PLANTED, carry, forget_deleted
+from ood.data.appdata.move_written_files import (
+    ABANDONED,
+    CODE_WINS,
+    CONFLICT,
+    PLANTED,
+    carry,
+    forget_deleted,
+)
 from ood.data.appdata.records import KeptPaths
 from ood.data.appdata.release import BESIDE, ReleaseTree, below
 from ood.data.core.written import (
@@ -24,7 +31,7 @@ from ood.data.core.written import (
     outermost_new,
     parents,
 )
-from ood.model.written import CODE, Version
+from ood.model.data.persistent_files import CODE, Version
 from ood.system.sealing import unseal
 
 NOT_IN_CWD = "because the site doesn't see them in its own directory"

@@ -26,17 +26,17 @@ from zope.interface import implementer
 
 from ood.common.background import InThread, Pending, completed, deferred
 from ood.common.userfiles import is_sealed
-from ood.data.appdata import carrying, jobs, offloading, records
-from ood.data.appdata.gathering import Gatherer
+from ood.data.appdata import jobs, move_written_files, offloading, records
+from ood.data.appdata.finish_switch import Gatherer
 from ood.data.appdata.release import SiteFiles, in_use, prepare
 from ood.data.appdata.users import SystemUsers, home_of
 from ood.data.core.usernames import PREFIX
 from ood.deploy.releases.files import ReleaseFiles
 from ood.errors import ConflictError, ReleaseError, WorkerError
 from ood.interfaces import IAppData
+from ood.model.data.persistent_files import Written
+from ood.model.deployment.release import data_directory
 from ood.model.document import App
-from ood.model.release import data_directory
-from ood.model.written import Written
 from ood.system.accounts import find, owner_of
 from ood.system.runner import Runner
 from ood.system.sealing import can_seal, has_sealed_files, programs, record_programs, unseal
@@ -234,7 +234,7 @@ def rescue(apps: Path, name: str, release: str, saved: Path | None = None) -> No
     :param saved: a copy of the release that takes its place.
     :raises ReleaseError: that failed, so the release must stay.
     """
-    work = partial(carrying.rescue, apps / name, release, saved)
+    work = partial(move_written_files.rescue, apps / name, release, saved)
     _explained(lambda: offloading.run(work, [apps / name / "releases" / release]))
 
 

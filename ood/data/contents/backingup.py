@@ -22,21 +22,21 @@ from ood.common import userfiles
 from ood.common.background import completed
 from ood.common.progress import metered
 from ood.data.contents import inplace, treejobs
-from ood.data.contents.copies import is_disk_full
+from ood.data.contents.app_snapshots import SiteCopies
 from ood.data.contents.directories import opened
 from ood.data.contents.inplace import Listing, Source
 from ood.data.contents.interruption import Interruption
 from ood.data.contents.operations import operation
 from ood.data.contents.saved import FORMAT, SavedDirectory, SavedSite
-from ood.data.contents.sitecopies import SiteCopies
+from ood.data.contents.snapshot_store import is_disk_full
 from ood.data.inventory import CWD, Inventory
 from ood.deploy.releases.archive import platform
 from ood.errors import ConflictError, OodError, PartlySavedError
 from ood.interfaces.backups import IPieces
-from ood.model.backups import DisturbedError
 from ood.model.copies import Gap
+from ood.model.data.backups import DisturbedError
+from ood.model.data.dumps import DumpOptions
 from ood.model.document import App
-from ood.model.dumps import DumpOptions
 from ood.system.accounts import find
 from ood.system.child import Work, run_in_child
 

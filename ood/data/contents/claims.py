@@ -10,15 +10,15 @@ from shlex import quote
 
 from ood.common import userfiles
 from ood.data import namedfiles
-from ood.data.contents.copies import Copies
 from ood.data.contents.journal import Journals
-from ood.data.core.gaps import is_within
+from ood.data.contents.snapshot_store import Copies
+from ood.data.core.external_data import is_within
 from ood.data.inventory import used_paths
 from ood.errors import ConflictError
 from ood.interfaces import IStore
-from ood.model.backups import is_elsewhere
 from ood.model.copies import Occasion
-from ood.model.written import STAGING
+from ood.model.data.backups import is_elsewhere
+from ood.model.data.persistent_files import STAGING
 from ood.system.mounts import mounts_below
 
 

@@ -20,7 +20,7 @@ from ood.data.contents import treejobs
 from ood.data.contents.copying import Owner
 from ood.data.contents.journal import Carried
 from ood.errors import ConflictError, OodError
-from ood.model.written import STAGING
+from ood.model.data.persistent_files import STAGING
 from ood.system.cloning import sync_disk
 from ood.system.mounts import mounts_below
 

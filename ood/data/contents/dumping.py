@@ -22,7 +22,7 @@ from ood.data.contents.saved import SavedDatabase
 from ood.data.dumpoutput import DumpOutput, IPipingEngine
 from ood.errors import OodError
 from ood.interfaces.data import IDatabaseEngine, IDatabases, IMeasuringEngine, IStagingEngine
-from ood.model.dumps import DumpOptions
+from ood.model.data.dumps import DumpOptions
 from ood.model.logins import Login
 
 SPACE_CHECK_SECONDS = 0.25

@@ -19,7 +19,7 @@ from ood.data.contents.journal import Carried, Place
 from ood.data.contents.saved import SavedDirectory
 from ood.data.core.written import OUTPUT, database_of
 from ood.data.inventory import DATA, RELEASE
-from ood.model.written import UNWATCHED
+from ood.model.data.persistent_files import UNWATCHED
 
 
 @dataclass(frozen=True)

@@ -31,7 +31,7 @@ from ood.data.contents.entries import (
 from ood.data.contents.pausing import paused
 from ood.data.contents.reuse import EarlierFiles, Index, settled_version
 from ood.data.contents.sqlite import DamagedDatabaseError, UnreadableDatabaseError
-from ood.model.written import ASIDE
+from ood.model.data.persistent_files import ASIDE
 from ood.system.cloning import link_open
 from ood.system.elf import is_program
 from ood.system.sealing import is_sealed_file

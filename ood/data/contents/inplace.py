@@ -26,7 +26,7 @@ from ood.data.contents.cloning import is_recent
 from ood.data.contents.copying import DEPTH_MAX, is_multifile_database
 from ood.data.contents.stored import SUFFIX, path_in, read_list, record_of, write_list
 from ood.errors import NotFoundError
-from ood.model.written import STAGING
+from ood.model.data.persistent_files import STAGING
 from ood.system.elf import is_program
 from ood.system.nofollow import link_to
 

@@ -14,7 +14,7 @@ from ood.data.contents.checking import scratch_database
 from ood.data.contents.dumping import database_bytes
 from ood.data.contents.journal import Replacement
 from ood.data.contents.saved import SavedDatabase
-from ood.data.core.gaps import LOCAL_HOSTS
+from ood.data.core.external_data import LOCAL_HOSTS
 from ood.data.logins import includes, is_same
 from ood.errors import ConflictError, MissingPackagesError, NotFoundError, OodError
 from ood.interfaces.data import IDatabases, IRetainingEngine, IStagingEngine

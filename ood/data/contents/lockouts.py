@@ -11,7 +11,7 @@ from shlex import quote
 from ood.data.contents.loads import Loads
 from ood.data.contents.saved import SavedSite
 from ood.data.contents.saving import Saver
-from ood.data.core.gaps import uses
+from ood.data.core.external_data import uses
 from ood.data.inventory import has_login, variables
 from ood.model.copies import Gap
 

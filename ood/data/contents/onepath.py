@@ -20,13 +20,13 @@ from ood.data.contents.copying import is_multifile_database, quoted
 from ood.data.contents.operations import operation
 from ood.data.contents.pathswap import PathSwap
 from ood.data.contents.saved import SavedDirectory
-from ood.data.core.gaps import is_within
+from ood.data.core.external_data import is_within
 from ood.data.inventory import CWD, DATA, RELEASE, site_trees
 from ood.errors import ConflictError, NotFoundError, OodError
-from ood.model import placeholders
 from ood.model.copies import Replaced
+from ood.model.data.persistent_files import ASIDE, STAGING
 from ood.model.document import App
-from ood.model.written import ASIDE, STAGING
+from ood.model.values import placeholders
 from ood.system.accounts import find
 from ood.system.mounts import mounts_below
 

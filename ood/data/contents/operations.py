@@ -16,7 +16,6 @@ from ood.common.background import Background, InThread, TaskService, to_the_end
 from ood.data.contents import treejobs
 from ood.data.contents.checking import TEMPORARY
 from ood.data.contents.claims import Claims
-from ood.data.contents.copies import Copies
 from ood.data.contents.interruption import Interruption
 from ood.data.contents.journal import Journals
 from ood.data.contents.loads import Loads
@@ -26,6 +25,7 @@ from ood.data.contents.replacing import Replacer
 from ood.data.contents.restoring import Restoration
 from ood.data.contents.saved import SavedDirectory
 from ood.data.contents.saving import Saver
+from ood.data.contents.snapshot_store import Copies
 from ood.data.contents.targets import Target, Tools
 from ood.data.contents.undo import UndoSnapshots
 from ood.data.secrets import SiteSecrets

@@ -25,24 +25,24 @@ from ood.data.appdata.users import user_at
 from ood.data.contents import treejobs
 from ood.data.contents.loads import Loads
 from ood.data.contents.saved import FOUND, RECORDS, Owners, SavedDirectory, SavedSite, records
-from ood.data.core.gaps import content_options, is_within, urls_of
+from ood.data.core.external_data import content_options, is_within, urls_of
 from ood.data.core.usernames import PREFIX, candidates
 from ood.data.inventory import CWD, DATA, RELEASE, site_trees
 from ood.deploy.releases.archive import digest_of, platform
 from ood.deploy.releases.files import ReleaseFiles
 from ood.errors import OodError
 from ood.interfaces import IAppData, INodeVersions, IReleases, IStore
-from ood.model.apptypes import PROXY
-from ood.model.audit import Fix
+from ood.model.access.changes import openings
+from ood.model.apps.types import PROXY
 from ood.model.conflicts import check_change
 from ood.model.copies import Gap
+from ood.model.data.persistent_files import UNWATCHED
+from ood.model.deployment.release import FixOrder, Release, data_directory
 from ood.model.document import BY_HAND, App, Document, free_port, to_plain
-from ood.model.nodeversions import SYSTEM
-from ood.model.openings import openings
-from ood.model.release import FixOrder, Release, data_directory
 from ood.model.schema.checks import parse_document
+from ood.model.security.vulnerabilities import Fix
 from ood.model.settings.key import fields_where
-from ood.model.written import UNWATCHED
+from ood.model.values.node_versions import SYSTEM
 from ood.system.accounts import find
 
 REBUILDING = "rebuilding"

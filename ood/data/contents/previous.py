@@ -12,22 +12,22 @@ from msgspec.structs import replace
 
 from ood.data.appdata.release import below, keep_manifest
 from ood.data.contents.claims import has_content
-from ood.data.contents.copies import is_disk_full
 from ood.data.contents.excluded import Layout, carried_paths
 from ood.data.contents.journal import Replacement
 from ood.data.contents.plan import (
     is_new_here,
 )
 from ood.data.contents.saved import SavedDirectory
+from ood.data.contents.snapshot_store import is_disk_full
 from ood.data.contents.targets import Target, Tools
 from ood.data.contents.undo import DUMPING, PENDING, undumped_gap
 from ood.data.inventory import CWD, DATA, RELEASE, Inventory
 from ood.data.logins import includes
 from ood.errors import OodError, UnsafeError
 from ood.model.copies import Gap, Occasion
+from ood.model.data.persistent_files import ASIDE as SET_ASIDE
 from ood.model.document import App
 from ood.model.logins import Login
-from ood.model.written import ASIDE as SET_ASIDE
 
 
 def former_settings(tools: Tools, target: Target) -> App:

@@ -21,7 +21,7 @@ from twisted.logger import Logger
 from ood.common.background import Background, to_the_end
 from ood.data.contents.journal import ABANDONED, CLEANING, COMMITTED, REPLACING, Replacement
 from ood.data.contents.replacing import Replacer
-from ood.data.core.gaps import is_within
+from ood.data.core.external_data import is_within
 from ood.errors import ConflictError, OodError
 from ood.model.copies import rollback_command
 

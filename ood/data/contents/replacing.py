@@ -37,9 +37,9 @@ from ood.data.contents.undo import UndoSnapshots
 from ood.errors import InvalidError, OodError, WorkerError
 from ood.interfaces import IAppData, IApps, ICommands, IStore
 from ood.interfaces.data import IDatabases
-from ood.model.apptypes import PROXY
+from ood.model.apps.types import PROXY
 from ood.model.document import App, Document, to_plain
-from ood.model.rules import HOLD_MS_MAX, Maintenance
+from ood.model.http.rules import HOLD_MS_MAX, Maintenance
 from ood.model.schema.checks import parse_document
 from ood.model.settings.key import keys_where, names_by_key
 

@@ -42,7 +42,7 @@ from ood.data.contents.previous import PreviousData, former_settings
 from ood.data.contents.replacing import settings_of
 from ood.data.contents.saved import Owners, SavedDirectory
 from ood.data.contents.targets import Target, Tools
-from ood.data.core.gaps import is_within
+from ood.data.core.external_data import is_within
 from ood.data.inventory import CWD, RELEASE, borrowed_gaps
 from ood.data.logins import includes
 from ood.errors import OodError, UnavailableError, UnsafeError

@@ -38,7 +38,7 @@ from ood.data.contents.saved import (
     records,
 )
 from ood.data.contents.treejobs import LiveTree, SaveTrees
-from ood.data.core.gaps import uses
+from ood.data.core.external_data import uses
 from ood.data.inventory import (
     CWD,
     RELEASE,
@@ -57,10 +57,10 @@ from ood.errors import ConflictError, NotFoundError, OodError
 from ood.interfaces import ICertificateCopies, IStore
 from ood.interfaces.data import IDatabases
 from ood.model.copies import Gap
+from ood.model.data.dumps import COMPRESSED, DumpOptions
+from ood.model.deployment.release import cache_directory, data_directory
 from ood.model.document import App
-from ood.model.dumps import COMPRESSED, DumpOptions
 from ood.model.logins import Login
-from ood.model.release import cache_directory, data_directory
 from ood.system.accounts import find
 from ood.system.child import check_interrupted
 from ood.system.cloning import Unsynced

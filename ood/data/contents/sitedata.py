@@ -22,7 +22,7 @@ from ood.data.contents.saved import SavedDirectory
 from ood.data.inventory import service_files, variables
 from ood.errors import ConflictError, OodError, UnsafeError
 from ood.interfaces.data import ISiteData
-from ood.model.apptypes import PROXY
+from ood.model.apps.types import PROXY
 from ood.model.copies import Gap, Occasion, Replaced
 
 

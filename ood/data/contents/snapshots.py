@@ -21,17 +21,17 @@ from twisted.logger import Logger
 
 from ood.common.atomic import room_bytes
 from ood.common.userfiles import is_directory
-from ood.data.contents.copies import is_disk_full
 from ood.data.contents.job import Job
 from ood.data.contents.operations import DataService, operation
 from ood.data.contents.saved import SavedDirectory, SavedSite
+from ood.data.contents.snapshot_store import is_disk_full
 from ood.data.contents.undo import as_listed
 from ood.data.inventory import Inventory, borrowed_gaps
 from ood.errors import ConflictError, OodError
 from ood.model.copies import Gap, KeptCopy, Occasion
+from ood.model.data.dumps import DumpOptions
+from ood.model.data.engines import POSTGRES
 from ood.model.document import App, Document
-from ood.model.dumps import DumpOptions
-from ood.model.engines import POSTGRES
 from ood.model.logins import Login
 
 BACKGROUND_DUMPS_MAX = 2

@@ -8,7 +8,6 @@ from dataclasses import dataclass, field
 from msgspec.structs import replace
 
 from ood.data.contents.claims import Claims
-from ood.data.contents.copies import Copies
 from ood.data.contents.guard.restored import StartWatch
 from ood.data.contents.interruption import Interruption
 from ood.data.contents.journal import Journals, Replacement
@@ -21,6 +20,7 @@ from ood.data.contents.recovery import Recovery
 from ood.data.contents.replacing import Replacer
 from ood.data.contents.saved import SavedDirectory
 from ood.data.contents.saving import Saver
+from ood.data.contents.snapshot_store import Copies
 from ood.model.copies import Gap
 from ood.model.document import App
 

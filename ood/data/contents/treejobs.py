@@ -33,7 +33,7 @@ from ood.data.contents.filecopies import same_owner
 from ood.data.contents.reuse import INDEX, EarlierFiles, Index
 from ood.data.contents.stored import StoredFiles
 from ood.errors import UnavailableError
-from ood.model.written import STAGING
+from ood.model.data.persistent_files import STAGING
 from ood.system.child import Work, run_in_child
 from ood.system.cloning import Unsynced
 

@@ -17,18 +17,18 @@ from msgspec.structs import replace
 
 from ood.common.progress import metered
 from ood.data.contents import treejobs
-from ood.data.contents.copies import Copies
 from ood.data.contents.directories import ReplaceableDirectory, discard_staging
 from ood.data.contents.interruption import Interruption
 from ood.data.contents.journal import Journals, Replacement
 from ood.data.contents.loads import Loads, undumped_note
 from ood.data.contents.saved import SavedDirectory, SavedSite
 from ood.data.contents.saving import Saver
+from ood.data.contents.snapshot_store import Copies
 from ood.data.inventory import RELEASE, Inventory
 from ood.errors import OodError
 from ood.interfaces.data import IRetainingEngine
 from ood.model.copies import Gap, KeptCopy
-from ood.model.dumps import DumpOptions
+from ood.model.data.dumps import DumpOptions
 from ood.model.logins import Login
 
 PENDING = "the replaced data, which is set aside until this snapshot is complete"

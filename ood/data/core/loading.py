@@ -11,7 +11,7 @@ import re
 from functools import cached_property
 
 from ood.data.core.written import Files, held_directories, outermost_new
-from ood.model.written import MANIFESTS, PACKAGES
+from ood.model.data.persistent_files import MANIFESTS, PACKAGES
 
 MODULES = frozenset(
     {".js", ".mjs", ".cjs", ".ts", ".mts", ".cts", ".jsx", ".tsx", ".coffee", ".node", ".wasm"}

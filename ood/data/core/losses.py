@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from ood.model.tables import ROWS_COUNTED_MAX, has_own_tables, is_journal, listed
+from ood.model.data.tables import ROWS_COUNTED_MAX, has_own_tables, is_journal, listed
 
 HALF, A_TENTH, ANY_ROW = 0.5, 0.1, 0.0
 """Shares of a table's rows whose deletion is a loss: usually, since visitors delete some at any

@@ -12,8 +12,8 @@ from collections import defaultdict
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from ood.detect.core.running import cache_test
-from ood.model.written import CODE, DATABASES, MANIFESTS, Version, Written
+from ood.detect.core.framework_caches import cache_test
+from ood.model.data.persistent_files import CODE, DATABASES, MANIFESTS, Version, Written
 
 Files = Mapping[str, Version]
 """Files, links and empty directories by path in the release; directories end with a slash."""

@@ -1,4 +1,4 @@
-"""Dumps a database again if a table was altered meanwhile; see :mod:`ood.model.alterations`."""
+"""Dumps a database again if a table was altered meanwhile."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import TypeVar
 
-from ood.model.alterations import ATTEMPTS, altered_tables, doubts
+from ood.model.data.altered_tables import ATTEMPTS, altered_tables, doubts
 
 T = TypeVar("T")
 

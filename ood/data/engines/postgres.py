@@ -28,12 +28,12 @@ from ood.data.clients import (
     undoing,
 )
 from ood.data.core import postgres as sql
-from ood.data.core.postgresdigest import differences
-from ood.data.core.postgresproperties import SCHEMAS, Companion
+from ood.data.core.postgres_digest import differences
+from ood.data.core.postgres_properties import SCHEMAS, Companion
 from ood.data.dumpoutput import DumpOutput, IPipingEngine
 from ood.data.engines.postgres_background import WatchedDump
-from ood.data.engines.postgresdumps import DUMP, Dump, write_companion
-from ood.data.engines.postgresserver import (
+from ood.data.engines.postgres_dumps import DUMP, Dump, write_companion
+from ood.data.engines.postgres_server import (
     ADMINISTRATOR,
     PACKAGES,
     PROGRAMS,
@@ -45,7 +45,7 @@ from ood.data.engines.postgresserver import (
     pg_dump,
     program,
 )
-from ood.data.engines.postgresstaging import Staging
+from ood.data.engines.postgres_staging import Staging
 from ood.data.engines.shared import SharedServerEngine
 from ood.data.logins import database_name, new_login
 from ood.errors import OodError

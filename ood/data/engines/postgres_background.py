@@ -19,11 +19,11 @@ from twisted.internet.task import deferLater
 from ood.common.background import Background
 from ood.data.clients import Clients
 from ood.data.core import postgres as sql
-from ood.data.core.postgresproperties import Companion
+from ood.data.core.postgres_properties import Companion
 from ood.data.dumpoutput import DumpOutput
 from ood.data.engines.alterations import undisturbed
 from ood.errors import OodError
-from ood.model.alterations import altered_tables
+from ood.model.data.altered_tables import altered_tables
 from ood.model.logins import ClientProgram
 
 WAIT_SECONDS = 1.0

@@ -6,8 +6,8 @@ import re
 from collections.abc import Collection
 from typing import NamedTuple
 
-from ood.detect.core.running import cache_test
-from ood.model.written import CODE, DATABASES, MANIFESTS, PACKAGES
+from ood.detect.core.framework_caches import cache_test
+from ood.model.data.persistent_files import CODE, DATABASES, MANIFESTS, PACKAGES
 
 PACKAGES_CACHE = f"{PACKAGES}/.cache"
 """The only place among the packages where a site can create files."""

@@ -8,7 +8,7 @@ from zlib import crc32
 
 from ood.detect.building.facts import COMMAND_FILE
 from ood.detect.schema.facts import APPLIED
-from ood.model.engines import MARIADB, POSTGRES, SQLITE
+from ood.model.data.engines import MARIADB, POSTGRES, SQLITE
 
 _FILL_SQLITE = (
     "import os, sqlite3, sys; new = sqlite3.connect(':memory:')\n"

@@ -10,8 +10,8 @@ from typing import Any, NamedTuple
 import msgspec
 
 from ood.deploy.core.pnpmlock import PNPM, project_packages
-from ood.model import semver
-from ood.model.audit import Fix, fixed_version
+from ood.model.security.vulnerabilities import Fix, fixed_version
+from ood.model.values import semver
 
 LOCK_BYTES_MAX = 32 << 20
 """Largest lock file: that of a large monorepo has 3 MB."""

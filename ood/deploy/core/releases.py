@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from urllib.parse import unquote
 
-from ood.model.names import RELEASE
+from ood.model.values.names import RELEASE
 
 RELEASES_KEPT = 5
 """Releases to keep, including the current one: enough to go back a working day."""

@@ -25,7 +25,7 @@ from ood.deploy.nodes.pip import PipIndex
 from ood.deploy.nodes.releases import NodeReleases
 from ood.deploy.nodes.wheel import link_programs, unpack
 from ood.errors import UnavailableError
-from ood.model.nodeversions import Version, format_version, parse_version
+from ood.model.values.node_versions import Version, format_version, parse_version
 from ood.system.accounts import find, runner_of
 from ood.system.command import ResolvedCommand
 from ood.system.runner import Runner

@@ -16,7 +16,7 @@ from pathlib import Path
 
 from ood.common.system import SYSTEM_PATH
 from ood.errors import UnavailableError
-from ood.model.nodeversions import Version, format_version, parse_version
+from ood.model.values.node_versions import Version, format_version, parse_version
 from ood.system.accounts import find, nobody, obstacle
 from ood.system.command import ResolvedCommand
 from ood.system.runner import Runner

@@ -11,7 +11,7 @@ from pathlib import Path
 from ood.common import userfiles
 from ood.deploy.archives.unpack import downloader_environment
 from ood.errors import UnavailableError
-from ood.model.nodeversions import SAFER, Version, format_version, parse_version
+from ood.model.values.node_versions import SAFER, Version, format_version, parse_version
 from ood.system.accounts import nobody
 from ood.system.runner import Runner
 from ood.system.subprograms import separate

@@ -19,7 +19,13 @@ from ood.common.bootstrap import become
 from ood.deploy.archives.download import download
 from ood.deploy.archives.entry import ArchiveError
 from ood.deploy.archives.program import fill
-from ood.model.nodeversions import SAFER, Version, format_version, parse_range, parse_version
+from ood.model.values.node_versions import (
+    SAFER,
+    Version,
+    format_version,
+    parse_range,
+    parse_version,
+)
 
 NPM = "lib/node_modules/npm"
 """Path of npm in a release of Node."""

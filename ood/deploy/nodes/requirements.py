@@ -15,7 +15,7 @@ from ood.common import userfiles
 from ood.common.clock import wall_time
 from ood.deploy.core.lockfiles import PackageRequirements, Requirement, package_requirements
 from ood.model.document import App
-from ood.model.nodeversions import (
+from ood.model.values.node_versions import (
     GUARDED_SINCE,
     Range,
     Version,

@@ -28,7 +28,7 @@ from ood.detect.directory import Directory
 from ood.errors import Fault, InvalidError, OodError, UnavailableError
 from ood.interfaces import INodeVersions
 from ood.model.document import App, Document
-from ood.model.nodeversions import (
+from ood.model.values.node_versions import (
     SYSTEM,
     NodeChoice,
     Range,

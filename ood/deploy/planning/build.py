@@ -24,6 +24,7 @@ from ood.detect.core.plan import Build, Question
 from ood.detect.core.project import PACKAGE
 from ood.errors import QuestionError, ReleaseError
 from ood.model import plan
+from ood.model.data.tables import listed
 from ood.model.plan import (
     BUILD,
     DECLARED,
@@ -35,7 +36,6 @@ from ood.model.plan import (
     Plan,
     Suggestion,
 )
-from ood.model.tables import listed
 
 
 class Task(NamedTuple):

@@ -24,8 +24,8 @@ from ood.detect.databases.advice import (
 from ood.detect.databases.diagnosis import Diagnosis, add_command, fixed_login, obstacles
 from ood.detect.databases.facts import DatabaseFacts, LoginVariable, Need
 from ood.model import logins
-from ood.model.databaseurls import LOCATING, leading_elsewhere
-from ood.model.engines import DIALECTS, FILE, LIBPQ, REDIS, SQL, SQLITE, usual_variable
+from ood.model.data.database_urls import LOCATING, leading_elsewhere
+from ood.model.data.engines import DIALECTS, FILE, LIBPQ, REDIS, SQL, SQLITE, usual_variable
 from ood.model.logins import Login
 from ood.model.plan import (
     DATABASE,

@@ -15,10 +15,10 @@ from ood.deploy.planning.databases import Provided
 from ood.deploy.planning.serving import can_wrap
 from ood.deploy.planning.situation import Situation
 from ood.detect.schema.facts import MIGRATES, RELEASE_COMMAND, SETS_UP, SchemaFacts, Step
-from ood.model.engines import MONGODB, POSTGRES, SQL, SQLITE
+from ood.model.data.engines import MONGODB, POSTGRES, SQL, SQLITE
+from ood.model.data.tables import has_own_tables, is_journal
+from ood.model.deployment.release import Tables
 from ood.model.plan import NONE
-from ood.model.release import Tables
-from ood.model.tables import has_own_tables, is_journal
 
 NOT_EMPTY = "it is only known to be safe on an empty database"
 ELSEWHERE = "it may change a database other than the one that ood has for the app"

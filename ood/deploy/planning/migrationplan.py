@@ -13,8 +13,8 @@ from ood.deploy.planning.orms import unknown_version
 from ood.deploy.planning.situation import Situation
 from ood.detect.schema.facts import RELEASE_COMMAND, SETS_UP, Step
 from ood.errors import ReleaseError
+from ood.model.data.tables import listed
 from ood.model.plan import DECLARED, EDIT, NONE, RELEASE, SKIP, Entry, Plan, Suggestion
-from ood.model.tables import listed
 from ood.system.command import OWN_PROGRAMS
 
 _AUTH_MIGRATE = "npx --yes --package auth -c 'node $(command -v auth) migrate --yes'"

@@ -18,7 +18,7 @@ from ood.detect.building.facts import (
     ApiUse,
 )
 from ood.errors import SiteWithApi
-from ood.model.placeholders import URL
+from ood.model.data.tables import listed
 from ood.model.plan import (
     EDIT,
     INFERRED,
@@ -28,7 +28,7 @@ from ood.model.plan import (
     Suggestion,
     merged,
 )
-from ood.model.tables import listed
+from ood.model.values.placeholders import URL
 
 NUXT_ROUTE = "server/routes/api/[...].ts"
 """Nuxt uses one address in browsers and on its server, which handles its own paths internally."""

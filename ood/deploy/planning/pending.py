@@ -11,8 +11,8 @@ from collections.abc import Mapping, Sequence
 from ood.deploy.planning.migration import Database
 from ood.deploy.planning.situation import Situation
 from ood.detect.schema.facts import MIGRATES, SchemaFacts, Step
-from ood.model.engines import MONGODB, SQLITE
-from ood.model.tables import is_journal
+from ood.model.data.engines import MONGODB, SQLITE
+from ood.model.data.tables import is_journal
 
 MONGODB_JOURNAL = "changelog"
 """The collection in which migrate-mongo records its migrations."""

@@ -11,12 +11,18 @@ from ood.detect.building.facts import (
     SCRIPT,
     START_COMMAND,
 )
-from ood.model.apptypes import CRON, TASK_NOUNS, WORKER
+from ood.model.apps.tasks import (
+    NAME_LENGTH_MAX,
+    TASKS_MAX,
+    add_command,
+    name_for,
+    replace_part_command,
+)
+from ood.model.apps.types import CRON, TASK_NOUNS, WORKER
 from ood.model.document import to_plain
 from ood.model.plan import (
     Suggestion,
 )
-from ood.model.tasks import NAME_LENGTH_MAX, TASKS_MAX, add_command, name_for, replace_part_command
 
 
 def other_commands(situation: Situation) -> Iterator[Suggestion]:

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 
 from ood.detect.core.plan import Server, Site
 from ood.detect.core.project import texts
-from ood.model.apptypes import STATIC
-from ood.model.nodeversions import SYSTEM, NodeChoice
+from ood.model.apps.types import STATIC
+from ood.model.deployment.release import Release
 from ood.model.plan import (
     DECLARED,
     NODE,
@@ -20,7 +20,7 @@ from ood.model.plan import (
     Plan,
     merged,
 )
-from ood.model.release import Release
+from ood.model.values.node_versions import SYSTEM, NodeChoice
 
 EARLIER = "set up by an earlier version of ood"
 

@@ -14,7 +14,7 @@ from ood.detect.building.facts import (
     STAYS,
 )
 from ood.detect.request import SOURCES, Request, Start
-from ood.model.apptypes import STATIC
+from ood.model.apps.types import STATIC
 from ood.model.plan import (
     NONE,
     START,

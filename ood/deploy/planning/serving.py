@@ -35,7 +35,7 @@ from ood.detect.core.plan import Copy, Server, Site
 from ood.detect.core.project import PACKAGE
 from ood.detect.runtime.facts import RuntimeFacts
 from ood.errors import ReleaseError
-from ood.model.apptypes import STATIC, WORKER
+from ood.model.apps.types import STATIC, WORKER
 from ood.model.document import BY_HAND
 from ood.model.plan import (
     DECLARED,

@@ -9,9 +9,9 @@ from typing import Any, NamedTuple
 
 from ood.detect.core.project import texts
 from ood.detect.facts import Facts
+from ood.model.deployment.release import Order, Release
 from ood.model.document import App, to_plain
 from ood.model.plan import COMMANDS, SKIP
-from ood.model.release import Order, Release
 from ood.model.sitefile import SiteFile
 
 

@@ -16,11 +16,11 @@ from ood.deploy.planning.situation import Situation
 from ood.detect.core.project import texts
 from ood.detect.facts import Facts
 from ood.detect.variables.facts import ExposedSecret, Variable
-from ood.model.builtin import ACTIONS_KEY, is_built_in
-from ood.model.placeholders import DATA, URL
+from ood.model.apps.variables import GENERATED, is_app_variable
+from ood.model.deployment.build_variables import ACTIONS_KEY, is_built_in
+from ood.model.deployment.release import Release
 from ood.model.plan import DECLARED, INFERRED, SECRET, SKIP, VARIABLE, Entry, Plan, Suggestion
-from ood.model.release import Release
-from ood.model.variables import GENERATED, is_app_variable
+from ood.model.values.placeholders import DATA, URL
 
 KEPT = "an earlier release"
 NAMES_SHOWN = 40

@@ -17,7 +17,7 @@ from ood.common.background import InThread
 from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.deploy.releases.files import PARTIAL
 from ood.errors import ReleaseError
-from ood.model.written import UNWATCHED
+from ood.model.data.persistent_files import UNWATCHED
 from ood.system.accounts import SystemUser
 from ood.system.command import ResolvedCommand
 from ood.system.elf import is_program

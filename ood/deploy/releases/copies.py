@@ -14,9 +14,9 @@ from ood.common.background import InThread, TaskService, completed, to_the_end
 from ood.deploy.releases import archive
 from ood.deploy.releases.files import RELEASE_MODE, ReleaseFiles, Rescue, remove_tree
 from ood.errors import OodError
-from ood.model.apptypes import STATIC
+from ood.model.apps.types import STATIC
+from ood.model.deployment.release import Release
 from ood.model.document import App
-from ood.model.release import Release
 from ood.system.accounts import find
 from ood.system.runner import Runner
 from ood.system.sealing import can_seal

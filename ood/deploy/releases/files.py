@@ -25,8 +25,8 @@ from ood.common.system import SYSTEM_ENVIRONMENT
 from ood.deploy.core.layout import PACKAGES_CACHE, layout_of, package_directories
 from ood.deploy.core.releases import newest_first
 from ood.errors import ConflictError, ReleaseError
-from ood.model.release import FACTS, Release, data_directory, release_directory
-from ood.model.written import PACKAGES
+from ood.model.data.persistent_files import PACKAGES
+from ood.model.deployment.release import FACTS, Release, data_directory, release_directory
 from ood.system import sealing
 from ood.system.accounts import SystemUser, describe, find, obstacle
 from ood.system.command import ResolvedCommand

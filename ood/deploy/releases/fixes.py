@@ -28,7 +28,7 @@ from ood.detect.core.plan import PackageManager
 from ood.detect.core.project import PACKAGE, BrokenPackageError, Project
 from ood.detect.directory import TEXT_BYTES_MAX, Directory
 from ood.errors import ReleaseError
-from ood.model.audit import Fix
+from ood.model.security.vulnerabilities import Fix
 from ood.system.command import NodeRuntime
 
 REMOVE_SECONDS_MAX = 300.0

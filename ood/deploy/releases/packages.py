@@ -27,7 +27,7 @@ from ood.common.atomic import replace_file
 from ood.deploy.core.layout import is_package_code
 from ood.deploy.core.reuse import Inputs, inputs_of, is_bookkeeping
 from ood.deploy.releases.relocation import offsets, relocate
-from ood.model.written import PACKAGES, UNWATCHED
+from ood.model.data.persistent_files import PACKAGES, UNWATCHED
 from ood.system.accounts import SystemUser
 from ood.system.sealing import Freezer, check_room, duplicate, is_sealed_file
 from ood.system.usertree import PUBLIC_MODE, Entry, Owner, Tree

@@ -9,10 +9,10 @@ from twisted.logger import Logger
 
 from ood.errors import OodError
 from ood.interfaces.data import ICountingEngine, IDatabases
-from ood.model.engines import SQL
+from ood.model.data.engines import SQL
+from ood.model.data.tables import ROWS_COUNTED_MAX, has_own_tables
+from ood.model.deployment.release import Release
 from ood.model.logins import Login
-from ood.model.release import Release
-from ood.model.tables import ROWS_COUNTED_MAX, has_own_tables
 
 _log = Logger()
 

@@ -14,12 +14,12 @@ from ood.common.background import InThread
 from ood.deploy.nodes.versions import NodeVersions
 from ood.deploy.releases.files import ReleaseFiles
 from ood.interfaces.data import IDatabases
-from ood.model.document import App
-from ood.model.placeholders import with_databases
-from ood.model.publicurl import PublicUrl, public_url
-from ood.model.release import (
+from ood.model.deployment.public_url import PublicUrl, public_url
+from ood.model.deployment.release import (
     placed,
 )
+from ood.model.document import App
+from ood.model.values.placeholders import with_databases
 from ood.system.command import NodeRuntime
 
 

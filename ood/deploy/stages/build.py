@@ -24,7 +24,7 @@ from ood.deploy.planning.processes import other_commands
 from ood.deploy.planning.request import is_settled, request_for
 from ood.deploy.planning.serving import OLD_OPENSSL, Serving, built, can_wrap
 from ood.deploy.planning.situation import Situation
-from ood.deploy.releases import ownapi, pruning
+from ood.deploy.releases import api_url_rewrite, pruning
 from ood.deploy.releases.installing import Installation
 from ood.deploy.releases.managers import npm_major, on_machine
 from ood.deploy.releases.steps import Steps
@@ -119,7 +119,9 @@ class Build:
         async with self._tools.analyzer.standing_by(context.target, context.account):
             self._job = await self._carry_out(self._job, runtime)
             if connection.address is not None:
-                await ownapi.connect_server(steps, self.facts.build.directory, connection.address)
+                await api_url_rewrite.connect_server(
+                    steps, self.facts.build.directory, connection.address
+                )
             facts = await self._examine(hidden)
 
         before_start = (
@@ -201,7 +203,7 @@ class Build:
                 recipe, os.path.join(recipe.directory, facts.site.directory)
             )
         if serving.ports and serving.pages:
-            await ownapi.connect_pages(self._steps, serving.pages, serving.ports)
+            await api_url_rewrite.connect_pages(self._steps, serving.pages, serving.ports)
         for copy in serving.copies:
             await self._copy(copy)
         await self._write(serving.files)

@@ -18,10 +18,10 @@ from ood.detect.facts import Facts
 from ood.detect.variables.facts import ENV_FILES
 from ood.errors import MissingPackagesError, OodError
 from ood.interfaces.data import IDatabases
-from ood.model.engines import SQL, TITLES
+from ood.model.data.engines import SQL, TITLES
 from ood.model.logins import Login
-from ood.model.placeholders import DATA, DATABASE, database_port
 from ood.model.plan import Plan
+from ood.model.values.placeholders import DATA, DATABASE, database_port
 from ood.net.listen import port_is_free
 from ood.text.dotenv import assignments
 

@@ -26,9 +26,9 @@ from ood.deploy.planning.migration import (
 )
 from ood.deploy.planning.pending import MONGODB_JOURNAL, journal_rows
 from ood.deploy.planning.situation import Situation
+from ood.deploy.releases.inherited_state import build_settings
 from ood.deploy.releases.rowcounts import rows_in
 from ood.deploy.releases.steps import Steps
-from ood.deploy.releases.successor import build_settings
 from ood.deploy.releases.tools import Tools
 from ood.detect.databases.diagnosis import advice, refused_login
 from ood.detect.facts import Facts
@@ -41,10 +41,10 @@ from ood.detect.schema.facts import (
     Step,
 )
 from ood.errors import ReleaseError
-from ood.model.engines import MONGODB, SQL, SQLITE
+from ood.model.data.engines import MONGODB, SQL, SQLITE
+from ood.model.data.tables import has_own_tables, is_journal, listed
+from ood.model.deployment.release import MIGRATING, Tables
 from ood.model.plan import Plan
-from ood.model.release import MIGRATING, Tables
-from ood.model.tables import has_own_tables, is_journal, listed
 from ood.system.command import OWN_PROGRAMS
 from ood.text.encoding import without_colours
 

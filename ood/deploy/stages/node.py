@@ -11,8 +11,8 @@ from ood.deploy.planning.recorded import node_entry
 from ood.deploy.releases.steps import Steps
 from ood.deploy.releases.tools import Tools
 from ood.model.document import App
-from ood.model.nodeversions import NodeChoice
 from ood.model.plan import Plan
+from ood.model.values.node_versions import NodeChoice
 from ood.system.command import NodeRuntime
 
 

@@ -11,9 +11,9 @@ from ood.deploy.planning.situation import Situation
 from ood.deploy.planning.variables import plan_variables
 from ood.deploy.releases.steps import Steps
 from ood.deploy.releases.tools import Tools
-from ood.model.builtin import ACTIONS_KEY
-from ood.model.placeholders import DATA
-from ood.model.variables import SECRET_BYTES
+from ood.model.apps.variables import SECRET_BYTES
+from ood.model.deployment.build_variables import ACTIONS_KEY
+from ood.model.values.placeholders import DATA
 
 MKDIR_SECONDS_MAX = 60.0
 """Enough for a busy disk."""

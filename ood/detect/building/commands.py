@@ -22,7 +22,7 @@ from ood.detect.core.scripts import DEPTH_MAX as EXPANDED_DEPTH
 from ood.detect.core.scripts import expanded
 from ood.detect.orms.prisma import GENERATES
 from ood.detect.source.index import index_of
-from ood.model.placeholders import PORT
+from ood.model.values.placeholders import PORT
 
 DEPTH_MAX = 5
 """Maximum depth of scripts that call each other."""

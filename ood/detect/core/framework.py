@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 from ood.detect.core.plan import Copy, Result, Server, Serving, Site
 from ood.detect.core.project import Project
 from ood.detect.source.index import index_of
-from ood.model.placeholders import fill
+from ood.model.values.placeholders import fill
 
 GENERAL = 50
 """Rank of tools that other frameworks are built on, such as Vite."""

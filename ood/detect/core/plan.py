@@ -18,8 +18,8 @@ class Server:
     """A server, as settings of an app.
 
     :ivar script: the file relative to the app's directory; with npm the name of a script.
-    :ivar args: its arguments; :data:`~ood.model.placeholders.DATA` and
-        :data:`~ood.model.placeholders.PORT` in them and in ``env`` are replaced later.
+    :ivar args: its arguments; :data:`~ood.model.values.placeholders.DATA` and
+        :data:`~ood.model.values.placeholders.PORT` in them and in ``env`` are replaced later.
     :ivar writes: paths below the app's directory that the program writes to and needs again.
     :ivar makes_database: whether its first start takes long, because it creates a database.
     :ivar health: a page that exists only once it is ready, if it listens earlier.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from ood.detect.core.project import Project
-from ood.model.placeholders import DATA
+from ood.model.values.placeholders import DATA
 
 PLUGIN_DIRECTORIES: Mapping[str, str] = {
     "node-red": f"{DATA}/.node-red",

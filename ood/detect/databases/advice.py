@@ -10,9 +10,9 @@ from ood.detect.databases.diagnosis import Diagnosis, add_command, fixed_login
 from ood.detect.databases.facts import DatabaseFacts, Need
 from ood.detect.facts import Facts
 from ood.errors import Choice, QuestionError
-from ood.model.builtin import is_built_in
-from ood.model.databaseurls import local_login, usual_login
-from ood.model.engines import MONGODB, PORTS, POSTGRES, REDIS, TITLES, usual_variable
+from ood.model.data.database_urls import local_login, usual_login
+from ood.model.data.engines import MONGODB, PORTS, POSTGRES, REDIS, TITLES, usual_variable
+from ood.model.deployment.build_variables import is_built_in
 from ood.model.logins import DATABASE, NONE, Login
 from ood.model.plan import DECLARED, Suggestion
 

@@ -21,8 +21,8 @@ from ood.detect.orms.analysis import find_orms
 from ood.detect.orms.facts import Orm
 from ood.detect.request import Request
 from ood.detect.source.index import Index, index_of
-from ood.model.databaseurls import LOCATING
-from ood.model.engines import REDIS, SQL, SQLITE, TITLES
+from ood.model.data.database_urls import LOCATING
+from ood.model.data.engines import REDIS, SQL, SQLITE, TITLES
 
 WORDS_CHARACTERS_MAX = 300_000
 """Size of an app's vocabulary to keep; that of a few megabytes of code fits."""

@@ -13,8 +13,8 @@ from ood.detect.source.roles import Role
 from ood.detect.source.syntax import Condition, Node
 from ood.detect.source.tracing import Flow
 from ood.detect.source.values import Imported, Joined, Record, Text, Values, Variable
-from ood.model.databaseurls import LOCAL, LOCATING, SERVER
-from ood.model.engines import MONGODB, REDIS, SQL
+from ood.model.data.database_urls import LOCAL, LOCATING, SERVER
+from ood.model.data.engines import MONGODB, REDIS, SQL
 
 CONNECTIONS_MAX = 100
 """Connections to examine; an app has a few, or one in each of its scripts."""

@@ -8,8 +8,8 @@ from shlex import quote
 from typing import NamedTuple
 
 from ood.detect.databases.facts import Access, DatabaseFacts, Literal
-from ood.model.databaseurls import LOCAL
-from ood.model.engines import MONGODB, PORTS, TITLES
+from ood.model.data.database_urls import LOCAL
+from ood.model.data.engines import MONGODB, PORTS, TITLES
 from ood.model.logins import Login
 from ood.model.plan import Suggestion
 from ood.text.phrases import NO_DATABASE_TLS, SELF_SIGNED

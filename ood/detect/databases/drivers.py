@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 
-from ood.model.engines import MARIADB, MONGODB, POSTGRES, REDIS, SQLITE
+from ood.model.data.engines import MARIADB, MONGODB, POSTGRES, REDIS, SQLITE
 
 ANY_SERVER, LIBSQL = "sql", "libsql"
 """Engines of a library that works with any SQL server, and of SQLite behind a URL."""

@@ -14,7 +14,7 @@ from ood.detect.databases.names import WORDS
 from ood.detect.orms.facts import Orm
 from ood.detect.source.environment import reads_in
 from ood.detect.source.index import Index
-from ood.model.engines import MONGODB, REDIS, SQL, SQLITE
+from ood.model.data.engines import MONGODB, REDIS, SQL, SQLITE
 from ood.model.plan import DECLARED
 
 SERVER_DIRECTORIES = ("server", "backend")

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 
 import msgspec
 
-from ood.model.databaseurls import LOCATING
-from ood.model.engines import SQL, usual_variable
+from ood.model.data.database_urls import LOCATING
+from ood.model.data.engines import SQL, usual_variable
 from ood.model.plan import INFERRED
 
 

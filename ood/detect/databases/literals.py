@@ -9,8 +9,8 @@ from ood.detect.databases.facts import Access, Literal
 from ood.detect.source.index import Index
 from ood.detect.source.syntax import Node
 from ood.detect.source.values import Text
-from ood.model.databaseurls import LOCAL, SERVER
-from ood.model.engines import MARIADB, MONGODB, POSTGRES, REDIS, SQL, usual_variable
+from ood.model.data.database_urls import LOCAL, SERVER
+from ood.model.data.engines import MARIADB, MONGODB, POSTGRES, REDIS, SQL, usual_variable
 
 TEXT_LENGTH_MAX = 63
 """Characters of a name to keep, which is PostgreSQL's limit."""

@@ -24,9 +24,8 @@ from ood.detect.orms.facts import Orm
 from ood.detect.source.environment import env_reads, is_test
 from ood.detect.source.index import Index
 from ood.detect.variables.envfiles import file_variables
-from ood.model.builtin import is_built_in
-from ood.model.databaseurls import LOCATING, SERVER, remote_host
-from ood.model.engines import (
+from ood.model.data.database_urls import LOCATING, SERVER, remote_host
+from ood.model.data.engines import (
     DIALECTS,
     FILE,
     LIBPQ,
@@ -37,6 +36,7 @@ from ood.model.engines import (
     SQLITE,
     usual_variable,
 )
+from ood.model.deployment.build_variables import is_built_in
 from ood.model.plan import DECLARED
 
 _PARTS = ("user", "password", "host", "port", "database")

@@ -12,7 +12,7 @@ from ood.detect.source.environment import reads_in
 from ood.detect.source.index import Index
 from ood.detect.source.roles import Role
 from ood.detect.variables.envfiles import example_files
-from ood.model.engines import DIALECTS, MARIADB, MONGODB, POSTGRES, REDIS, usual_variable
+from ood.model.data.engines import DIALECTS, MARIADB, MONGODB, POSTGRES, REDIS, usual_variable
 from ood.text.dotenv import assignments
 
 NAMES_MAX = 300

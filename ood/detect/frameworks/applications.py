@@ -8,7 +8,7 @@ from ood.detect.core.application import (
     application_of,
     only_program,
 )
-from ood.model.placeholders import DATA, PORT, URL
+from ood.model.values.placeholders import DATA, PORT, URL
 
 any_application = AnyApplication("any-application", application_of, FIRST + 1)
 installed = AnyApplication("installed-application", only_program, LAST)

@@ -1,7 +1,7 @@
 """Frameworks whose build is a server or static files, depending on their configuration."""
 
 from ood.detect.core.framework import Copy, Directory, Framework, Output, Server, Site
-from ood.model.placeholders import HOSTS
+from ood.model.values.placeholders import HOSTS
 
 STANDALONE = "{out}/standalone/{here}"
 BUILT = "build/server/index.js"

@@ -15,7 +15,7 @@ from ood.detect.orms.provider import (
     Package,
     Provider,
 )
-from ood.model.engines import SQLITE
+from ood.model.data.engines import SQLITE
 
 _USE_BUILD = "env MIKRO_ORM_CLI_USE_TS_NODE=false MIKRO_ORM_CLI_PREFER_TS=false"
 """Versions 6 and 7 can't load ES modules in TypeScript by themselves."""

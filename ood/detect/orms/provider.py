@@ -14,7 +14,7 @@ from ood.detect.source.index import index_of
 from ood.detect.source.roles import Role
 from ood.detect.source.scopes import definition_of, file_of
 from ood.detect.source.syntax import Node
-from ood.model.engines import MARIADB, MONGODB, POSTGRES, SQLITE
+from ood.model.data.engines import MARIADB, MONGODB, POSTGRES, SQLITE
 from ood.model.plan import DECLARED
 
 ENGINES = {

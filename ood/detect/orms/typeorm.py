@@ -19,7 +19,7 @@ from ood.detect.orms.provider import (
 )
 from ood.detect.source.scopes import file_of
 from ood.detect.source.syntax import Node
-from ood.model.engines import SQLITE
+from ood.model.data.engines import SQLITE
 from ood.model.plan import DECLARED, INFERRED
 from ood.text.yamltext import scalars
 

@@ -13,9 +13,9 @@ from ood.detect.detection import detectors
 from ood.detect.request import Request, Start
 from ood.detect.runtime.aliases import aliases, resolving_script
 from ood.detect.runtime.facts import RuntimeFacts
+from ood.detect.runtime.in_memory_state import Saving, saving_of
 from ood.detect.runtime.listening import background_work
 from ood.detect.runtime.paths import sqlite_directories
-from ood.detect.runtime.saving import Saving, saving_of
 from ood.detect.source.imports import imported_packages
 from ood.detect.source.index import index_of
 

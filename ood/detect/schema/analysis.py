@@ -37,7 +37,7 @@ from ood.detect.schema.steps import PackageSteps, describe, for_sqlite
 from ood.detect.source.index import Index, index_of
 from ood.detect.source.roles import CODE, Role
 from ood.detect.source.syntax import Node
-from ood.model.engines import SQL, SQLITE
+from ood.model.data.engines import SQL, SQLITE
 from ood.model.plan import DECLARED, NONE
 
 STEPS_MAX = 8

@@ -16,7 +16,7 @@ from ood.detect.schema.sqltext import CREATES_TABLE
 from ood.detect.source.index import Index
 from ood.detect.source.roles import Role
 from ood.detect.source.syntax import STRINGS
-from ood.model.engines import POSTGRES, SQLITE
+from ood.model.data.engines import POSTGRES, SQLITE
 
 CHARACTERS_MAX = 2_000_000
 """Amount of SQL to report; more is a dump with data."""

@@ -34,8 +34,8 @@ from ood.detect.variables.facts import ExposedSecret, Variable, VariableFacts
 from ood.detect.variables.needs import fails_without
 from ood.detect.variables.sessions import find_signing, secure_cookie
 from ood.detect.variables.usage import Usage, find_usages
-from ood.model.placeholders import DATA, URL
-from ood.model.variables import PLACEHOLDER, is_app_variable, is_plain_value
+from ood.model.apps.variables import PLACEHOLDER, is_app_variable, is_plain_value
+from ood.model.values.placeholders import DATA, URL
 
 VARIABLES_MAX = 1_000
 """Variables of each kind to examine; large apps have a few hundred."""

@@ -9,9 +9,9 @@ from ood.detect.building.dockerfile import image
 from ood.detect.core.project import PACKAGE, Project, texts
 from ood.detect.frameworks.fullstack import nextjs
 from ood.detect.variables.facts import Variable
-from ood.model.builtin import ACTIONS_KEY
-from ood.model.placeholders import DATA, URL
-from ood.model.variables import GENERATED_BASE64
+from ood.model.apps.variables import GENERATED_BASE64
+from ood.model.deployment.build_variables import ACTIONS_KEY
+from ood.model.values.placeholders import DATA, URL
 
 DESCRIPTION_LENGTH_MAX = 120
 """Characters of a developer's description that fit into a suggestion."""

@@ -14,8 +14,8 @@ from ood.detect.core.project import Project
 from ood.detect.source.index import Index
 from ood.detect.variables.envfiles import example_files
 from ood.detect.variables.usage import Usage
-from ood.model.placeholders import URL
-from ood.model.variables import QUANTITY, is_plain_value
+from ood.model.apps.variables import QUANTITY, is_plain_value
+from ood.model.values.placeholders import URL
 from ood.text.dotenv import assignments
 
 _BOOLEAN = re.compile(r"[01tfyn]|true|false|on|off|yes|no|(?:en|dis)abled?|always|never", re.I)

@@ -13,7 +13,7 @@ from ood.detect.source.values import Text, texts, variables
 from ood.detect.variables.envfiles import Written
 from ood.detect.variables.facts import ExposedSecret
 from ood.detect.variables.usage import Usage
-from ood.model.variables import is_credential
+from ood.model.apps.variables import is_credential
 
 RANDOM_LENGTH_MIN = 16
 """Characters. Any visitor has a signed token, against which shorter secrets can be tried."""

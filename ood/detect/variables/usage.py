@@ -19,7 +19,7 @@ from ood.detect.source.syntax import CALLS, FUNCTIONS, MEMBERS, STRINGS, Node
 from ood.detect.source.tracing import Flow
 from ood.detect.source.values import Text, Values, Variable, texts, variables
 from ood.detect.variables.schemas import Rule, schema_rules
-from ood.model.variables import is_credential
+from ood.model.apps.variables import is_credential
 
 USES_MAX = 200
 """Expressions to follow for one variable; settings are used in a few dozen places at most."""

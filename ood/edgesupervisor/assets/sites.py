@@ -17,10 +17,10 @@ from ood.common.recordfile import RecordFile
 from ood.deploy.releases.files import ReleaseFiles
 from ood.edgesupervisor.assets.finding import program_files, served_files
 from ood.edgesupervisor.assets.survey import Surveyor
-from ood.model.apptypes import NODE, STATIC
+from ood.model.apps.types import NODE, STATIC
+from ood.model.deployment.release import OWN_DIRECTORY
 from ood.model.document import App, Document
-from ood.model.notify import Event
-from ood.model.release import OWN_DIRECTORY
+from ood.model.monitoring.notify import Event
 from ood.procmon.endpoints.base import Endpoint
 from ood.procmon.endpoints.pool import EndpointPool
 from ood.proxy.core.assets.releases import SiteAssets, Survey, of_files, of_program

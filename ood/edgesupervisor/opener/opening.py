@@ -10,8 +10,8 @@ from collections.abc import Callable, Mapping
 from ood.common import userfiles
 from ood.net.connect import connecting_socket
 from ood.proxy.core.static.paths import is_public
-from ood.proxy.opener import REQUEST_BYTES_MAX, Answer, Opened, Request, decode_request, encode
-from ood.proxy.privileges import give_up_privileges
+from ood.proxy.ipc.opener import REQUEST_BYTES_MAX, Answer, Opened, Request, decode_request, encode
+from ood.proxy.process.privileges import give_up_privileges
 from ood.proxy.static.files import Root
 
 

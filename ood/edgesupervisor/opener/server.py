@@ -13,7 +13,7 @@ from setproctitle import setproctitle
 from ood.common.descriptors import close_others
 from ood.edgesupervisor.opener import opening
 from ood.net.fdchannel import close_all
-from ood.proxy.opener import (
+from ood.proxy.ipc.opener import (
     ANSWER_BYTES_MAX,
     REQUEST_BYTES_MAX,
     Answer,

@@ -6,10 +6,10 @@ from collections.abc import Mapping
 from typing import Any
 
 from ood.errors import Fault
-from ood.model import valuetypes
-from ood.model.apptypes import APP_TYPES, NODE, PROGRAMS, PROXY, SITES, STATIC, WORKER
+from ood.model.apps.types import APP_TYPES, NODE, PROGRAMS, PROXY, SITES, STATIC, WORKER
+from ood.model.http.upstreams import UPSTREAMS
 from ood.model.schema.key import APP_KEYS
-from ood.model.upstreams import UPSTREAMS
+from ood.model.values import kinds
 
 UNSUPPORTED_KEYS = {
     kind: frozenset(name for name, key in APP_KEYS.items() if kind not in key.types)
@@ -27,7 +27,7 @@ def type_faults(plain: Any, prefix: str = "") -> list[Fault]:
         return []
     kind = plain.get("type", NODE)
     if kind in SITES and "port" not in plain:
-        missing = Fault(f"{prefix}port", "is missing", valuetypes.port().allowed)
+        missing = Fault(f"{prefix}port", "is missing", kinds.port().allowed)
         return [missing, *_kind_faults(plain, kind, prefix)]
     return _kind_faults(plain, kind, prefix)
 
@@ -39,7 +39,7 @@ def _kind_faults(plain: Mapping[str, Any], kind: Any, prefix: str) -> list[Fault
         return []
     has_location = "cwd" in plain or "source" in plain
     if kind in PROGRAMS and not has_location:
-        return [Fault(f"{prefix}cwd", "is missing", valuetypes.ABSOLUTE_PATH.allowed)]
+        return [Fault(f"{prefix}cwd", "is missing", kinds.ABSOLUTE_PATH.allowed)]
     if kind == WORKER and "-" in str(plain.get("instances", "")):
         problem = "can't be a range for an app of type worker: nobody visits it"
         return [Fault(f"{prefix}instances", problem, "a number, or max")]
@@ -48,7 +48,7 @@ def _kind_faults(plain: Mapping[str, Any], kind: Any, prefix: str) -> list[Fault
         return [Fault(f"{prefix}upstreams", problem, UPSTREAMS.allowed)]
     if kind == STATIC and not has_location:
         problem = "is missing: the directory with the files"
-        return [Fault(f"{prefix}cwd", problem, valuetypes.ABSOLUTE_PATH.allowed)]
+        return [Fault(f"{prefix}cwd", problem, kinds.ABSOLUTE_PATH.allowed)]
     if kind != PROXY and upstreams:
         problem = f"can't be used for an app of type {kind}"
         return [Fault(f"{prefix}upstreams", problem, "nothing, or set type to proxy")]

@@ -8,9 +8,9 @@ from typing import Any
 import msgspec
 
 from ood.errors import Fault, InvalidError
-from ood.model import appvalues
+from ood.model.apps import program
 from ood.model.document import App, Settings, to_plain
-from ood.model.notify import restored
+from ood.model.monitoring.notify import restored
 from ood.model.schema.checks import check_app, check_settings
 from ood.model.schema.key import APP_KEYS, SETTINGS_KEYS, stored_key, unknown
 from ood.model.settings.key import Key
@@ -112,8 +112,8 @@ def scaled(app: App, wanted: str) -> int | str:
         more = most + int(text)
         value = more if least == most else f"{least}-{more}"
     try:
-        instances: int | str = appvalues.INSTANCES.parse(value)
+        instances: int | str = program.INSTANCES.parse(value)
     except ValueError as error:
-        allowed = f"{appvalues.INSTANCES.allowed}; +N and -N change it; ood stop ends the app"
+        allowed = f"{program.INSTANCES.allowed}; +N and -N change it; ood stop ends the app"
         raise InvalidError([Fault("instances", str(error), allowed)]) from None
     return instances

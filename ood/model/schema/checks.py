@@ -11,12 +11,12 @@ import msgspec
 from ood.errors import Fault, InvalidError
 from ood.model.conflicts import check_conflicts
 from ood.model.document import SCHEMA_VERSION, App, Document, Settings
-from ood.model.names import APP_NAME_ALLOWED, parse_app_name
 from ood.model.schema.apptypes import type_faults
 from ood.model.schema.key import APP_KEYS, SETTINGS_KEYS, parse_values
 from ood.model.schema.services import read_services
 from ood.model.services import Service
 from ood.model.settings.key import Key, names_by_key
+from ood.model.values.names import APP_NAME_ALLOWED, parse_app_name
 from ood.text.encoding import Position, TextError
 from ood.text.jsontext import parse_json, positions
 

@@ -13,7 +13,6 @@ from typing import Any, TypeVar
 import msgspec
 
 from ood.errors import Fault, InvalidError
-from ood.model.hostnames import parse_name
 from ood.model.schema.key import parse_values
 from ood.model.services import (
     ANY_FORWARDER,
@@ -33,7 +32,8 @@ from ood.model.services import (
     wire_bytes,
 )
 from ood.model.settings.key import Key
-from ood.model.valuetypes import ValueType, choice, integer, show
+from ood.model.values.hostnames import parse_name
+from ood.model.values.kinds import ValueType, choice, integer, show
 
 Value = TypeVar("Value")
 

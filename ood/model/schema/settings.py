@@ -7,7 +7,7 @@ from typing import Any
 import msgspec
 
 from ood.model.document import Settings
-from ood.model.notify import masked
+from ood.model.monitoring.notify import masked
 from ood.model.schema.key import SETTINGS_KEYS, every_key
 from ood.model.settings.key import keys_where
 

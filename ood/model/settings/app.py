@@ -3,19 +3,20 @@
 from collections.abc import Mapping
 from typing import Annotated
 
-from ood.model import appvalues, valuetypes
-from ood.model.names import APP, APPS, RELEASE
-from ood.model.nodeversions import NODE_CHOICE, NodeChoice
-from ood.model.rules import Maintenance
-from ood.model.rulevalues import MAINTENANCE
+from ood.model.apps import program
+from ood.model.http.rule_parsers import MAINTENANCE
+from ood.model.http.rules import Maintenance
 from ood.model.settings.key import Key, Needs
 from ood.model.settings.snapshots import SnapshotSettings
+from ood.model.values import kinds
+from ood.model.values.names import APP, APPS, RELEASE
+from ood.model.values.node_versions import NODE_CHOICE, NodeChoice
 
 
 class AppSettings(SnapshotSettings, frozen=True, kw_only=True):
     """:ivar release: None if the app runs in ``cwd``.
     :ivar node_choice: None for the machine's own Node.
-    :ivar answers: see :class:`~ood.model.release.Order`.
+    :ivar answers: see :class:`~ood.model.deployment.release.Order`.
     :ivar origins: by key or ``KEY.ENTRY``: :data:`~ood.model.document.FOUND`, or the name of the
         site's own file.
     """
@@ -34,7 +35,7 @@ class AppSettings(SnapshotSettings, frozen=True, kw_only=True):
     running: Annotated[
         bool,
         Key(
-            valuetypes.BOOLEAN,
+            kinds.BOOLEAN,
             "Whether the app is started.",
             set_by="ood start and ood stop",
             needs=Needs.NOTHING,
@@ -62,7 +63,7 @@ class AppSettings(SnapshotSettings, frozen=True, kw_only=True):
     access_id: Annotated[
         str,
         Key(
-            valuetypes.TEXT,
+            kinds.TEXT,
             "Identifies the app to the users and tokens that are limited to it.",
             set_by="ood user add and ood token add",
             needs=Needs.NOTHING,
@@ -71,7 +72,7 @@ class AppSettings(SnapshotSettings, frozen=True, kw_only=True):
     answers: Annotated[
         Mapping[str, str],
         Key(
-            appvalues.TEXTS,
+            program.TEXTS,
             "Choices made when the sources were examined.",
             set_by="ood init and ood deploy",
             needs=Needs.NOTHING,
@@ -91,7 +92,7 @@ class AppSettings(SnapshotSettings, frozen=True, kw_only=True):
     cloned_secrets: Annotated[
         bool,
         Key(
-            valuetypes.BOOLEAN,
+            kinds.BOOLEAN,
             "False for a clone that was made without its original's secrets.",
             set_by="ood clone",
             needs=Needs.NOTHING,
@@ -100,7 +101,7 @@ class AppSettings(SnapshotSettings, frozen=True, kw_only=True):
     cloned_source: Annotated[
         str,
         Key(
-            valuetypes.TEXT,
+            kinds.TEXT,
             "A digest of the source and ref that a clone has inherited. Any others are its own.",
             set_by="ood clone",
             needs=Needs.NOTHING,
@@ -119,7 +120,7 @@ class AppSettings(SnapshotSettings, frozen=True, kw_only=True):
     origins: Annotated[
         Mapping[str, str],
         Key(
-            appvalues.TEXTS,
+            program.TEXTS,
             "Origins of values that no user has set.",
             set_by="ood deploy",
             needs=Needs.NOTHING,

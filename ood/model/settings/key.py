@@ -11,8 +11,8 @@ from typing import get_args, get_type_hints
 
 import msgspec
 
-from ood.model.apptypes import APP_TYPES
-from ood.model.valuetypes import ValueType
+from ood.model.apps.types import APP_TYPES
+from ood.model.values.kinds import ValueType
 
 
 class Needs(Flag):
@@ -71,8 +71,8 @@ class Key:
     :ivar for_edges: whether edges get it; otherwise they see its default. They read untrusted
         input, so they never get a secret of the app's program or source.
     :ivar in_project: whether a project's own ``ood.json`` may set it. That requires that it
-        concerns no other site, user or port, and that :mod:`ood.model.tightening` keeps it from
-        loosening the administrator's guards.
+        concerns no other site, user or port, and that :mod:`ood.model.access.tightening` keeps it
+        from loosening the administrator's guards.
     :ivar for_developers: whether the app's developers may change it. That requires that it only
         affects what runs in the app's sandbox.
     :ivar per_machine: whether each machine of a cluster has its own value.

@@ -3,18 +3,18 @@
 import re
 from typing import Annotated
 
-from ood.model import valuetypes
-from ood.model.names import APP, DOMAIN
 from ood.model.settings.key import Group, Key, Needs
 from ood.model.settings.tasks import TaskSettings
-from ood.model.valuetypes import BOOLEAN, TEXT, ValueType, checked_text
+from ood.model.values import kinds
+from ood.model.values.kinds import BOOLEAN, TEXT, ValueType, checked_text
+from ood.model.values.names import APP, DOMAIN
 
 PREVIEWS_MAX = 100
 """Each has a user, a port and databases of its own."""
 DAYS_MAX = 365
 """What has to last longer is a clone."""
 
-_PATTERNS = valuetypes.list_of(valuetypes.as_text, "patterns such as feature/*,fix/*")
+_PATTERNS = kinds.list_of(kinds.as_text, "patterns such as feature/*,fix/*")
 _SECRET = checked_text(
     re.compile(r"[!-~]{8,}").fullmatch,
     "is too short, or has other characters",
@@ -60,13 +60,13 @@ class PreviewSettings(TaskSettings, frozen=True, kw_only=True):
         _option(_SECRET, "The password of all previews; unset it to get a new one.", secret=True),
     ] = None
     previews_max: Annotated[
-        int, _option(valuetypes.integer(1, PREVIEWS_MAX), "Maximum number of previews.")
+        int, _option(kinds.integer(1, PREVIEWS_MAX), "Maximum number of previews.")
     ] = 5
     preview_days: Annotated[
-        int, _option(valuetypes.integer(1, DAYS_MAX), "Days that a preview lasts without a push.")
+        int, _option(kinds.integer(1, DAYS_MAX), "Days that a preview lasts without a push.")
     ] = 7
     preview_size: Annotated[
-        int, _option(valuetypes.SIZE, "Disk space above which a preview is removed.")
+        int, _option(kinds.SIZE, "Disk space above which a preview is removed.")
     ] = 3 << 30
     forge_token: Annotated[
         str | None,
@@ -79,5 +79,5 @@ class PreviewSettings(TaskSettings, frozen=True, kw_only=True):
     preview_of: Annotated[str | None, _record(APP, "The app that this one is a preview of.")] = None
     preview_branch: Annotated[str, _record(TEXT, "The branch that this preview shows.")] = ""
     preview_pushed: Annotated[
-        int, _record(valuetypes.integer(0, 1 << 36), "Unix time of this preview's last push.")
+        int, _record(kinds.integer(0, 1 << 36), "Unix time of this preview's last push.")
     ] = 0

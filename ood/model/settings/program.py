@@ -5,8 +5,8 @@ from typing import Annotated
 
 import msgspec
 
-from ood.model import appvalues, valuetypes
-from ood.model.apptypes import (
+from ood.model.apps import program
+from ood.model.apps.types import (
     APP_TYPES,
     BUILT,
     JOB,
@@ -18,11 +18,12 @@ from ood.model.apptypes import (
     STATIC,
     WORKER,
 )
-from ood.model.audit import ADVISORIES
-from ood.model.names import APP, APPS, DOMAINS, MACHINES, URL_PATH, USER
-from ood.model.nodeversions import NODE_VERSION
-from ood.model.outgoing import DESTINATIONS
+from ood.model.security.outgoing import DESTINATIONS
+from ood.model.security.vulnerabilities import ADVISORIES
 from ood.model.settings.key import Basic, Group, Key, Needs
+from ood.model.values import kinds
+from ood.model.values.names import APP, APPS, DOMAINS, MACHINES, URL_PATH, USER
+from ood.model.values.node_versions import NODE_VERSION
 
 
 class ProgramSettings(
@@ -37,7 +38,7 @@ class ProgramSettings(
     type: Annotated[
         str,
         Key(
-            valuetypes.choice(*APP_TYPES),
+            kinds.choice(*APP_TYPES),
             "Type of app: node is a server that ood runs, worker a program without a port, job a "
             "scheduled program; proxy forwards to other servers, static serves files.",
             needs=Needs.RESTART,
@@ -51,7 +52,7 @@ class ProgramSettings(
     cwd: Annotated[
         str,
         Key(
-            valuetypes.ABSOLUTE_PATH,
+            kinds.ABSOLUTE_PATH,
             "Working directory.",
             default_doc="given or found by `ood init`",
             needs=Needs.RESTART,
@@ -65,7 +66,7 @@ class ProgramSettings(
     port: Annotated[
         int,
         Key(
-            valuetypes.port(),
+            kinds.port(),
             "The app's own port on 127.0.0.1, passed to it as PORT.",
             default_doc="assigned by `ood init`",
             needs=Needs.RESTART,
@@ -77,7 +78,7 @@ class ProgramSettings(
     script: Annotated[
         str | None,
         Key(
-            valuetypes.TEXT,
+            kinds.TEXT,
             "File to run, relative to cwd; with interpreter npm, a script in package.json.",
             types=PROGRAMS,
             needs=Needs.RESTART,
@@ -91,7 +92,7 @@ class ProgramSettings(
     args: Annotated[
         tuple[str, ...],
         Key(
-            appvalues.ARGUMENTS,
+            program.ARGUMENTS,
             "Arguments for the script.",
             types=PROGRAMS,
             needs=Needs.RESTART,
@@ -104,7 +105,7 @@ class ProgramSettings(
     node_args: Annotated[
         tuple[str, ...],
         Key(
-            appvalues.ARGUMENTS,
+            program.ARGUMENTS,
             "Arguments for Node itself.",
             types=PROGRAMS,
             needs=Needs.RESTART,
@@ -118,7 +119,7 @@ class ProgramSettings(
     interpreter: Annotated[
         str,
         Key(
-            valuetypes.TEXT,
+            kinds.TEXT,
             "Program that runs the script: node, npm or another one; none if the script is "
             "executable.",
             types=PROGRAMS,
@@ -145,7 +146,7 @@ class ProgramSettings(
     env: Annotated[
         Mapping[str, str],
         Key(
-            appvalues.ENVIRONMENT,
+            program.ENVIRONMENT,
             "Environment variables.",
             types=BUILT,
             needs=Needs.RESTART,
@@ -164,7 +165,7 @@ class ProgramSettings(
     instances: Annotated[
         int | str,
         Key(
-            appvalues.INSTANCES,
+            program.INSTANCES,
             "Number of workers. Within a range it follows the load; with 0-N, the app sleeps "
             "while nobody visits it.",
             types=LASTING,
@@ -177,7 +178,7 @@ class ProgramSettings(
     idle_timeout: Annotated[
         int,
         Key(
-            valuetypes.DURATION,
+            kinds.DURATION,
             "Time without requests and open WebSockets after which an app with instances 0-N "
             "sleeps.",
             types=(NODE,),
@@ -189,7 +190,7 @@ class ProgramSettings(
     wake_on_checks: Annotated[
         bool,
         Key(
-            valuetypes.BOOLEAN,
+            kinds.BOOLEAN,
             "Whether health checks from outside wake an app and keep it awake, as visitors do.",
             types=(NODE,),
             needs=Needs.NOTHING,
@@ -220,7 +221,7 @@ class ProgramSettings(
     default: Annotated[
         bool,
         Key(
-            valuetypes.BOOLEAN,
+            kinds.BOOLEAN,
             "Whether the app gets requests for unknown hosts.",
             types=SITES,
             needs=Needs.NOTHING,
@@ -255,7 +256,7 @@ class ProgramSettings(
     handoff: Annotated[
         str,
         Key(
-            valuetypes.choice("auto", "guard", "cluster", "never"),
+            kinds.choice("auto", "guard", "cluster", "never"),
             "How connections reach Node: handed over by ood's guard module or cluster's channel, "
             "always proxied (never), or auto.",
             types=(NODE,),
@@ -267,7 +268,7 @@ class ProgramSettings(
     wait_ready: Annotated[
         bool,
         Key(
-            valuetypes.BOOLEAN,
+            kinds.BOOLEAN,
             "Whether a worker is online only after it calls process.send('ready').",
             types=LASTING,
             needs=Needs.RESTART,
@@ -278,7 +279,7 @@ class ProgramSettings(
     listen_timeout: Annotated[
         int,
         Key(
-            valuetypes.DURATION,
+            kinds.DURATION,
             "Time a new worker has to start answering.",
             types=LASTING,
             needs=Needs.NOTHING,
@@ -289,7 +290,7 @@ class ProgramSettings(
     kill_timeout: Annotated[
         int,
         Key(
-            valuetypes.DURATION,
+            kinds.DURATION,
             "Time a worker has to finish its requests when it is stopped, and the same again to "
             "exit.",
             types=PROGRAMS,
@@ -301,7 +302,7 @@ class ProgramSettings(
     stop_signal: Annotated[
         str,
         Key(
-            appvalues.STOP_SIGNAL,
+            program.STOP_SIGNAL,
             "Signal that asks a worker to exit.",
             types=PROGRAMS,
             needs=Needs.NOTHING,
@@ -325,7 +326,7 @@ class ProgramSettings(
     health_timeout: Annotated[
         int,
         Key(
-            valuetypes.DURATION,
+            kinds.DURATION,
             "Timeout of a health check.",
             types=(NODE, PROXY),
             needs=Needs.NOTHING,
@@ -337,7 +338,7 @@ class ProgramSettings(
     hang_timeout: Annotated[
         int,
         Key(
-            valuetypes.DURATION,
+            kinds.DURATION,
             "Time a worker can be silent while other visitors wait for it, before it is replaced; "
             "0 is no limit.",
             types=(NODE,),
@@ -349,7 +350,7 @@ class ProgramSettings(
     autorestart: Annotated[
         bool,
         Key(
-            valuetypes.BOOLEAN,
+            kinds.BOOLEAN,
             "Whether a worker that exits is restarted.",
             types=LASTING,
             needs=Needs.NOTHING,
@@ -360,7 +361,7 @@ class ProgramSettings(
     min_uptime: Annotated[
         int,
         Key(
-            valuetypes.DURATION,
+            kinds.DURATION,
             "A worker that exits before this time has failed to start properly.",
             types=LASTING,
             needs=Needs.NOTHING,
@@ -371,7 +372,7 @@ class ProgramSettings(
     max_restarts: Annotated[
         int,
         Key(
-            valuetypes.integer(1, 1000),
+            kinds.integer(1, 1000),
             "Consecutive exits before minUptime after which the app is errored.",
             types=LASTING,
             needs=Needs.NOTHING,
@@ -382,7 +383,7 @@ class ProgramSettings(
     exp_backoff_restart_delay: Annotated[
         int,
         Key(
-            valuetypes.DURATION,
+            kinds.DURATION,
             "First delay after an exit before minUptime; it doubles up to 15 s.",
             types=LASTING,
             needs=Needs.NOTHING,
@@ -393,7 +394,7 @@ class ProgramSettings(
     restart_delay: Annotated[
         int,
         Key(
-            valuetypes.DURATION,
+            kinds.DURATION,
             "Minimum delay before a worker that died is replaced.",
             types=LASTING,
             needs=Needs.NOTHING,
@@ -404,7 +405,7 @@ class ProgramSettings(
     max_memory_restart: Annotated[
         int | None,
         Key(
-            valuetypes.SIZE,
+            kinds.SIZE,
             "Memory that a worker and its child processes can use before it is gracefully "
             "replaced.",
             types=LASTING,
@@ -419,7 +420,7 @@ class ProgramSettings(
     memory_limit: Annotated[
         int | None,
         Key(
-            valuetypes.SIZE,
+            kinds.SIZE,
             "Memory and swap that a worker and its child processes can use before it is killed.",
             types=PROGRAMS,
             needs=Needs.RESTART,
@@ -430,7 +431,7 @@ class ProgramSettings(
     cpu_limit: Annotated[
         float | None,
         Key(
-            appvalues.PROCESSORS,
+            program.PROCESSORS,
             "Processor time that a worker and its child processes can use.",
             types=PROGRAMS,
             needs=Needs.RESTART,
@@ -441,7 +442,7 @@ class ProgramSettings(
     overlap: Annotated[
         bool | None,
         Key(
-            valuetypes.BOOLEAN,
+            kinds.BOOLEAN,
             "Whether a restart starts the new worker before it stops the old one. If not, "
             "requests wait in between. By default, ood finds out what the app needs.",
             default_doc="`true` for type node, `false` for type worker",
@@ -453,7 +454,7 @@ class ProgramSettings(
     cron_restart: Annotated[
         str | None,
         Key(
-            appvalues.SCHEDULE,
+            program.SCHEDULE,
             "When the workers are gracefully restarted.",
             types=LASTING,
             needs=Needs.NOTHING,
@@ -464,7 +465,7 @@ class ProgramSettings(
     schedule: Annotated[
         str | None,
         Key(
-            appvalues.SCHEDULE,
+            program.SCHEDULE,
             "When the job runs (type job).",
             types=(JOB,),
             needs=Needs.NOTHING,
@@ -475,7 +476,7 @@ class ProgramSettings(
     timezone: Annotated[
         str | None,
         Key(
-            appvalues.TIMEZONE,
+            program.TIMEZONE,
             "Time zone of schedule and cronRestart.",
             default_doc="the machine's",
             types=PROGRAMS,
@@ -486,7 +487,7 @@ class ProgramSettings(
     watch: Annotated[
         bool | tuple[str, ...],
         Key(
-            appvalues.WATCH,
+            program.WATCH,
             "Whether workers are gracefully restarted when files in cwd change, or only the named "
             "files and directories.",
             types=LASTING,
@@ -499,7 +500,7 @@ class ProgramSettings(
     ignore_watch: Annotated[
         tuple[str, ...],
         Key(
-            appvalues.GLOBS,
+            program.GLOBS,
             "Files that watch ignores, besides node_modules, logs, uploads, databases, editors' "
             "files and hidden files (except .env).",
             types=LASTING,
@@ -511,7 +512,7 @@ class ProgramSettings(
     spare: Annotated[
         int,
         Key(
-            valuetypes.integer(0, 1),
+            kinds.integer(0, 1),
             "1 keeps an extra worker without requests, which replaces one that dies; its "
             "NODE_APP_INSTANCE is a higher number.",
             types=(NODE,),
@@ -523,7 +524,7 @@ class ProgramSettings(
     access_log: Annotated[
         str | None,
         Key(
-            appvalues.ACCESS_LOG,
+            program.ACCESS_LOG,
             "Format of the app's access log (ood log APP --access).",
             types=SITES,
             needs=Needs.NOTHING,
@@ -558,7 +559,7 @@ class ProgramSettings(
     open_ports: Annotated[
         tuple[int, ...],
         Key(
-            appvalues.PORTS,
+            program.PORTS,
             "Ports, among those that the app itself listens on, that other machines can use. "
             "HTTPS and all request rules don't apply there.",
             types=(NODE,),
@@ -578,7 +579,7 @@ class ProgramSettings(
     source: Annotated[
         str | None,
         Key(
-            valuetypes.TEXT,
+            kinds.TEXT,
             "Where ood deploy and ood update get new releases from by default.",
             needs=Needs.BUILD,
             shape=True,
@@ -587,7 +588,7 @@ class ProgramSettings(
     ref: Annotated[
         str | None,
         Key(
-            appvalues.REF,
+            program.REF,
             "Branch, tag or commit of the git repository; by default its default branch.",
             needs=Needs.BUILD,
             shape=True,
@@ -596,7 +597,7 @@ class ProgramSettings(
     on_push: Annotated[
         bool,
         Key(
-            valuetypes.BOOLEAN,
+            kinds.BOOLEAN,
             "Whether a push to the git repository deploys it; set up by ood deploy APP --on-push.",
             needs=Needs.NOTHING,
             basic=Basic(
@@ -610,7 +611,7 @@ class ProgramSettings(
     security_updates: Annotated[
         bool,
         Key(
-            valuetypes.BOOLEAN,
+            kinds.BOOLEAN,
             "Whether ood closes critical holes in the app's packages, and installs Node's patch "
             "releases, by itself.",
             types=PROGRAMS,
@@ -636,7 +637,7 @@ class ProgramSettings(
     directory: Annotated[
         str,
         Key(
-            appvalues.DIRECTORY,
+            program.DIRECTORY,
             "The app's directory within its sources, if they contain several apps.",
             needs=Needs.RESTART | Needs.BUILD,
             in_project=True,
@@ -646,7 +647,7 @@ class ProgramSettings(
     shared: Annotated[
         tuple[str, ...],
         Key(
-            appvalues.SHARED,
+            program.SHARED,
             "Files and directories that the app writes to; they are kept in its data directory "
             "and available in every release.",
             needs=Needs.NOTHING,
@@ -656,7 +657,7 @@ class ProgramSettings(
     confine: Annotated[
         bool,
         Key(
-            valuetypes.BOOLEAN,
+            kinds.BOOLEAN,
             "Whether the kernel keeps the app's programs to its own files, and from gaining "
             "privileges or reaching other apps' ports.",
             default_doc="`true` for new apps from a source",
@@ -668,7 +669,7 @@ class ProgramSettings(
     allow_read: Annotated[
         tuple[str, ...],
         Key(
-            appvalues.GRANTED_PATHS,
+            program.GRANTED_PATHS,
             "Further files and directories that a confined app may read.",
             types=BUILT,
             needs=Needs.RESTART,
@@ -678,7 +679,7 @@ class ProgramSettings(
     allow_write: Annotated[
         tuple[str, ...],
         Key(
-            appvalues.GRANTED_PATHS,
+            program.GRANTED_PATHS,
             "Further files and directories that a confined app may read and write.",
             types=BUILT,
             needs=Needs.RESTART,
@@ -688,7 +689,7 @@ class ProgramSettings(
     allow_run: Annotated[
         tuple[str, ...],
         Key(
-            appvalues.GRANTED_PATHS,
+            program.GRANTED_PATHS,
             "Further programs, or directories of programs, that a confined app may run, even if "
             "it can write there.",
             types=BUILT,
@@ -722,7 +723,7 @@ class ProgramSettings(
     process_limit: Annotated[
         int | None,
         Key(
-            valuetypes.integer(64, 1 << 22),
+            kinds.integer(64, 1 << 22),
             "Processes and threads that a confined app may have at once.",
             default_doc="2048, or 64 for each worker",
             types=BUILT,
@@ -733,7 +734,7 @@ class ProgramSettings(
     install_env: Annotated[
         tuple[str, ...],
         Key(
-            appvalues.VARIABLE_NAMES,
+            program.VARIABLE_NAMES,
             "Further variables in env that the install scripts of a confined app's dependencies "
             "get.",
             types=BUILT,
@@ -744,7 +745,7 @@ class ProgramSettings(
     extra_packages: Annotated[
         tuple[str, ...],
         Key(
-            appvalues.PACKAGE_NAMES,
+            program.PACKAGE_NAMES,
             "Packages that the app loads, but that aren't dependencies in its package.json. Each "
             "release gets them.",
             types=BUILT,
@@ -755,7 +756,7 @@ class ProgramSettings(
     install_command: Annotated[
         str | None,
         Key(
-            valuetypes.TEXT,
+            kinds.TEXT,
             "Shell command that installs the dependencies; none skips that step.",
             default_doc="detected",
             types=BUILT,
@@ -768,7 +769,7 @@ class ProgramSettings(
     build_command: Annotated[
         str | None,
         Key(
-            valuetypes.TEXT,
+            kinds.TEXT,
             "Shell command that builds a release; none skips that step.",
             default_doc="detected",
             types=BUILT,
@@ -781,7 +782,7 @@ class ProgramSettings(
     release_command: Annotated[
         str | None,
         Key(
-            valuetypes.TEXT,
+            kinds.TEXT,
             "Shell command that runs before each release goes live, after a snapshot, such as a"
             " migration; none skips that step.",
             default_doc="detected",
@@ -795,7 +796,7 @@ class ProgramSettings(
     start_command: Annotated[
         str | None,
         Key(
-            valuetypes.TEXT,
+            kinds.TEXT,
             "Shell command that starts a release; with none, ood serves its files.",
             default_doc="detected",
             types=BUILT,
@@ -808,7 +809,7 @@ class ProgramSettings(
     deployed_start: Annotated[
         tuple[str, ...],
         Key(
-            appvalues.ARGUMENTS,
+            program.ARGUMENTS,
             "The interpreter, script and arguments that the release's `startCommand` runs in place"
             " of your own.",
             set_by="ood deploy",
@@ -819,7 +820,7 @@ class ProgramSettings(
     source_analysis: Annotated[
         bool | None,
         Key(
-            valuetypes.BOOLEAN,
+            kinds.BOOLEAN,
             "Whether ood infers anything from source code and examples; if not, it follows only"
             " settings and configuration files.",
             default_doc="true",
@@ -832,7 +833,7 @@ class ProgramSettings(
     skip_detected: Annotated[
         tuple[str, ...],
         Key(
-            appvalues.PLAN_ENTRIES,
+            program.PLAN_ENTRIES,
             "Entries of the plan that ood leaves out, such as database:redis, secret:API_KEY or"
             " edit:localhost.",
             types=BUILT,

@@ -5,13 +5,14 @@ from typing import Annotated
 
 import msgspec
 
-from ood.model import appvalues, valuetypes
-from ood.model.apitls import API_TLS, ApiTls
-from ood.model.backups import COUNT_MAX, PLACE
-from ood.model.names import CHALLENGES, DOMAIN, EMAIL, HTTPS_URL
-from ood.model.notify import NOTIFY, NotifyTarget
-from ood.model.rulevalues import COMMON_PAGES, NETWORKS
+from ood.model.apps import program
+from ood.model.data.backups import COUNT_MAX, PLACE
+from ood.model.http.api_tls import API_TLS, ApiTls
+from ood.model.http.rule_parsers import COMMON_PAGES, NETWORKS
+from ood.model.monitoring.notify import NOTIFY, NotifyTarget
 from ood.model.settings.key import Group, Key, Needs
+from ood.model.values import kinds
+from ood.model.values.names import CHALLENGES, DOMAIN, EMAIL, HTTPS_URL
 
 EDGES_MAX = 32
 """Maximum number of proxy processes; more than one per processor is useless."""
@@ -25,7 +26,7 @@ class ServiceSettings(
     http_port: Annotated[
         int | None,
         Key(
-            valuetypes.port(zero=True),
+            kinds.port(zero=True),
             "HTTP port (80 for root, otherwise 8080); applied when the service restarts.",
             default_doc="80 for root, else 8080",
             needs=Needs.RESTART,
@@ -37,7 +38,7 @@ class ServiceSettings(
     https_port: Annotated[
         int | None,
         Key(
-            valuetypes.port(zero=True),
+            kinds.port(zero=True),
             "HTTPS port (443 for root, otherwise 8443); applied when the service restarts.",
             default_doc="443 for root, else 8443",
             needs=Needs.RESTART,
@@ -49,7 +50,7 @@ class ServiceSettings(
     listen: Annotated[
         str,
         Key(
-            valuetypes.choice("all", "loopback"),
+            kinds.choice("all", "loopback"),
             "Addresses of httpPort and httpsPort; loopback is for a web server in front of ood "
             "(docs/behind-nginx.md); applied when the service restarts.",
             needs=Needs.RESTART,
@@ -60,7 +61,7 @@ class ServiceSettings(
     api_port: Annotated[
         int,
         Key(
-            valuetypes.port(),
+            kinds.port(),
             "Port of the API on loopback; applied when the service restarts.",
             needs=Needs.RESTART,
             per_machine=True,
@@ -70,7 +71,7 @@ class ServiceSettings(
     edges: Annotated[
         int | None,
         Key(
-            valuetypes.integer(1, EDGES_MAX),
+            kinds.integer(1, EDGES_MAX),
             "Processes that take visitors' connections; by default one for each processor, four "
             "at most, and one on a machine with less than 1 GB of memory.",
             needs=Needs.NOTHING,
@@ -112,7 +113,7 @@ class ServiceSettings(
     metrics_access: Annotated[
         str,
         Key(
-            valuetypes.choice("token", "loopback"),
+            kinds.choice("token", "loopback"),
             "Access to /metrics: token requires the API token, loopback allows every program on "
             "this machine.",
             needs=Needs.NOTHING,
@@ -122,7 +123,7 @@ class ServiceSettings(
     balancer_engine: Annotated[
         str,
         Key(
-            valuetypes.choice("auto", "ipvs", "userspace"),
+            kinds.choice("auto", "ipvs", "userspace"),
             "Engine of the L4 load balancer (ood lb); applied when the service restarts.",
             needs=Needs.RESTART,
             per_machine=True,
@@ -164,7 +165,7 @@ class ServiceSettings(
     trusted_proxies_only: Annotated[
         bool,
         Key(
-            valuetypes.BOOLEAN,
+            kinds.BOOLEAN,
             "Whether httpPort and httpsPort refuse all clients but trustedProxies "
             "(docs/behind-cloudflare.md).",
             needs=Needs.NOTHING,
@@ -185,7 +186,7 @@ class ServiceSettings(
     access_log: Annotated[
         str,
         Key(
-            appvalues.ACCESS_LOG,
+            program.ACCESS_LOG,
             "Format of access logs, for apps without their own setting.",
             needs=Needs.NOTHING,
             for_edges=True,
@@ -195,7 +196,7 @@ class ServiceSettings(
     cache_size: Annotated[
         int | None,
         Key(
-            valuetypes.SIZE,
+            kinds.SIZE,
             "Memory for cached responses and assets, in all processes together; by default a "
             "sixteenth of the machine's.",
             needs=Needs.NOTHING,
@@ -206,7 +207,7 @@ class ServiceSettings(
     memory_reserve: Annotated[
         int | None,
         Key(
-            valuetypes.SIZE_OR_ZERO,
+            kinds.SIZE_OR_ZERO,
             "Memory and swap that must stay available: with less, ood kills a build, or else a "
             "worker of the largest app. 0 turns this off.",
             default_doc="a sixteenth of the memory, at most 256M",
@@ -217,7 +218,7 @@ class ServiceSettings(
     acme_agree_tos: Annotated[
         bool | None,
         Key(
-            valuetypes.BOOLEAN,
+            kinds.BOOLEAN,
             "Whether you accept the CA's terms; without this, no certificates are ordered.",
             needs=Needs.NOTHING,
             group=Group.CERTIFICATES,
@@ -248,7 +249,7 @@ class ServiceSettings(
     acme_dns_hook: Annotated[
         tuple[str, ...],
         Key(
-            appvalues.ARGUMENTS,
+            program.ARGUMENTS,
             "Command that sets DNS records for dns-01 and wildcards; it gets add or remove, name "
             "and value.",
             needs=Needs.NOTHING,
@@ -259,7 +260,7 @@ class ServiceSettings(
     acme_profile: Annotated[
         str | None,
         Key(
-            valuetypes.TEXT,
+            kinds.TEXT,
             "Certificate profile, if the CA offers several.",
             needs=Needs.NOTHING,
             group=Group.CERTIFICATES,
@@ -268,7 +269,7 @@ class ServiceSettings(
     acme_preferred_chain: Annotated[
         str | None,
         Key(
-            valuetypes.TEXT,
+            kinds.TEXT,
             "Issuer of the last certificate in the chain, if the CA offers several chains.",
             needs=Needs.NOTHING,
             group=Group.CERTIFICATES,
@@ -277,7 +278,7 @@ class ServiceSettings(
     acme_eab_kid: Annotated[
         str | None,
         Key(
-            valuetypes.TEXT,
+            kinds.TEXT,
             "Key ID of your account at the CA, if it requires one.",
             needs=Needs.NOTHING,
             group=Group.CERTIFICATES,
@@ -286,7 +287,7 @@ class ServiceSettings(
     acme_eab_key_file: Annotated[
         str | None,
         Key(
-            valuetypes.ABSOLUTE_PATH,
+            kinds.ABSOLUTE_PATH,
             "File with the key of that account; must be readable only by ood's user.",
             needs=Needs.NOTHING,
             group=Group.CERTIFICATES,
@@ -295,7 +296,7 @@ class ServiceSettings(
     acme_ca_file: Annotated[
         str | None,
         Key(
-            valuetypes.ABSOLUTE_PATH,
+            kinds.ABSOLUTE_PATH,
             "File with the root certificates for verifying the CA's server.",
             needs=Needs.NOTHING,
             group=Group.CERTIFICATES,
@@ -312,7 +313,7 @@ class ServiceSettings(
     build_timeout: Annotated[
         int,
         Key(
-            valuetypes.DURATION,
+            kinds.DURATION,
             "Timeout of each command that installs or builds a site; 0 is no limit.",
             needs=Needs.NOTHING,
         ),
@@ -330,7 +331,7 @@ class ServiceSettings(
     backup_daily: Annotated[
         int,
         Key(
-            valuetypes.integer(1, COUNT_MAX),
+            kinds.integer(1, COUNT_MAX),
             "Number of daily backups to keep.",
             needs=Needs.NOTHING,
         ),
@@ -338,7 +339,7 @@ class ServiceSettings(
     backup_weekly: Annotated[
         int,
         Key(
-            valuetypes.integer(0, COUNT_MAX),
+            kinds.integer(0, COUNT_MAX),
             "Number of weekly backups to keep.",
             needs=Needs.NOTHING,
         ),
@@ -346,7 +347,7 @@ class ServiceSettings(
     backup_monthly: Annotated[
         int,
         Key(
-            valuetypes.integer(0, COUNT_MAX),
+            kinds.integer(0, COUNT_MAX),
             "Number of monthly backups to keep.",
             needs=Needs.NOTHING,
         ),
@@ -354,7 +355,7 @@ class ServiceSettings(
     audit: Annotated[
         bool,
         Key(
-            valuetypes.BOOLEAN,
+            kinds.BOOLEAN,
             "Whether ood checks for known holes, which sends the names and versions of each app's "
             "packages to its registry.",
             needs=Needs.NOTHING,

@@ -4,19 +4,20 @@ import re
 from collections.abc import Mapping
 from typing import Annotated, Any
 
-from ood.model import rulevalues, valuetypes
-from ood.model.apptypes import (
+from ood.model.apps.program import DIRECTORY
+from ood.model.apps.types import (
     NODE,
     PROXY,
     SITES,
     STATIC,
 )
-from ood.model.appvalues import DIRECTORY
-from ood.model.rules import RATE_MAX, PathRule, Redirect, Route
+from ood.model.http import rule_parsers
+from ood.model.http.rules import RATE_MAX, PathRule, Redirect, Route
+from ood.model.http.upstreams import UPSTREAMS, Upstream
 from ood.model.settings.key import Basic, Group, Key, Needs
 from ood.model.settings.program import ProgramSettings
-from ood.model.upstreams import UPSTREAMS, Upstream
-from ood.model.valuetypes import ValueType, checked_text
+from ood.model.values import kinds
+from ood.model.values.kinds import ValueType, checked_text
 
 HSTS_SECONDS = 63_072_000
 """The value of ``true``: two years, as browsers' preload lists require."""
@@ -47,7 +48,7 @@ def _hsts(value: Any) -> int:
         value = int(days[1]) * 86_400 if days else value.strip().lower()
         if value in {"true", "on", "yes", "false", "off", "no"}:
             return HSTS_SECONDS if value in {"true", "on", "yes"} else 0
-    seconds: int = valuetypes.integer(0, HSTS_SECONDS_MAX).parse(value)
+    seconds: int = kinds.integer(0, HSTS_SECONDS_MAX).parse(value)
     return seconds
 
 
@@ -62,9 +63,9 @@ HSTS = ValueType(
 def _cache(value: Any) -> bool | int:
     """Parse ``cache``: a boolean, or a lifetime in milliseconds."""
     try:
-        found: bool = valuetypes.BOOLEAN.parse(value)
+        found: bool = kinds.BOOLEAN.parse(value)
     except ValueError:
-        milliseconds: int = valuetypes.DURATION.parse(value)
+        milliseconds: int = kinds.DURATION.parse(value)
         return milliseconds
     return found
 
@@ -72,7 +73,7 @@ def _cache(value: Any) -> bool | int:
 _CACHE = ValueType(
     _cache,
     "true, false, or a time such as 10s",
-    {"anyOf": [{"type": "boolean"}, valuetypes.DURATION.json_schema]},
+    {"anyOf": [{"type": "boolean"}, kinds.DURATION.json_schema]},
     unit="ms",
 )
 
@@ -93,7 +94,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     balance: Annotated[
         str,
         Key(
-            valuetypes.choice("leastConn", "roundRobin", "random", "ipHash", "cookie"),
+            kinds.choice("leastConn", "roundRobin", "random", "ipHash", "cookie"),
             "How the next server is chosen (type proxy); ipHash and cookie do the same as sticky.",
             types=SITES,
             needs=Needs.NOTHING,
@@ -105,7 +106,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     health_interval: Annotated[
         int,
         Key(
-            valuetypes.DURATION,
+            kinds.DURATION,
             "Interval between health checks of a server (type proxy), which request healthPath or "
             "only connect; 0 is off.",
             types=SITES,
@@ -118,7 +119,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     max_fails: Annotated[
         int,
         Key(
-            valuetypes.integer(1, 1000),
+            kinds.integer(1, 1000),
             "Consecutive failures after which a server gets no requests (type proxy).",
             types=SITES,
             needs=Needs.NOTHING,
@@ -130,7 +131,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     fail_timeout: Annotated[
         int,
         Key(
-            valuetypes.DURATION,
+            kinds.DURATION,
             "How long a server gets no requests after failed ones (type proxy).",
             types=SITES,
             needs=Needs.NOTHING,
@@ -142,7 +143,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     sticky: Annotated[
         str,
         Key(
-            valuetypes.choice("off", "ip", "cookie"),
+            kinds.choice("off", "ip", "cookie"),
             "Whether clients stay with their worker or server, by address or by a cookie. With a "
             "cookie, all requests are proxied.",
             types=SITES,
@@ -192,7 +193,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     precompressed: Annotated[
         bool,
         Key(
-            valuetypes.BOOLEAN,
+            kinds.BOOLEAN,
             "Whether FILE.br, FILE.zst or FILE.gz is served to clients that accept it, unless it "
             "is older than FILE (type static).",
             types=(STATIC,),
@@ -217,7 +218,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     compress: Annotated[
         bool,
         Key(
-            valuetypes.BOOLEAN,
+            kinds.BOOLEAN,
             "Whether ood compresses responses; all requests are then proxied.",
             types=SITES,
             needs=Needs.NOTHING,
@@ -246,7 +247,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     https: Annotated[
         str,
         Key(
-            valuetypes.choice("auto", "off", "only"),
+            kinds.choice("auto", "off", "only"),
             "Plain HTTP: auto redirects browsers to HTTPS if the host has a certificate, off "
             "never does, only always does.",
             types=SITES,
@@ -274,7 +275,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     tls: Annotated[
         str,
         Key(
-            valuetypes.choice("terminate", "passthrough"),
+            kinds.choice("terminate", "passthrough"),
             "Whether ood terminates TLS, or passes connections through to the app.",
             types=SITES,
             needs=Needs.NOTHING,
@@ -304,7 +305,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     routes: Annotated[
         Mapping[str, Route],
         Key(
-            rulevalues.ROUTES,
+            rule_parsers.ROUTES,
             "Other apps for requests below a path; strip removes the path, restore adds it again "
             "to redirects and cookies.",
             types=SITES,
@@ -317,7 +318,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     redirects: Annotated[
         Mapping[str, Redirect],
         Key(
-            rulevalues.REDIRECTS,
+            rule_parsers.REDIRECTS,
             "Redirects of paths or host names; those of host names keep path and query.",
             types=SITES,
             needs=Needs.NOTHING,
@@ -331,7 +332,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     redirects_file: Annotated[
         str | None,
         Key(
-            rulevalues.REDIRECTS_FILE,
+            rule_parsers.REDIRECTS_FILE,
             "File with redirects, relative to cwd: CSV, Netlify's _redirects, an nginx map or "
             "Apache's Redirect; the default status is 301.",
             types=SITES,
@@ -346,7 +347,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     rewrites: Annotated[
         Mapping[str, str],
         Key(
-            rulevalues.REWRITES,
+            rule_parsers.REWRITES,
             "Paths that are replaced before the app gets them; the query is kept.",
             types=SITES,
             needs=Needs.NOTHING,
@@ -359,7 +360,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     headers: Annotated[
         Mapping[str, str],
         Key(
-            rulevalues.RESPONSE_HEADERS,
+            rule_parsers.RESPONSE_HEADERS,
             "Headers that are set or removed in responses.",
             types=SITES,
             needs=Needs.NOTHING,
@@ -373,7 +374,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     request_headers: Annotated[
         Mapping[str, str],
         Key(
-            rulevalues.REQUEST_HEADERS,
+            rule_parsers.REQUEST_HEADERS,
             "Headers that are set or removed in requests to the app.",
             types=SITES,
             needs=Needs.NOTHING,
@@ -389,7 +390,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     rules: Annotated[
         Mapping[str, PathRule],
         Key(
-            rulevalues.RULES,
+            rule_parsers.RULES,
             "Overrides some of these settings for requests below a path; headers also for files "
             "with an extension.",
             types=SITES,
@@ -407,7 +408,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     basic_auth: Annotated[
         Mapping[str, str],
         Key(
-            rulevalues.USERS,
+            rule_parsers.USERS,
             "Users who can log in with HTTP Basic authentication.",
             types=SITES,
             needs=Needs.NOTHING,
@@ -428,7 +429,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     basic_auth_paths: Annotated[
         tuple[str, ...],
         Key(
-            rulevalues.PATHS,
+            rule_parsers.PATHS,
             "Paths that basicAuth protects, with all below them; by default everything.",
             types=SITES,
             needs=Needs.NOTHING,
@@ -442,7 +443,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     allow: Annotated[
         tuple[str, ...],
         Key(
-            rulevalues.NETWORKS,
+            rule_parsers.NETWORKS,
             "Addresses that have access, and no others. If deny matches too, the longer prefix "
             "wins.",
             types=SITES,
@@ -459,7 +460,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     deny: Annotated[
         tuple[str, ...],
         Key(
-            rulevalues.NETWORKS,
+            rule_parsers.NETWORKS,
             "Addresses that have no access; wins over allow for the same network.",
             types=SITES,
             needs=Needs.NOTHING,
@@ -474,7 +475,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     client_ca: Annotated[
         str,
         Key(
-            valuetypes.TEXT,
+            kinds.TEXT,
             "File with CA certificates, relative to cwd: only clients with a certificate of these "
             "CAs have access, over HTTPS.",
             types=SITES,
@@ -489,7 +490,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     rate_limit: Annotated[
         str | None,
         Key(
-            rulevalues.RATE,
+            rule_parsers.RATE,
             "Maximum rate of requests from one client (an IPv4 address or IPv6 /64).",
             types=SITES,
             needs=Needs.NOTHING,
@@ -504,7 +505,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     rate_limit_burst: Annotated[
         int | None,
         Key(
-            valuetypes.integer(1, RATE_MAX),
+            kinds.integer(1, RATE_MAX),
             "Requests that a client can send at once; by default the number in rateLimit.",
             types=SITES,
             needs=Needs.NOTHING,
@@ -518,7 +519,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     rate_limit_allow: Annotated[
         tuple[str, ...],
         Key(
-            rulevalues.NETWORKS,
+            rule_parsers.NETWORKS,
             "Addresses to which rateLimit doesn't apply.",
             types=SITES,
             needs=Needs.NOTHING,
@@ -532,7 +533,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     body_limit: Annotated[
         int | None,
         Key(
-            rulevalues.BODY_SIZE,
+            rule_parsers.BODY_SIZE,
             "Maximum size of a request's body; larger ones get status 413.",
             types=SITES,
             needs=Needs.NOTHING,
@@ -547,7 +548,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     request_buffering: Annotated[
         bool,
         Key(
-            valuetypes.BOOLEAN,
+            kinds.BOOLEAN,
             "Whether the app gets a request only when its whole body has arrived, and with its "
             "length.",
             types=SITES,
@@ -561,7 +562,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     response_timeout: Annotated[
         int | None,
         Key(
-            valuetypes.DURATION,
+            kinds.DURATION,
             "Time that the app has to begin its response; then the status is 504. By default "
             "unlimited.",
             types=SITES,
@@ -575,7 +576,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     error_pages: Annotated[
         Mapping[str, str],
         Key(
-            rulevalues.PAGES,
+            rule_parsers.PAGES,
             "HTML files that replace ood's error pages; relative to cwd.",
             types=SITES,
             needs=Needs.NOTHING,
@@ -590,7 +591,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     maintenance_allow: Annotated[
         tuple[str, ...],
         Key(
-            rulevalues.NETWORKS,
+            rule_parsers.NETWORKS,
             "Addresses that have access during maintenance.",
             types=SITES,
             needs=Needs.NOTHING,
@@ -603,7 +604,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
     request_id: Annotated[
         bool,
         Key(
-            valuetypes.BOOLEAN,
+            kinds.BOOLEAN,
             "Whether the app gets X-Request-Id and traceparent with each request.",
             types=SITES,
             needs=Needs.NOTHING,

@@ -5,12 +5,12 @@ A project's ``ood.json`` can't set them: a release must not turn off the protect
 
 from typing import Annotated, Any
 
-from ood.model import valuetypes
-from ood.model.appvalues import DIRECTORY
-from ood.model.placeholders import DATA
+from ood.model.apps.program import DIRECTORY
 from ood.model.settings.key import Group, Key, Needs
 from ood.model.settings.previews import PreviewSettings
-from ood.model.valuetypes import show
+from ood.model.values import kinds
+from ood.model.values.kinds import show
+from ood.model.values.placeholders import DATA
 
 ALWAYS, MIGRATIONS, NEVER = "always", "migrations", "never"
 """Values of the setting ``snapshots``."""
@@ -37,7 +37,7 @@ class SnapshotSettings(PreviewSettings, frozen=True, kw_only=True):
     snapshots: Annotated[
         str,
         Key(
-            valuetypes.choice(ALWAYS, MIGRATIONS, NEVER),
+            kinds.choice(ALWAYS, MIGRATIONS, NEVER),
             "When updates and starts take a snapshot of the app's data: always, only before "
             "migrations, or never. Commands that replace data take one regardless.",
             needs=Needs.NOTHING,
@@ -47,7 +47,7 @@ class SnapshotSettings(PreviewSettings, frozen=True, kw_only=True):
     snapshots_kept: Annotated[
         int,
         Key(
-            valuetypes.integer(1, SNAPSHOTS_KEPT_MAX),
+            kinds.integer(1, SNAPSHOTS_KEPT_MAX),
             "Number of snapshots from before updates to keep.",
             needs=Needs.NOTHING,
             group=Group.SNAPSHOTS,
@@ -56,7 +56,7 @@ class SnapshotSettings(PreviewSettings, frozen=True, kw_only=True):
     snapshot_required: Annotated[
         bool,
         Key(
-            valuetypes.BOOLEAN,
+            kinds.BOOLEAN,
             "Whether an update stops before a migration if its snapshot fails. ood init sets it "
             "for apps with a source. On a terminal, ood asks either way.",
             needs=Needs.NOTHING,
@@ -66,7 +66,7 @@ class SnapshotSettings(PreviewSettings, frozen=True, kw_only=True):
     snapshot_at_start: Annotated[
         bool | None,
         Key(
-            valuetypes.BOOLEAN,
+            kinds.BOOLEAN,
             "Whether to take a snapshot before a command starts the app. ood sets it when it sees "
             "a start delete rows. If that is intended, false turns off snapshot and warning.",
             default_doc="`true` if its code seems to empty tables",
@@ -77,7 +77,7 @@ class SnapshotSettings(PreviewSettings, frozen=True, kw_only=True):
     wait_for_dump: Annotated[
         bool | None,
         Key(
-            valuetypes.BOOLEAN,
+            kinds.BOOLEAN,
             "Whether an update waits for PostgreSQL's dump even if no migration is pending.",
             default_doc="`false`; ood sets it when it sees a dump block one of the app's queries",
             needs=Needs.NOTHING,
@@ -87,7 +87,7 @@ class SnapshotSettings(PreviewSettings, frozen=True, kw_only=True):
     rehearse: Annotated[
         str,
         Key(
-            valuetypes.choice(OFF, ON, UNISOLATED),
+            kinds.choice(OFF, ON, UNISOLATED),
             "Whether an update with a migration is tried on a temporary clone first, and stops if "
             "that fails. With unisolated, the clone can connect wherever the app can.",
             needs=Needs.NOTHING,
@@ -97,7 +97,7 @@ class SnapshotSettings(PreviewSettings, frozen=True, kw_only=True):
     backups: Annotated[
         bool,
         Key(
-            valuetypes.BOOLEAN,
+            kinds.BOOLEAN,
             "Whether backups include the app. ood clone turns it off for a clone.",
             needs=Needs.NOTHING,
             group=Group.SNAPSHOTS,
@@ -106,7 +106,7 @@ class SnapshotSettings(PreviewSettings, frozen=True, kw_only=True):
     backup_exclude: Annotated[
         tuple[str, ...],
         Key(
-            valuetypes.list_of(
+            kinds.list_of(
                 _excluded_path,
                 "paths relative to the app's directory or beginning with {data}, such as "
                 "uploads/thumbnails,{data}/cache",

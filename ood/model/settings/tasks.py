@@ -3,11 +3,11 @@
 from collections.abc import Mapping
 from typing import Annotated
 
-from ood.model import valuetypes
-from ood.model.apptypes import LASTING
+from ood.model.apps.tasks import BACKGROUND_WORKERS, CRON_JOBS, CronJob
+from ood.model.apps.types import LASTING
 from ood.model.settings.key import Group, Key, Needs
 from ood.model.settings.site import SiteSettings
-from ood.model.tasks import BACKGROUND_WORKERS, CRON_JOBS, CronJob
+from ood.model.values import kinds
 
 
 class TaskSettings(SiteSettings, frozen=True, kw_only=True):
@@ -38,7 +38,7 @@ class TaskSettings(SiteSettings, frozen=True, kw_only=True):
     run_tasks: Annotated[
         bool,
         Key(
-            valuetypes.BOOLEAN,
+            kinds.BOOLEAN,
             "Whether the app's cron jobs and background workers run.",
             needs=Needs.NOTHING,
             group=Group.WORKERS,

@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from ood.model.notify import Event
+from ood.model.monitoring.notify import Event
 
 WINDOW_SECONDS = 300.0
 """Minimum interval between messages of the same app and kind, for example in a crash loop."""

@@ -11,8 +11,8 @@ from typing import Any
 import msgspec
 
 from ood.model.death import DeathReport
-from ood.model.notify import Event
-from ood.model.problems import ENDED
+from ood.model.monitoring.notify import Event
+from ood.model.monitoring.problems import ENDED
 from ood.notify.core.coalesce import Notification
 from ood.notify.core.secrets import mask
 from ood.notify.core.selection import problem_of, shows_in_logs

@@ -11,8 +11,8 @@ from collections.abc import Callable
 
 import msgspec
 
-from ood.model.notify import ALL, ATTENTION, DEFAULT_EVENTS, Event, NotifyTarget
-from ood.model.problems import BEGAN, ENDED, Problem
+from ood.model.monitoring.notify import ALL, ATTENTION, DEFAULT_EVENTS, Event, NotifyTarget
+from ood.model.monitoring.problems import BEGAN, ENDED, Problem
 
 HOLD_SECONDS = 60.0
 """Time for a problem to appear that explains a worker's death, before a person is told of it."""

@@ -16,14 +16,14 @@ from typing import Any
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.background import InThread
-from ood.data.core.gaps import LOCAL_HOSTS
+from ood.data.core.external_data import LOCAL_HOSTS
 from ood.data.databases import Databases
 from ood.data.serverprocess import DATA, LOG
 from ood.errors import NotFoundError, OodError
 from ood.interfaces import IStore
-from ood.model.engines import PORTS
+from ood.model.data.engines import PORTS
 from ood.model.logins import Login
-from ood.model.problems import Relation, Trouble
+from ood.model.monitoring.problems import Relation, Trouble
 from ood.problems.probe import Probe
 from ood.problems.service import Problems
 from ood.problems.sources.core.greetings import GREETINGS, NeedsClientError

@@ -16,11 +16,11 @@ from twisted.internet.interfaces import IReactorTime
 from ood.common.atomic import SITES_BYTES_MAX, SITES_SHARE
 from ood.common.background import InThread
 from ood.common.home import Home
-from ood.control.freeing import Freeing
+from ood.control.housekeeping.disk_cleanup import Freeing
 from ood.errors import UnavailableError
 from ood.interfaces import IStore
-from ood.model.machine import DiskUsage
-from ood.model.problems import Relation, Trouble
+from ood.model.monitoring.problems import Relation, Trouble
+from ood.model.monitoring.resources import DiskUsage
 from ood.problems.probe import Probe
 from ood.problems.service import Problems
 from ood.problems.sources.core.growth import Growth

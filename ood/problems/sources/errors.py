@@ -11,9 +11,9 @@ from shlex import quote
 from twisted.internet.interfaces import IReactorTime
 
 from ood.interfaces import IStore
-from ood.model.apptypes import STATIC
+from ood.model.apps.types import STATIC
 from ood.model.document import App
-from ood.model.problems import Relation, Trouble
+from ood.model.monitoring.problems import Relation, Trouble
 from ood.problems.apps import DEATHS_MIN
 from ood.problems.probe import Probe
 from ood.problems.service import Problems

@@ -9,9 +9,9 @@ from typing import NamedTuple
 from ood.common.background import BackgroundService
 from ood.detect.facts import Facts
 from ood.interfaces import IStore
+from ood.model.apps.variables import is_plain_value
 from ood.model.document import FOUND, App, Document
-from ood.model.problems import Trouble
-from ood.model.variables import is_plain_value
+from ood.model.monitoring.problems import Trouble
 
 KIND = "variable"
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
-from ood.model.notify import Event
-from ood.model.problems import sentence
+from ood.model.monitoring.notify import Event
+from ood.model.monitoring.problems import sentence
 from ood.procmon.app import NodeApp
 from ood.traffic.failures import is_scanned
 

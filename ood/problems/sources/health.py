@@ -9,7 +9,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.health import HEALTHY, describe_status, without_query
 from ood.interfaces import IStore
-from ood.model.problems import Relation, Trouble
+from ood.model.monitoring.problems import Relation, Trouble
 from ood.problems.probe import Probe
 from ood.problems.service import Problems
 from ood.problems.sources.asking import LIMITED, Asker

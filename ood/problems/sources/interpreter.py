@@ -10,7 +10,7 @@ from pathlib import Path
 from ood_launcher import reinstall_command
 from twisted.internet.interfaces import IReactorTime
 
-from ood.model.problems import Trouble
+from ood.model.monitoring.problems import Trouble
 from ood.problems.probe import Probe
 
 LOOK_SECONDS = 30.0

@@ -11,7 +11,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.common.background import Background, in_slices
 from ood.common.clock import Condition
-from ood.model.problems import Problem, Relation, Trouble
+from ood.model.monitoring.problems import Problem, Relation, Trouble
 
 K = TypeVar("K")
 T = TypeVar("T")

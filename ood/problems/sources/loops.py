@@ -8,8 +8,8 @@ from ipaddress import ip_address
 from shlex import quote
 
 from ood.interfaces import IStore
-from ood.model.networks import CLOUDFLARE, is_among
-from ood.model.problems import Relation, Trouble
+from ood.model.monitoring.problems import Relation, Trouble
+from ood.model.values.networks import CLOUDFLARE, is_among
 from ood.problems.service import Problems
 from ood.problems.sources.errors import responses
 from ood.problems.sources.looking import held
@@ -43,7 +43,7 @@ class RedirectLoops:
         }
 
     def add(self, name: str, proxy: str) -> None:
-        """Record a loop of a site; see :class:`ood.proxy.messages.RedirectLoop`."""
+        """Record a loop of a site; see :class:`ood.proxy.ipc.messages.RedirectLoop`."""
         try:
             address = str(ip_address(proxy.partition("%")[0]))
         except ValueError:

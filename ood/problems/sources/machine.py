@@ -11,7 +11,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.common.clock import stamp, wall_time
 from ood.model.death import OOM_KILL
-from ood.model.problems import Relation, Trouble
+from ood.model.monitoring.problems import Relation, Trouble
 from ood.problems.probe import Probe
 from ood.problems.service import Problems
 from ood.problems.sources import spinning

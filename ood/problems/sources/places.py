@@ -12,9 +12,9 @@ from typing import NamedTuple
 
 from ood.common.home import Home
 from ood.common.paths import default_backup_location
-from ood.data.core.gaps import is_system_path, is_within, path_in
+from ood.data.core.external_data import is_system_path, is_within, path_in
+from ood.model.deployment.release import data_directory, placed
 from ood.model.document import Document
-from ood.model.release import data_directory, placed
 from ood.system.confinement.confiner import allowed_paths
 
 MOUNTS = Path("/proc/self/mountinfo")

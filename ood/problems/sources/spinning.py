@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from shlex import quote
 
-from ood.model.problems import Relation, Trouble
+from ood.model.monitoring.problems import Relation, Trouble
 from ood.problems.sources.asking import is_blocked
 from ood.problems.sources.core.words import listed
 from ood.procmon.app import NodeApp

@@ -14,7 +14,7 @@ from ood.common.clock import stamp
 from ood.control.controller import Controller
 from ood.errors import NotFoundError
 from ood.interfaces import IStore
-from ood.model.problems import Trouble, sentence
+from ood.model.monitoring.problems import Trouble, sentence
 from ood.model.remarks import UNREADY
 from ood.problems.probe import Probe
 from ood.problems.service import Problems

@@ -12,8 +12,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import PurePath
 
-from ood.model.appvalues import PACKAGE_NAME
-from ood.model.engines import TITLES
+from ood.model.apps.program import PACKAGE_NAME
+from ood.model.data.engines import TITLES
 
 
 @dataclass(frozen=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
-from ood.model.globs import Globs
+from ood.model.values.globs import Globs
 
 QUIET_SECONDS = 0.2
 """Quiet period before a restart, because an editor may write several files."""

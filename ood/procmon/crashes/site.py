@@ -16,10 +16,10 @@ from ood.detect.databases.diagnosis import fixed_login, refused_login
 from ood.detect.databases.facts import Access, DatabaseFacts
 from ood.detect.facts import Facts
 from ood.errors import OodError
+from ood.model.data.persistent_files import CODE
 from ood.model.document import App
-from ood.model.nodeversions import Version, supported_lts
-from ood.model.placeholders import DATABASE, database_port
-from ood.model.written import CODE
+from ood.model.values.node_versions import Version, supported_lts
+from ood.model.values.placeholders import DATABASE, database_port
 from ood.procmon.core.advice import SiteFacts
 from ood.procmon.core.nodeerrors import MONGODB_REFUSES, SQLITE_UNOPENED
 from ood.system.accounts import find, name_of

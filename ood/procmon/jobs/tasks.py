@@ -12,7 +12,7 @@ from typing import Protocol
 
 from msgspec.structs import replace
 
-from ood.model.apptypes import CRON, JOB, WORKER
+from ood.model.apps.types import CRON, JOB, WORKER
 from ood.model.death import DeathList
 from ood.model.document import App
 from ood.model.status import AppStatus, TaskStatus

@@ -13,7 +13,7 @@ from ood.common.clock import wall_time
 from ood.common.speed import wait_seconds
 from ood.common.userfiles import as_user_of
 from ood.model.document import App
-from ood.model.globs import Globs
+from ood.model.values.globs import Globs
 from ood.procmon.baseapp import BaseApp, needs_new_workers
 from ood.procmon.core.watching import DEFAULTS
 from ood.procmon.workers.slot import Slot

@@ -17,9 +17,9 @@ from msgspec.structs import replace
 
 from ood.common.cgroups import SITE_WEIGHT, WorkerGroup, worker_group
 from ood.errors import ConflictError, OodError, WorkerError
-from ood.model.apptypes import JOB
+from ood.model.apps.types import JOB
 from ood.model.document import App
-from ood.model.placeholders import INSTANCE, with_databases
+from ood.model.values.placeholders import INSTANCE, with_databases
 from ood.net.connect import LOOPBACK
 from ood.net.fdchannel import FdChannel
 from ood.procmon.baseapp import BaseApp

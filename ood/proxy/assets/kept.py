@@ -17,7 +17,7 @@ from ood.proxy.core.caching.reuse import with_conditions
 from ood.proxy.core.heads import Request
 from ood.proxy.core.routed import RoutedRequest
 from ood.proxy.downstream import Downstream, Handler
-from ood.proxy.exchange import Exchange
+from ood.proxy.forwarding.exchange import Exchange
 from ood.proxy.paused import PausedRequest
 from ood.proxy.static.choice import file_handler
 

@@ -28,7 +28,7 @@ from ood.traffic.traffic import OpenRequest
 if TYPE_CHECKING:
     from ood.net.stream import FilePart
     from ood.proxy.static.files import File
-    from ood.proxy.upstream import UpstreamConnection
+    from ood.proxy.upstream.connection import UpstreamConnection
 
 UNREACHABLE: Final = frozenset((502, 503, 504))
 """Statuses of ood's own error pages for an app that doesn't respond."""

@@ -18,8 +18,8 @@ from ood.proxy.core.caching.stored import IMPLIED
 from ood.proxy.core.h2 import Field
 from ood.proxy.core.heads import Request
 from ood.proxy.core.route import is_forwarded, is_loopback
-from ood.proxy.counters import ProxyCounters
 from ood.proxy.listener import EntryPoint
+from ood.proxy.reporting.counters import ProxyCounters
 from ood.traffic import histogram
 from ood.traffic.traffic import CACHE, CLASSES, Traffic
 

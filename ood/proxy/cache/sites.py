@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from ood.model.apptypes import STATIC
+from ood.model.apps.types import STATIC
 from ood.model.document import App, Document
 from ood.model.settings.key import keys_where
 from ood.proxy.core.caching.sharing import BROWSER_FIELDS

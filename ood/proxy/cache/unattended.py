@@ -16,7 +16,7 @@ from ood.traffic.traffic import OpenRequest
 if TYPE_CHECKING:
     from ood.net.stream import FilePart
     from ood.proxy.static.files import File
-    from ood.proxy.upstream import UpstreamConnection
+    from ood.proxy.upstream.connection import UpstreamConnection
 
 
 @mypyc_attr(allow_interpreted_subclasses=True)

@@ -17,7 +17,7 @@ from typing import Final
 
 import msgspec
 
-from ood.model.urlpath import is_below
+from ood.model.http.urlpath import is_below
 from ood.proxy.core.framing import CHUNKED, encode_chunk, encode_end
 from ood.proxy.core.grammar import HEAD_BYTES_MAX
 from ood.proxy.core.h2 import Field, field_list, read_request

@@ -16,7 +16,7 @@ from shlex import quote
 import msgspec
 
 from ood.errors import RETRY_SECONDS
-from ood.model.units import format_size_bytes
+from ood.model.values.units import format_size_bytes
 from ood.proxy.core.route import is_forwarded, is_loopback
 
 _ACCEPT = re.compile(rb"\n(?i:accept):([^\r]*)")

@@ -19,16 +19,16 @@ from ood.common.clock import Throttle
 from ood.common.handshake import Handshake
 from ood.health import HEALTHY, NoAnswerError, Probe, probe_status, without_query
 from ood.interfaces import Backend, BackendConnection
-from ood.model import upstreams
 from ood.model.document import App
-from ood.model.health import Health
+from ood.model.http import upstreams
+from ood.model.monitoring.health import Health
 from ood.model.status import UpstreamStatus
 from ood.net.connect import has_failed
-from ood.proxy import messages as m
 from ood.proxy.core.forward import loop_mark
 from ood.proxy.core.trust import explain_error
 from ood.proxy.external.resolver import Address, begin, literal_addresses, resolve_name
-from ood.proxy.opener import Opener
+from ood.proxy.ipc import messages as m
+from ood.proxy.ipc.opener import Opener
 from ood.proxy.tls.upstream import UpstreamTlsContexts
 
 EVENT = "health"

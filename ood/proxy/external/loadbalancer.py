@@ -17,14 +17,14 @@ from zope.interface import implementer
 from ood.common.waiting import Waiters, WaitingRequests
 from ood.errors import UnavailableError, WorkerError
 from ood.interfaces import Backend, BackendConnection, IBackends, Refused
-from ood.model.apptypes import PROXY
+from ood.model.apps.types import PROXY
 from ood.model.document import App, Document
-from ood.model.health import Health
+from ood.model.monitoring.health import Health
 from ood.model.status import AppStatus
-from ood.proxy import messages as m
 from ood.proxy.core import balance
 from ood.proxy.external.backend import EdgeResources, ExternalBackend
-from ood.proxy.opener import Opener
+from ood.proxy.ipc import messages as m
+from ood.proxy.ipc.opener import Opener
 from ood.proxy.tls.upstream import UpstreamTlsContexts
 
 UNKNOWN_SECONDS = 5.0

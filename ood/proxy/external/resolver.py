@@ -9,10 +9,10 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThreadPool
 
-from ood.model.upstreams import UpstreamAddress
+from ood.model.http.upstreams import UpstreamAddress
 from ood.net.bytesonly import as_bytes_only
 from ood.net.connect import connecting_socket
-from ood.proxy.opener import Opener
+from ood.proxy.ipc.opener import Opener
 
 
 @dataclass(frozen=True)

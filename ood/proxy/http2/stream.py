@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from ood.net.stream import FilePart
     from ood.proxy.http2.connection import Http2Connection
     from ood.proxy.static.files import File
-    from ood.proxy.upstream import UpstreamConnection
+    from ood.proxy.upstream.connection import UpstreamConnection
 
 UNSENT_HIGH_BYTES = 65_536
 """High-water mark of a stream's unsent data; low, as a connection may have 128 streams."""

@@ -12,7 +12,7 @@ from ood.proxy.core.h2 import StreamError, request_list, response_lines, trailer
 from ood.proxy.core.heads import parse_request
 from ood.proxy.http2.fast import ClientSession
 from ood.proxy.http2.session import Closed, Data, Ended, Head, Http2Error, SessionEvent, Trailers
-from ood.proxy.upstream import AppConnections, UpstreamConnection
+from ood.proxy.upstream.connection import AppConnections, UpstreamConnection
 
 _OWN_FIELDS_BYTES = 4_096
 """Upper bound of the fields that ood adds to a request's head."""

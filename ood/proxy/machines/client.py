@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 
 from ood.health import is_check
-from ood.proxy.client import ClientConnection
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import localreply
 from ood.proxy.core.grammar import HEAD_BYTES_CEILING, HEAD_BYTES_MAX
@@ -13,6 +12,7 @@ from ood.proxy.core.heads import Request
 from ood.proxy.core.passedon import BODY_WANTED_HEAD, declined, read_passed_on
 from ood.proxy.core.routed import RoutedRequest
 from ood.proxy.handle import handler_of
+from ood.proxy.http1.client import ClientConnection
 from ood.proxy.listener import UnreadConnection
 from ood.traffic.traffic import OpenRequest
 

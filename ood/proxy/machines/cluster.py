@@ -7,14 +7,14 @@ from OpenSSL import SSL
 from twisted.internet.interfaces import IReactorTime
 
 from ood.common.handshake import Handshake
-from ood.model.upstreams import Tls
+from ood.model.http.upstreams import Tls
 from ood.proxy.context import ProxyContext
 from ood.proxy.core.clienthello import ClientHello
-from ood.proxy.counters import TlsCounters
+from ood.proxy.ipc.state import ClusterState, MachinesCertificate
 from ood.proxy.listener import UnreadConnection
 from ood.proxy.machines.client import MachineConnection
 from ood.proxy.machines.registry import Machines
-from ood.proxy.state import ClusterState, MachinesCertificate
+from ood.proxy.reporting.counters import TlsCounters
 from ood.proxy.tls.contexts import HTTP1, common_context, use_certificate
 from ood.proxy.tls.handshake import TlsHandshake, TlsServer
 from ood.proxy.tls.socket import TlsSocket, as_raw

@@ -16,7 +16,7 @@ from ood.net.connect import connecting_socket
 from ood.proxy.core import balance, cookie
 from ood.proxy.core.balance import by_key
 from ood.proxy.core.forward import client_key
-from ood.proxy.state import MachineState
+from ood.proxy.ipc.state import MachineState
 
 VANISHED_SECONDS = 10.0
 """Time for which a machine that doesn't respond is avoided; if it is gone, the cluster knows by

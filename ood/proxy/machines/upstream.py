@@ -7,7 +7,7 @@ import socket
 from typing import cast
 
 from ood.proxy.machines.registry import MachineBackend
-from ood.proxy.upstream import UpstreamConnection
+from ood.proxy.upstream.connection import UpstreamConnection
 
 SILENT_MILLISECONDS = 1500
 """Time without a TCP acknowledgement after which a connection is closed."""

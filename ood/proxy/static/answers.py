@@ -10,9 +10,9 @@ from functools import partial
 import msgspec
 from msgspec import structs
 
-from ood.model.apptypes import STATIC
+from ood.model.apps.types import STATIC
 from ood.model.document import App, Document
-from ood.model.rules import index_names
+from ood.model.http.rules import index_names
 from ood.proxy.core import localreply
 from ood.proxy.core.compress import compressible, packers, ranked
 from ood.proxy.core.heads import Request, Response, without_length
@@ -22,7 +22,7 @@ from ood.proxy.core.static import conditional, media
 from ood.proxy.core.static.conditional import Piece, Version
 from ood.proxy.core.static.media import SNIFFED_BYTES, charset_of
 from ood.proxy.core.static.paths import PAGE_SUFFIX, SUFFIXES, FileName, StaticPath, place_of
-from ood.proxy.opener import Opener
+from ood.proxy.ipc.opener import Opener
 from ood.proxy.static.files import Ask, Buffer, File, Root, UnreadableError
 
 CHARSET = "; charset=utf-8"

@@ -20,7 +20,7 @@ from ood.proxy.core.routed import BodyFilter, ReplacedBody, RoutedRequest
 from ood.proxy.core.static.paths import FileName, with_shorter
 from ood.proxy.downstream import Downstream, Handler, epoch_seconds
 from ood.proxy.paused import PausedRequest
-from ood.proxy.siterules import Hold, Pending, Verdict
+from ood.proxy.rules.app_rules import Hold, Pending, Verdict
 from ood.proxy.static.answers import Answer, StaticSite, Treatment, answer_to
 from ood.proxy.static.handler import StaticHandler
 

@@ -98,7 +98,7 @@ class Root:
     replaced.
 
     :param ask: opens a file below the root if this process may not enter it; see
-        :meth:`ood.proxy.opener.Opener.site_file`.
+        :meth:`ood.proxy.ipc.opener.Opener.site_file`.
     :raises OSError: it can't be entered.
     """
 

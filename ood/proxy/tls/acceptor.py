@@ -14,16 +14,16 @@ from twisted.logger import Logger
 from ood.common.clock import Throttle
 from ood.interfaces import Certificate
 from ood.model.document import Document
-from ood.proxy import counters
-from ood.proxy.client import ClientConnection
 from ood.proxy.context import ProxyContext
 from ood.proxy.core import localreply
 from ood.proxy.core.clienthello import NO_APPLICATION_PROTOCOL, UNRECOGNIZED_NAME, ClientHello
 from ood.proxy.core.rules.networks import Networks, among
 from ood.proxy.dispatch import Dispatcher
+from ood.proxy.http1.client import ClientConnection
 from ood.proxy.http2.connection import serve_http2
 from ood.proxy.listener import UnreadConnection
 from ood.proxy.pending import ProxyProtocolConnection
+from ood.proxy.reporting import counters
 from ood.proxy.tls.contexts import (
     ACME,
     CONTEXT_SECONDS,

@@ -23,7 +23,7 @@ from zope.interface import implementer
 
 from ood.common.handshake import Steppable
 from ood.net.ktls import as_ktls
-from ood.proxy import counters, limits
+from ood.proxy import limits
 from ood.proxy.context import ProxyContext
 from ood.proxy.core.clienthello import (
     HANDSHAKE,
@@ -34,8 +34,9 @@ from ood.proxy.core.clienthello import (
     read_hello,
 )
 from ood.proxy.core.forward import UNCERTIFIED
-from ood.proxy.counters import TlsCounters
 from ood.proxy.listener import PendingLimiter, UnreadConnection, peek
+from ood.proxy.reporting import counters
+from ood.proxy.reporting.counters import TlsCounters
 from ood.proxy.tls.contexts import ACME, HTTP1
 from ood.proxy.tls.kernel import KernelHandshake, Support
 from ood.proxy.tls.socket import RECORD_BYTES, PendingCloseNotify, TlsSocket, cork

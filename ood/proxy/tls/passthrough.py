@@ -10,7 +10,7 @@ from ood.proxy import limits
 from ood.proxy.connections import NEVER
 from ood.proxy.context import ProxyContext
 from ood.proxy.listener import UnreadConnection
-from ood.proxy.upstream import UpstreamConnection
+from ood.proxy.upstream.connection import UpstreamConnection
 
 
 class TlsPassthrough(Stream):

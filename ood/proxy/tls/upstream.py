@@ -22,10 +22,10 @@ from twisted.internet.interfaces import IReactorTime
 
 from ood.certs.formats import read_certificates, read_key
 from ood.common.handshake import Steppable, WriteFirstError
-from ood.model.upstreams import Tls
+from ood.model.http.upstreams import Tls
 from ood.net.listen import RawSocket
 from ood.proxy.core import trust
-from ood.proxy.opener import Opener
+from ood.proxy.ipc.opener import Opener
 from ood.proxy.tls.contexts import CONTEXTS_MAX, HTTP1, HTTP2, common_context, use_certificate
 from ood.proxy.tls.handshake import HandshakeQueue
 from ood.proxy.tls.socket import TlsSocket, as_raw, explain

@@ -23,16 +23,16 @@ from ood.common.paths import NODES_DIRECTORY, RUN_DIRECTORY
 from ood.common.system import SYSTEM_PATH
 from ood.common.userfiles import acting_as
 from ood.errors import WorkerError
-from ood.model.document import App, Document
-from ood.model.nodeversions import SYSTEM as KEPT_NODE
-from ood.model.placeholders import DATA
-from ood.model.release import (
+from ood.model.deployment.release import (
     cache_directory,
     data_directory,
     private_directories,
     release_directory,
     temporary_directory,
 )
+from ood.model.document import App, Document
+from ood.model.values.node_versions import SYSTEM as KEPT_NODE
+from ood.model.values.placeholders import DATA
 from ood.system import sealing
 from ood.system.accounts import SystemUser, find
 from ood.system.confinement import privatetmp

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 from ood.common import netlink
 from ood.common.netlink import attribute
-from ood.model.networks import Network
+from ood.model.values.networks import Network
 
 ELEMENTS_MAX = 1000
 """Elements in one message: an attribute holds less than 64 KiB."""

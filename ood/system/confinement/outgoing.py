@@ -10,7 +10,7 @@ from pathlib import Path
 
 from twisted.logger import Logger
 
-from ood.model.outgoing import Destination
+from ood.model.security.outgoing import Destination
 from ood.system.accounts import SystemUser
 from ood.system.confinement.nftables import Exemption, OutgoingTable
 

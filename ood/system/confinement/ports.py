@@ -16,7 +16,7 @@ from twisted.logger import Logger
 from ood.errors import WorkerError
 from ood.model.conflicts import local_upstream_ports
 from ood.model.document import BY_HAND, INSPECT, App, Document
-from ood.model.outgoing import PORT_MAX, destinations
+from ood.model.security.outgoing import PORT_MAX, destinations
 from ood.system.confinement.nftables import Exemption, PortRules, PortTable
 from ood.system.confinement.outgoing import OutgoingLimits, exemptions
 

@@ -18,7 +18,13 @@ from pathlib import Path
 
 from ood.common import landlock
 from ood.common.landlock import checked
-from ood.model.confinement import NO_LANDLOCK, NO_MOUNTS, NO_PROPAGATION, NOT_ROOT, SHARED_TEMPORARY
+from ood.model.security.sandbox import (
+    NO_LANDLOCK,
+    NO_MOUNTS,
+    NO_PROPAGATION,
+    NOT_ROOT,
+    SHARED_TEMPORARY,
+)
 from ood.system.confinement.policy import Confinement, is_within, overlaps
 
 SOCKETS = ("*.sock", "*.socket", "*/*.sock", ".s.PGSQL.*", ".X11-unix/X*")

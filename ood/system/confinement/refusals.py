@@ -10,10 +10,10 @@ from dataclasses import dataclass
 
 from ood.common import userfiles
 from ood.common.clock import stamp, wall_time
-from ood.model.confinement import SHARED_TEMPORARY
 from ood.model.death import Refusal
 from ood.model.document import App
-from ood.model.placeholders import DATA
+from ood.model.security.sandbox import SHARED_TEMPORARY
+from ood.model.values.placeholders import DATA
 from ood.system.accounts import SystemUser
 from ood.system.confinement import messages
 from ood.system.confinement.messages import Attempt

@@ -21,14 +21,14 @@ from ood.cli.doctor.facts import (
     Ownership,
     Unit,
 )
-from ood.model.confinement import AppConfinement, ConfinementStatus
 from ood.model.document import App, Document, Settings
-from ood.model.nodeversions import NodeChoice
-from ood.model.notify import NotifyTarget
+from ood.model.http.upstreams import UPSTREAMS
+from ood.model.monitoring.notify import NotifyTarget
 from ood.model.remarks import EXPOSED
+from ood.model.security.sandbox import AppConfinement, ConfinementStatus
 from ood.model.services import Service
 from ood.model.status import Advice, AppCertificate, AppStatus, WorkerStatus
-from ood.model.upstreams import UPSTREAMS
+from ood.model.values.node_versions import NodeChoice
 
 GB = 1 << 30
 NOON = datetime(2026, 1, 2, 12, tzinfo=timezone.utc)

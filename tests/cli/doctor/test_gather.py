@@ -11,12 +11,12 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.cli.access import not_running
+from ood.cli.connection.access import not_running
+from ood.cli.console.output import Output
 from ood.cli.doctor import gather as gathering
 from ood.cli.doctor.command import UnhealthyError, report
 from ood.cli.doctor.facts import ListeningPort, MachineFacts
 from ood.cli.doctor.gather import gather, listeners, loads_at_boot, owned, public_names, resolved
-from ood.cli.output import Output
 from ood.common.home import Home
 from ood.model.document import App
 from tests.cli.doctor.test_checks import HEALTHY

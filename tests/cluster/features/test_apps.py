@@ -13,10 +13,10 @@ from ood.cluster.features.provisioner import Provisioner
 from ood.cluster.features.releases import SharedReleases
 from ood.deploy.core import releases as core
 from ood.errors import ConflictError, UnavailableError, WorkerError
+from ood.model.data.persistent_files import Written
+from ood.model.deployment.release import Order, Step
 from ood.model.document import App
-from ood.model.release import Order, Step
 from ood.model.status import AppStatus
-from ood.model.written import Written
 from ood.testing.appdata import MemoryAppData
 from ood.testing.nodes import MemoryNodeVersions
 from tests.cluster.support import until

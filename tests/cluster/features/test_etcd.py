@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cluster.features.lifecycle.link import endpoints
-from ood.model.cluster import Machine
+from ood.model.cluster.members import Machine
 
 ONE, TWO, THREE = (Machine(name=f"server{n}", address=f"10.0.0.{n}") for n in (1, 2, 3))
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from getpass import getuser
 from typing import Any
 
-from ood.data.core import gaps
+from ood.data.core import external_data
 from ood.errors import ConflictError, InvalidError, UnavailableError, UnsafeError
-from ood.model.release import Order
-from ood.model.written import Written
+from ood.model.data.persistent_files import Written
+from ood.model.deployment.release import Order
 from tests.cluster.support import until
 from tests.support.appmachines import AppMachine, AppsCase
 
@@ -80,7 +80,7 @@ class PlacementTests(AppsCase):
 
     async def test_files_outside_its_directories_are_left_only_on_request(self) -> None:
         one, _ = await self.pinned()
-        self.patch(gaps, "SYSTEM_DIRECTORIES", ())
+        self.patch(external_data, "SYSTEM_DIRECTORIES", ())
         uploads = self.site.with_name("uploads").resolve()
         uploads.mkdir()
         await one.controller.configure("shop", {"allowWrite": [str(uploads)]})

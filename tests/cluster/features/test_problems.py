@@ -9,7 +9,7 @@ from twisted.internet.defer import CancelledError, fail
 
 from ood.cluster.features.parts import Cluster, Parts
 from ood.cluster.features.view import problems
-from ood.model.cluster import ClusterStatus, MachineStatus
+from ood.model.cluster.members import ClusterStatus, MachineStatus
 from tests.support.seen import SeenCase
 
 TEXT = "this machine can't take a floating address: keepalived ends"

@@ -14,8 +14,8 @@ from ood.cluster.features import pushes
 from ood.cluster.features.parts import Cluster, Parts
 from ood.control.pushes import BUSY_SECONDS, PushHooks
 from ood.errors import UnavailableError
+from ood.model.deployment.pushes import derived_secret
 from ood.model.document import App, Document
-from ood.model.pushes import derived_secret
 from tests.control.test_pushes import KEY, NAME, PUSH, signed
 from tests.support.seen import SeenCase
 

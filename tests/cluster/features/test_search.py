@@ -10,11 +10,11 @@ from urllib.parse import urlencode
 from twisted.internet import reactor
 from twisted.trial.unittest import TestCase
 
-from ood.cli.history import Filter
+from ood.cli.status.log_filter import Filter
 from ood.cli.status.logs import compiled
 from ood.cluster.features.view.logs import ClusterLogSearch
 from ood.common.paths import LOGS_DIRECTORY
-from ood.control.logsearch import LogSearch, SearchError, parse_search
+from ood.control.logs.search import LogSearch, SearchError, parse_search
 from ood.errors import InvalidError
 from ood.logfile import CURRENT, encode
 from ood.testing.controller import MemoryController

@@ -7,8 +7,8 @@ from typing import Any
 from treq.testing import StubTreq
 
 from ood.cluster.features.view.machines import BACKOFF_SECONDS, RECONNECT_SECONDS
-from ood.model.actions import COMMAND, Actor
 from ood.model.death import DeathList, DeathReport
+from ood.model.monitoring.actions import COMMAND, Actor
 from ood.model.status import LogLine
 from tests.support.seen import BASE, HEADERS, SeenCase, SeenMachine
 

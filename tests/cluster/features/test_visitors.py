@@ -15,7 +15,7 @@ from ood.api.members import MemberRoutes
 from ood.cluster.features.parts import Cluster, Parts
 from ood.cluster.features.visitors import PAUSE_SECONDS, RETRY_SECONDS, Visitors
 from ood.model.document import App, Document
-from ood.proxy.state import ClusterState
+from ood.proxy.ipc.state import ClusterState
 from tests.support.cluster import Members, SharedValues
 
 

@@ -15,8 +15,8 @@ from twisted.trial.unittest import TestCase
 
 from ood.balancer.checks import probe
 from ood.common.clock import MonotonicClock
+from ood.model.http.upstreams import Tls
 from ood.model.schema.services import read_service
-from ood.model.upstreams import Tls
 from ood.proxy.tls.upstream import UpstreamTlsContexts
 from tests.certs.pki import write_pair
 from tests.support.commands import run_command

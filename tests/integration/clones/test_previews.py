@@ -7,8 +7,8 @@ import subprocess
 from collections.abc import Mapping
 from typing import Any
 
+from ood.model.deployment.previews import preview_name
 from ood.model.document import App
-from ood.model.previews import preview_name
 from tests.integration.clones.support import FILES, ShopCase, Visitor
 from tests.support.forges import NO_GITEA, Gitea, announce
 from tests.support.ood import OOD, wait_until

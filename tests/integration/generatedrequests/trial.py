@@ -12,7 +12,7 @@ from itertools import zip_longest
 from pathlib import Path
 from typing import NamedTuple
 
-from ood.model.passwords import make_hash
+from ood.model.http.passwords import make_hash
 from tests.integration.generatedrequests.generator import LONG_BYTES, Generated, Generator
 from tests.integration.generatedrequests.visitors import Answer, ask_http1, ask_http2, connected
 from tests.support.ood import RunningOod

@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from ood.model.passwords import make_hash
+from ood.model.http.passwords import make_hash
 from tests.support.apps import installed
 from tests.support.bundled import script, write_bundled
 from tests.support.machines import NET, Machine

@@ -9,8 +9,8 @@ import sys
 import time
 from collections import Counter
 
+from tests.integration.commands.transcript import Transcript, tally
 from tests.integration.promises.playing import Player
-from tests.integration.transcript import Transcript, tally
 
 SEEDS_A_RUN = 1000
 """Distance between the first seeds of long runs; an hour plays a few dozen."""

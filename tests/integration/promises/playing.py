@@ -11,6 +11,7 @@ from contextlib import ExitStack, closing, suppress
 from dataclasses import dataclass
 from functools import partial
 
+from tests.integration.commands.transcript import Transcript
 from tests.integration.promises.actions import RENAMED, Action, Actions, World
 from tests.integration.promises.model import UNCHANGED, BrokenPromiseError, Data, Observation
 from tests.integration.promises.plan import FULL_DISK, KILL, KILLS, MACHINE, Move, Plan, Step, plan
@@ -18,7 +19,6 @@ from tests.integration.promises.server import RECOVERY_SECONDS, Server
 from tests.integration.promises.shapes import Shape
 from tests.integration.promises.sites import PSQL, Site
 from tests.integration.promises.terminal import Terminal
-from tests.integration.transcript import Transcript
 from tests.support.machines import Machine, why_not
 from tests.support.ood import PATIENCE_SECONDS, wait_until
 

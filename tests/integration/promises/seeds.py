@@ -6,8 +6,8 @@ from contextlib import closing
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
+from tests.integration.commands.transcript import Transcript
 from tests.integration.promises.playing import Player
-from tests.integration.transcript import Transcript
 
 NEIGHBOURS, DIRECTORIES, UPLOADS, PARTS, MARIADB = SEEDS = (2898, 110, 1630, 2647, 2762)
 STEPS = 12

@@ -13,11 +13,11 @@ from typing import Any
 
 from ood.cli.main import DONE
 from ood.cli.session import DEGRADED
+from tests.integration.commands.transcript import Transcript
 from tests.integration.promises.model import BrokenPromiseError
 from tests.integration.promises.plan import FULL_DISK, KILLS, STALL, TWICE
 from tests.integration.promises.server import Server
 from tests.integration.promises.sites import Site
-from tests.integration.transcript import Transcript
 from tests.support.machines import Machine
 
 COMMAND_SECONDS = 600

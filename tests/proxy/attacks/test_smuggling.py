@@ -13,7 +13,7 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.internet.threads import blockingCallFromThread, deferToThread
 
-from ood.model.rules import Route
+from ood.model.http.rules import Route
 from tests.proxy.attacks.oracle import OracleTestCase, Told
 
 CORPUS = Path(__file__).with_name("requests.txt")

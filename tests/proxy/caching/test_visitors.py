@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ood.model.rules import PathRule
+from ood.model.http.rules import PathRule
 from ood.proxy import limits
 from tests.proxy.test_cache import MINUTE, CacheTestCase, answer, get
 

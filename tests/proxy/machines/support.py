@@ -17,7 +17,7 @@ from ood.common.clock import reactor_clock
 from ood.interfaces import Backend
 from ood.model.document import App, Document
 from ood.net.listen import bind
-from ood.proxy.state import ClusterState, MachineState
+from ood.proxy.ipc.state import ClusterState, MachineState
 from ood.testing.workerpool import FakeBackend, FakeWorkerPool
 from ood.traffic.records import RequestRecord
 from ood.traffic.traffic import Traffic

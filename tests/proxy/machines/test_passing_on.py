@@ -18,8 +18,8 @@ from ood.cluster.features.visitors import new_certificate
 from ood.common.clock import wall_time
 from ood.interfaces import Refused
 from ood.model.document import App, Document
+from ood.proxy.ipc.state import ClusterState
 from ood.proxy.machines.client import MachineConnection
-from ood.proxy.state import ClusterState
 from tests.proxy.machines.support import CLOSING, OK, MachinesTestCase
 
 GET = b"GET /a?b HTTP/1.1\r\nHost: site.localhost\r\n\r\n"
@@ -197,10 +197,10 @@ class PassingOnTests(MachinesTestCase):
 class AloneTests(SynchronousTestCase):
     def test_nothing_is_loaded(self) -> None:
         """A standalone machine doesn't import the cluster modules."""
-        look = "import sys, ood.proxy.main; print(*sys.modules)"
+        look = "import sys, ood.proxy.process.main; print(*sys.modules)"
         done = subprocess.run([sys.executable, "-c", look], capture_output=True, check=True)
         loaded = done.stdout.decode().split()
-        self.assertIn("ood.proxy.exchange", loaded)
+        self.assertIn("ood.proxy.forwarding.exchange", loaded)
         strange = ("ood.proxy.machines", "ood.cluster")
         self.assertEqual([name for name in loaded if name.startswith(strange)], [])
 

@@ -6,12 +6,12 @@ import base64
 import math
 
 from ood.edgesupervisor.edges import RedactedSites
-from ood.model import passwords
 from ood.model.document import Document
-from ood.model.passwords import make_hash
+from ood.model.http import passwords
+from ood.model.http.passwords import make_hash
 from ood.proxy.core.forward import Peer
 from ood.proxy.core.heads import parse_response
-from ood.proxy.siterules import SiteRules
+from ood.proxy.rules.app_rules import SiteRules
 from tests.model.test_tightening import deployed
 from tests.proxy.rules.test_site import SiteTestCase
 

@@ -9,9 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.model import passwords
-from ood.model.passwords import make_hash
-from ood.model.urlpath import read_target
+from ood.model.http import passwords
+from ood.model.http.passwords import make_hash
+from ood.model.http.urlpath import read_target
 from ood.proxy.core.forward import Peer
 from ood.proxy.core.proxyheader import ProxyHeader, read_proxy_header
 from ood.proxy.core.rules import basicauth, networks

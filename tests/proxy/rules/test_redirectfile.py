@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.model import rules
-from ood.model.rules import Redirect
-from ood.model.urlpath import read_target
+from ood.model.http import rules
+from ood.model.http.rules import Redirect
+from ood.model.http.urlpath import read_target
 from ood.proxy.core.rules import redirectfile
 from ood.proxy.core.rules.paths import ListedRedirects
 from ood.proxy.core.rules.redirectfile import read_redirects

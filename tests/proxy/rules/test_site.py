@@ -12,10 +12,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.model import passwords
 from ood.model.document import App
-from ood.model.passwords import make_hash
-from ood.model.rules import Maintenance
+from ood.model.http import passwords
+from ood.model.http.passwords import make_hash
+from ood.model.http.rules import Maintenance
 from ood.model.schema import changed_app
 from ood.proxy.core import localreply
 from ood.proxy.core.forward import Peer, request_fields, response_fields
@@ -23,7 +23,7 @@ from ood.proxy.core.heads import Request, parse_request, parse_response
 from ood.proxy.core.localreply import LocalReply
 from ood.proxy.core.routed import RoutedRequest, changed
 from ood.proxy.core.rules.basicauth import PasswordCache
-from ood.proxy.siterules import Hold, Pending, RuleContext, SiteRules, Verdict, decide
+from ood.proxy.rules.app_rules import Hold, Pending, RuleContext, SiteRules, Verdict, decide
 
 CLIENT = Peer("192.0.2.7", 5000, b"http", 80)
 DATE = b"Thu, 01 Jan 1970 00:00:00 GMT"

@@ -16,8 +16,8 @@ import msgspec
 from twisted.internet.defer import Deferred
 
 from ood.model.document import App, Document
-from ood.model.passwords import make_hash
-from ood.model.rules import Route
+from ood.model.http.passwords import make_hash
+from ood.model.http.rules import Route
 from ood.net import stream
 from ood.net.ktls import KtlsSocket
 from ood.net.stream import WRITE_HIGH_BYTES

@@ -5,9 +5,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.errors import InvalidError
 from ood.model.document import App, Document, Settings
-from ood.model.rules import Redirect
+from ood.model.http.rules import Redirect
 from ood.model.schema import check_app
-from ood.proxy.certificates import EdgeCertificates
 from ood.proxy.core.heads import Request, Response, parse_request, parse_response
 from ood.proxy.httpspolicy import (
     HstsChange,
@@ -16,8 +15,9 @@ from ood.proxy.httpspolicy import (
     is_local,
     validation_token,
 )
+from ood.proxy.ipc.certificates import EdgeCertificates
+from ood.proxy.ipc.state import EdgeState
 from ood.proxy.listener import EntryPoint
-from ood.proxy.state import EdgeState
 from ood.testing.certificates import make_certificate
 from tests.proxy.test_dispatch import Workers
 from tests.proxy.tls.support import HttpsTestCase, request

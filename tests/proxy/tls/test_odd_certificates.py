@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from OpenSSL import SSL, crypto
 
-from ood.model.upstreams import Tls
+from ood.model.http.upstreams import Tls
 from ood.proxy.tls.upstream import UpstreamTlsContexts
 from tests.proxy.test_external import GET
 from tests.proxy.tls.upstream import CA, OutgoingTestCase, Settings

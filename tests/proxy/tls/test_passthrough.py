@@ -15,7 +15,7 @@ from twisted.internet.ssl import DefaultOpenSSLContextFactory
 
 from ood.interfaces import Certificate
 from ood.model.document import App, Document
-from ood.model.rules import Maintenance
+from ood.model.http.rules import Maintenance
 from ood.testing.certificates import make_certificate
 from tests.proxy.support import LOOPBACK, Server
 from tests.proxy.test_dispatch import Workers

@@ -13,7 +13,7 @@ from OpenSSL import SSL
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.model.upstreams import Tls
+from ood.model.http.upstreams import Tls
 from ood.proxy.core import trust
 from ood.proxy.tls.upstream import SESSION_SECONDS, UpstreamTlsContexts
 from tests.certs.pki import Authority

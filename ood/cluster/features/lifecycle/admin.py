@@ -43,7 +43,7 @@ from ood.common.home import Home
 from ood.common.paths import CERTS_DIRECTORY, CLUSTER_DIRECTORY, DOCUMENT_FILE, MEMBER_FILE
 from ood.errors import ConflictError, NotFoundError, OodError, UnavailableError
 from ood.interfaces import IClusterAdmin
-from ood.model.cluster import (
+from ood.model.cluster.members import (
     MEMBERS_PORT,
     Backup,
     ClusterStatus,
@@ -51,8 +51,8 @@ from ood.model.cluster import (
     Machine,
     MachineStatus,
 )
+from ood.model.cluster.merge import shared_part
 from ood.model.document import Document, to_plain
-from ood.model.merge import shared_part
 from ood.store.file import encode
 
 SEE = "see: ood cluster"

@@ -15,7 +15,7 @@ from ood.cluster.features.lifecycle.link import Link, read_document
 from ood.cluster.membership.roster import MACHINES, Entry, read_entries
 from ood.cluster.versions import check_readable, is_first_series
 from ood.errors import UnavailableError
-from ood.model.cluster import ETCD_PEERS_PORT, Machine
+from ood.model.cluster.members import ETCD_PEERS_PORT, Machine
 from ood.model.document import Document
 
 SETTLED_SECONDS = 10.0

@@ -25,7 +25,7 @@ from ood.common.home import Home
 from ood.common.paths import CERTS_DIRECTORY, CLUSTER_DIRECTORY
 from ood.errors import OodError, StoreError, UnavailableError
 from ood.interfaces import IClusterAdmin, IStore
-from ood.model.cluster import Backup, ClusterStatus, Invitation, Machine
+from ood.model.cluster.members import Backup, ClusterStatus, Invitation, Machine
 from ood.model.document import Document
 
 

@@ -8,11 +8,11 @@ from shlex import join
 import msgspec
 
 from ood.cluster.features.lifecycle.former import NO_FORMER, Former
-from ood.control.checks import single_machine_reason
+from ood.control.settings.checks import single_machine_reason
 from ood.detect.runtime.facts import RuntimeFacts
 from ood.errors import Choice, ConflictError, Fault, InvalidError, QuestionError
-from ood.model.apptypes import PROXY, SITES
-from ood.model.cluster import Machine, runs_on
+from ood.model.apps.types import PROXY, SITES
+from ood.model.cluster.members import Machine, runs_on
 from ood.model.conflicts import check_change
 from ood.model.document import FIRST_APP_PORT, App, Document, free_port
 

@@ -69,8 +69,8 @@ from ood.common.paths import CLUSTER_DIRECTORY
 from ood.detect.facts import Facts
 from ood.errors import ConflictError, InvalidError, OodError, StoreError, UnavailableError
 from ood.interfaces import IAppData, IClusterFounder, IStore
-from ood.model.addresses import ADDRESSES
-from ood.model.cluster import (
+from ood.model.cluster.addresses import ADDRESSES
+from ood.model.cluster.members import (
     ETCD_CLIENTS_PORT,
     ETCD_PEERS_PORT,
     MEMBERS_PORT,
@@ -81,9 +81,9 @@ from ood.model.cluster import (
     Newcomer,
     NewMember,
 )
+from ood.model.cluster.merge import shared_part
+from ood.model.deployment.release import data_directory
 from ood.model.document import App, Document
-from ood.model.merge import shared_part
-from ood.model.release import data_directory
 from ood.model.schema import parse_document
 from ood.net.listen import port_is_free
 from ood.upgrade.execve import NewVersionError, check_next

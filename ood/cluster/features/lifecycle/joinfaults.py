@@ -7,7 +7,7 @@ from shlex import quote
 
 from ood.cluster.versions import is_first_series
 from ood.errors import ConflictError, OodError, UnavailableError
-from ood.model.cluster import Machine
+from ood.model.cluster.members import Machine
 
 TOO_OLD = "incompatible with current running cluster"
 """etcd's last words if all members have a newer minor version than it has."""

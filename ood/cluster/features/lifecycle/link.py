@@ -20,7 +20,7 @@ from ood.cluster.store.shared import Shared
 from ood.cluster.store.values import Values, Vault
 from ood.common.home import Home
 from ood.common.paths import CLUSTER_DIRECTORY
-from ood.model.cluster import ETCD_CLIENTS_PORT, Machine
+from ood.model.cluster.members import ETCD_CLIENTS_PORT, Machine
 from ood.model.document import Document
 
 

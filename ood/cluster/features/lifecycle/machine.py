@@ -10,8 +10,8 @@ from urllib.parse import urlsplit
 import psutil
 
 from ood.errors import Choice, Fault, InvalidError, QuestionError, UnavailableError
-from ood.model.cluster import MEMBERS_PORT
-from ood.model.names import MACHINE_NAME_ALLOWED, parse_machine_name
+from ood.model.cluster.members import MEMBERS_PORT
+from ood.model.values.names import MACHINE_NAME_ALLOWED, parse_machine_name
 
 VIRTUAL_INTERFACES = ("br-", "cni", "docker", "flannel", "lxc", "lxdbr", "podman", "veth", "virbr")
 """Prefixes of interfaces for containers and virtual machines."""

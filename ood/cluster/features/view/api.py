@@ -35,12 +35,12 @@ from ood.cluster.membership.identity import MACHINE_FILE
 from ood.common.background import in_slices
 from ood.common.leafresource import LeafResource
 from ood.common.paths import CLUSTER_DIRECTORY
-from ood.control.logsearch import LogSearch
+from ood.control.logs.search import LogSearch
 from ood.interfaces import IController, IHistory
-from ood.model.actions import Action
-from ood.model.cluster import runs_on
-from ood.model.confinement import ConfinementStatus
-from ood.model.traffic import SiteTraffic, added_traffic
+from ood.model.cluster.members import runs_on
+from ood.model.monitoring.actions import Action
+from ood.model.monitoring.traffic import SiteTraffic, added_traffic
+from ood.model.security.sandbox import ConfinementStatus
 
 Runs = Callable[[str, str], bool]
 """``runs(app, machine)``: whether the app should run there."""

@@ -16,7 +16,7 @@ from ood.api.problems import WebRequest, answer
 from ood.cluster.features.view.machines import OtherMachines
 from ood.cluster.features.view.merging import Plain
 from ood.common.clock import stamp, wall_time
-from ood.model.cluster import ClusterStatus
+from ood.model.cluster.members import ClusterStatus
 from ood.net.interfaces import addresses
 
 MACHINES_PATH = "/machines"

@@ -18,7 +18,7 @@ from ood.cluster.features.view.machines import OtherMachines, StreamFollower
 from ood.cluster.features.view.merging import Plain
 from ood.common.background import Background
 from ood.common.clock import stamp, wall_time
-from ood.control.logsearch import LogSearch, parse_search
+from ood.control.logs.search import LogSearch, parse_search
 from ood.errors import OodError
 from ood.interfaces import IController
 from ood.model.status import LogLine

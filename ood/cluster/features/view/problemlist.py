@@ -17,7 +17,7 @@ from ood.errors import NotFoundError
 from ood.interfaces import IMembers
 from ood.interfaces.problems import IProblems
 from ood.model.document import App
-from ood.model.problems import Trouble
+from ood.model.monitoring.problems import Trouble
 
 AWAY_SECONDS = 45.0
 """A machine is away for less than this when ood restarts or is upgraded."""

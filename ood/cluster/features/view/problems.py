@@ -12,7 +12,7 @@ import msgspec
 from ood.cluster.features.parts import Cluster, Parts
 from ood.common.background import BackgroundService
 from ood.common.clock import Periodic
-from ood.model.problems import Trouble, sentence
+from ood.model.monitoring.problems import Trouble, sentence
 
 PROBLEMS = "troubles/"
 CHECK_SECONDS = 5.0

@@ -17,8 +17,8 @@ from ood.common.programs import run_program
 from ood.data.contents.guard import sqlitetables
 from ood.data.contents.sqlite import HEADER
 from ood.data.core.losses import Contents
-from ood.model.tables import ROWS_COUNTED_MAX
-from ood.model.written import ASIDE, STAGING, UNWATCHED
+from ood.model.data.persistent_files import ASIDE, STAGING, UNWATCHED
+from ood.model.data.tables import ROWS_COUNTED_MAX
 from ood.system.accounts import SystemUser
 from ood.system.subprograms import separate
 

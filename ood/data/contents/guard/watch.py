@@ -23,8 +23,8 @@ from ood.data.inventory import site_trees
 from ood.deploy.releases.rowcounts import count_rows
 from ood.errors import OodError
 from ood.interfaces.data import IDatabases, IDescribingEngine
+from ood.model.data.engines import REDIS
 from ood.model.document import App
-from ood.model.engines import REDIS
 from ood.model.logins import Login
 from ood.system.accounts import find
 

@@ -9,7 +9,7 @@ from urllib.parse import unquote_to_bytes
 
 import msgspec
 
-from ood.model.urlpath import is_below
+from ood.model.http.urlpath import is_below
 from ood.proxy.core.caching.storing import Freshness
 
 OVERHEAD_BYTES = 1_000

@@ -10,9 +10,9 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
-from ood.model.passwords import verify
-from ood.model.readings import Scope
-from ood.model.urlpath import UrlPath
+from ood.model.http.passwords import verify
+from ood.model.http.path_variants import Scope
+from ood.model.http.urlpath import UrlPath
 
 VERDICTS_MAX = 4096
 """Maximum number of cached results, 100 bytes each: far more than active users."""

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Generic, TypeVar
 
-from ood.model.readings import Scope
-from ood.model.rules import PathRule
-from ood.model.urlpath import UrlPath, is_below
+from ood.model.http.path_variants import Scope
+from ood.model.http.rules import PathRule
+from ood.model.http.urlpath import UrlPath, is_below
 from ood.proxy.core.heads import Response
 from ood.proxy.core.routed import BodyFilter
 from ood.proxy.core.rules.headers import HeaderChange

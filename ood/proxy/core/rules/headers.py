@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 
 import msgspec
 
-from ood.model.urlpath import is_below
+from ood.model.http.urlpath import is_below
 from ood.proxy.core.heads import Response
 from ood.proxy.core.routed import BodyFilter
 

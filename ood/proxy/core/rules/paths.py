@@ -8,8 +8,8 @@ from typing import Generic, TypeVar
 
 import msgspec
 
-from ood.model.rules import GONE, Redirect, Route
-from ood.model.urlpath import UrlPath
+from ood.model.http.rules import GONE, Redirect, Route
+from ood.model.http.urlpath import UrlPath
 from ood.proxy.core.route import normalise
 
 V = TypeVar("V")

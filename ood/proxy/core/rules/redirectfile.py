@@ -13,10 +13,10 @@ from collections.abc import Iterator, Mapping
 
 import msgspec
 
-from ood.model.hostnames import parse_host, parse_url
-from ood.model.rules import GONE, REDIRECT_STATUSES, REDIRECTS_FILE_LINES_MAX, Redirect
-from ood.model.rulevalues import parse_redirect, parse_redirect_target
-from ood.model.urlpath import parse_path
+from ood.model.http.rule_parsers import parse_redirect, parse_redirect_target
+from ood.model.http.rules import GONE, REDIRECT_STATUSES, REDIRECTS_FILE_LINES_MAX, Redirect
+from ood.model.http.urlpath import parse_path
+from ood.model.values.hostnames import parse_host, parse_url
 
 STATUS_DEFAULT = 301
 """Such files are written when a site has moved permanently, and most programs have this default."""

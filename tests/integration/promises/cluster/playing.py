@@ -10,6 +10,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 
+from tests.integration.commands.transcript import Transcript
 from tests.integration.promises.actions import Action, Actions
 from tests.integration.promises.cluster.actions import LOCKED, ClusterActions
 from tests.integration.promises.cluster.job import Job
@@ -33,7 +34,6 @@ from tests.integration.promises.server import RECOVERY_SECONDS
 from tests.integration.promises.shapes import Shape
 from tests.integration.promises.sites import Site
 from tests.integration.promises.terminal import SUCCESS, text_of
-from tests.integration.transcript import Transcript
 from tests.support.machines import Machine
 from tests.support.ood import wait_until
 

@@ -9,12 +9,12 @@ from subprocess import CompletedProcess
 from typing import Any
 
 from ood.cli.main import DONE, FAILED
+from tests.integration.commands.transcript import Transcript
 from tests.integration.promises.cluster.servers import Cluster
 from tests.integration.promises.model import BrokenPromiseError
 from tests.integration.promises.plan import ABSENT, BESIDE, STALL, TWICE
 from tests.integration.promises.sites import Site
 from tests.integration.promises.terminal import SUCCESS, Outcome, Terminal, text_of
-from tests.integration.transcript import Transcript
 from tests.support.machines import Machine
 
 ON_ITS_MACHINES = {"deploy", "restart", "restore", "rollback", "start", "stop", "update"}

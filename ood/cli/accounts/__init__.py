@@ -1,0 +1,1 @@
+"""Commands for users, API tokens and logging in."""

@@ -1,0 +1,84 @@
+"""``ood token``: API tokens for some apps."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+from urllib.parse import quote
+
+import click
+
+from ood.api.types import TOKEN_SECONDS_MAX
+from ood.cli.accounts.user import access_of
+from ood.cli.console.input import seconds_up_to
+from ood.cli.console.text import moment
+from ood.cli.names import APP
+from ood.cli.root import command, group
+from ood.cli.session import CommandContext
+
+token = group(
+    "token",
+    "Manage API tokens, with which a CI job or a developer's laptop deploys some apps.\n\n"
+    "To use one, see: ood help ci",
+    "ood token add github --app example.com --expires 90d",
+    "ood token revoke github",
+    default="list",
+)
+subcommand = partial(command, parent=token)
+
+
+def _expiry(found: dict[str, Any]) -> str:
+    if found["expired"]:
+        return "expired"
+    return moment(found["expires"]) if found["expires"] else "never"
+
+
+@subcommand("list", "ood token list")
+async def list_tokens(session: CommandContext) -> None:
+    """List the tokens, without their secrets."""
+    answer = await session.client.ask("GET", "/tokens")
+    if session.output.json:
+        session.output.value(answer)
+    elif answer["tokens"]:
+        rows = [[found["name"], access_of(found), _expiry(found)] for found in answer["tokens"]]
+        session.output.table(("token", "access", "expires"), rows)
+    else:
+        session.output.advise("There are no tokens yet. To add one: ood token add NAME --app APP")
+
+
+@subcommand(
+    "add",
+    "ood token add github --app example.com --expires 90d",
+    "ood token add dashboard --app example.com --read-only",
+)
+@click.argument("name")
+@click.option(
+    "-a", "--app", "apps", type=APP, multiple=True, required=True, help="An app that it is for."
+)
+@click.option("--read-only", is_flag=True, help="Make it a viewer, not a developer.")
+@click.option(
+    "--expires",
+    metavar="TIME",
+    callback=seconds_up_to(TOKEN_SECONDS_MAX),
+    help="Its lifetime, such as 90d (default: unlimited).",
+)
+async def add(
+    session: CommandContext, name: str, apps: tuple[str, ...], read_only: bool, expires: int | None
+) -> None:
+    """Create a token, and print it once."""
+    lifetime = {} if expires is None else {"seconds": expires}
+    wanted = {"name": name, "apps": apps, "readOnly": read_only, **lifetime}
+    made = await session.client.ask("POST", "/tokens", wanted)
+    session.output.result(made, made["token"])
+    if not session.output.json:
+        session.output.flush()
+        session.output.remark(f"The token {name} is a {access_of(made)}; expires: {_expiry(made)}.")
+        session.output.remark("Copy it now: it isn't shown again. To use it, see: ood help ci")
+
+
+@subcommand("revoke", "ood token revoke github")
+@click.argument("name")
+async def revoke(session: CommandContext, name: str) -> None:
+    """Revoke a token, and end its open requests."""
+    await session.client.ask("DELETE", f"/tokens/{quote(name, safe='')}")
+    session.output.result({"name": name, "revoked": True}, f"The token {name} is revoked.")

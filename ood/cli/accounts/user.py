@@ -1,0 +1,143 @@
+"""``ood user``: users of the web page."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any
+from urllib.parse import quote
+
+import click
+
+from ood.api.types import LOOPBACK, UI_PATH
+from ood.cli.console.prompts import read_password
+from ood.cli.names import APP
+from ood.cli.root import command, group
+from ood.cli.session import CommandContext, Invocation
+
+user = group(
+    "user",
+    "Manage user names and passwords for the web interface.\n\n"
+    "Read-only users see states, logs and events, but no settings, which may contain "
+    "passwords. You don't need a user if you can run this command: use ood web",
+    "ood user add ann",
+    "ood user add bob --read-only",
+    "ood user add dev --app example.com",
+    "ood user invite dev --app example.com",
+    "ood user remove ann",
+)
+subcommand = partial(command, parent=user)
+read_only_option = click.option(
+    "--read-only/--read-write", default=None, help="Only allow viewing, or everything."
+)
+apps_option = click.option(
+    "-a",
+    "--app",
+    "apps",
+    type=APP,
+    multiple=True,
+    help="Limit to this app, as developer or viewer.",
+)
+
+
+def _path(name: str) -> str:
+    return f"/users/{quote(name, safe='')}"
+
+
+@subcommand("list", "ood user list", "ood user list --json")
+async def list_users(session: CommandContext) -> None:
+    """List all users."""
+    answer = await session.client.ask("GET", "/users")
+    if session.output.json:
+        session.output.value(answer)
+    elif answer["users"]:
+        rows = [[one["name"], access_of(one)] for one in answer["users"]]
+        session.output.table(("user", "access"), rows)
+    else:
+        session.output.advise("There are no users yet. To add one: ood user add NAME")
+
+
+def access_of(user: dict[str, Any]) -> str:
+    if "apps" in user:
+        role = "viewer" if user["readOnly"] else "developer"
+        return f"{role} of {', '.join(user['apps']) or 'no app'}"
+    return "read-only" if user["readOnly"] else "full"
+
+
+@subcommand(
+    "add",
+    "ood user add ann",
+    "ood user add bob --read-only",
+    "ood user add dev --app example.com",
+    "pwgen -s 20 1 | tee bob.txt | ood user add bob",
+)
+@click.argument("name")
+@read_only_option
+@apps_option
+@click.option("--whole-server", is_flag=True, help="Remove the limit to some apps.")
+@click.option("--keep-password", is_flag=True, help="Change only the access, not the password.")
+def add(
+    invocation: Invocation,
+    name: str,
+    *,
+    read_only: bool | None,
+    apps: tuple[str, ...],
+    whole_server: bool,
+    keep_password: bool,
+) -> None:
+    """Add or change a user; the password is prompted for or read from stdin."""
+    if apps and whole_server:
+        raise click.UsageError("--app can't be combined with --whole-server")
+    wanted: dict[str, Any] = {} if keep_password else {"password": read_password(name)}
+    if apps or whole_server:
+        wanted["apps"] = apps or None
+    if read_only is not None:
+        wanted["readOnly"] = read_only
+
+    async def work(session: CommandContext) -> None:
+        saved = await session.client.ask("PUT", _path(name), wanted)
+        if session.output.json:
+            session.output.value(saved)
+        else:
+            session.output.say(
+                f"{saved['name']} can log in to the web interface (access: {access_of(saved)})."
+            )
+            port = session.client.port
+            session.output.remark(
+                f"It is http://{LOOPBACK}:{port:d}{UI_PATH} on this machine. To open it on another "
+                "one, run this there first, with any login for this machine:"
+            )
+            session.output.remark(f"  ssh -N -L {port:d}:{LOOPBACK}:{port:d} USER@SERVER")
+
+    invocation.run(work)
+
+
+@subcommand("invite", "ood user invite dev --app example.com", "ood user invite ann")
+@click.argument("name")
+@read_only_option
+@apps_option
+async def invite(
+    session: CommandContext, name: str, read_only: bool | None, apps: tuple[str, ...]
+) -> None:
+    """Invite a user to the public domain, or reset their second factor.
+
+    With the link, they choose a password and set up an authenticator app. An existing user is
+    logged out, and keeps their access unless you change it. See: ood help public
+    """
+    given = {"readOnly": read_only, "apps": apps or None}
+    wanted = {key: value for key, value in given.items() if value is not None}
+    answer = await session.client.ask("POST", f"{_path(name)}/invitation", wanted)
+    session.output.result(answer, answer["url"])
+    if not session.output.json:
+        session.output.remark(
+            f"Send this link privately to {name} (access: {access_of(answer['user'])}). "
+            f"It works once, within {answer['seconds'] // 3600} hours."
+        )
+
+
+@subcommand("remove", "ood user remove ann")
+@click.argument("name")
+async def remove(session: CommandContext, name: str) -> None:
+    """Remove a user and log them out."""
+    await session.client.ask("DELETE", _path(name))
+    text = f"{name} can no longer log in on this machine."
+    session.output.result({"name": name, "removed": True}, text)

@@ -1,0 +1,23 @@
+"""A server's only site answers to any host name, so deleting the others can publish it."""
+
+from __future__ import annotations
+
+from shlex import quote
+from urllib.parse import urlsplit
+
+from ood.cli.session import CommandContext
+from ood.model.apps.types import SITES
+
+
+async def remark_on_last_site(session: CommandContext) -> None:
+    """Say so if the only site that is left has no public name."""
+    apps = (await session.client.ask("GET", "/apps"))["apps"]
+    sites = [app for app in apps if app["type"] in SITES and not app.get("cloneOf")]
+    if len(sites) != 1:
+        return
+    name = sites[0]["name"]
+    if {urlsplit(url).hostname for url in sites[0]["urls"]} <= {f"{name}.localhost", "127.0.0.1"}:
+        session.output.remark(
+            f"{name} is now the only site, so anybody can reach it, under any host name. "
+            f"To keep others out: ood config -a {quote(name)} -s allow 127.0.0.1,::1"
+        )

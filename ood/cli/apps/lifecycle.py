@@ -1,0 +1,260 @@
+"""``ood start``, ``stop``, ``restart``, ``signal``, ``scale`` and ``delete``."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from shlex import quote
+from typing import Any
+
+import click
+
+from ood.api.types import app_path
+from ood.cli.apps.last_app import remark_on_last_site
+from ood.cli.connection.access import ApiError
+from ood.cli.console.prompts import UnconfirmedError, confirm, is_interactive
+from ood.cli.console.text import count, restart_line
+from ood.cli.names import APP
+from ood.cli.root import command
+from ood.cli.session import CommandContext, Invocation
+from ood.cli.settings.config import note_readiness, set_config, show_problems
+from ood.cli.status.describe import Status, advice_line, closed_ports, one_line_status, with_parts
+from ood.errors import NotFoundError, OodError
+from ood.model.apps.types import SITES
+from ood.model.remarks import EXPOSED, OPEN_PORTS
+
+ALL = "all"
+"""Means every app, unless one has this name."""
+CONFIRMED_ALIASES = frozenset(("destroy", "remove", "rm"))
+"""Aliases of ``ood delete`` that need ``--yes`` in scripts. ``delete`` itself is exempt, because
+scripts written for earlier releases call it without.
+"""
+
+Action = Callable[[CommandContext, str], Awaitable[Status]]
+
+
+class SomeFailedError(OodError):
+    """The command failed for some apps."""
+
+    code = "some_failed"
+
+
+@command("start", "ood start example.com", "ood start shop blog", "ood start all")
+@click.argument("apps", metavar="APP...", type=APP, nargs=-1, required=True)
+async def start_command(session: CommandContext, apps: Sequence[str]) -> None:
+    """Start apps, and wait until all their workers answer."""
+    await _each(session, apps, _start)
+
+
+@command("stop", "ood stop example.com", "ood stop all")
+@click.argument("apps", metavar="APP...", type=APP, nargs=-1, required=True)
+async def stop_command(session: CommandContext, apps: Sequence[str]) -> None:
+    """Stop apps, after completing the requests in progress."""
+    await _each(session, apps, _stop)
+
+
+@command("restart", "ood restart example.com", "ood restart all")
+@click.argument("apps", metavar="APP...", type=APP, nargs=-1, required=True)
+async def restart_command(session: CommandContext, apps: Sequence[str]) -> None:
+    """Restart apps without interruption: each new worker answers before an old one stops."""
+    await _each(session, apps, _restart)
+
+
+async def _each(session: CommandContext, apps: Sequence[str], action: Action) -> None:
+    """Apply ``action`` to each app in turn.
+
+    :raises OodError: the action failed for at least one app.
+    """
+    names = await _select_apps(session, apps, action)
+    if len(names) == 1 and apps != (ALL,):
+        _show(session, await action(session, names[0]))
+        return
+    done, failed = [], []
+    for name in names:
+        try:
+            status = await action(session, name)
+        except OodError as error:
+            failed.append(name)
+            session.output.remark(str(error))
+        else:
+            done.append(status)
+            if not session.output.json:
+                _show(session, status)
+    if session.output.json:
+        session.output.value({"apps": done, "failed": failed})
+    if failed:
+        raise SomeFailedError(f"{count(len(failed), 'app')} failed: {', '.join(failed)}")
+
+
+async def _select_apps(session: CommandContext, apps: Sequence[str], action: Action) -> list[str]:
+    """Return the apps to act on; ``all`` selects those that the action would affect."""
+    if tuple(apps) != (ALL,):
+        return list(dict.fromkeys(apps))
+    known = (await session.client.ask("GET", "/apps"))["apps"]
+    if any(one["name"] == ALL for one in known):
+        return [ALL]
+    chosen = [app for app in known if app["running"] is not (action is _start)]
+    parts = {part for app in chosen for part in app.get("parts", ())}
+    # Starting a job by its own name would run it.
+    return [app["name"] for app in chosen if app["type"] != "job" or app["name"] not in parts]
+
+
+async def _start(session: CommandContext, app: str) -> Status:
+    with session.waiting(f"starting {app}"):
+        status: Status = await session.client.ask("POST", app_path(app, "start"))
+    note_readiness(session, status)
+    if (status["certificate"] or {}).get("state") == "terms":
+        from ood.cli.certs.commands import ask_for_terms
+
+        await ask_for_terms(session)
+    return status
+
+
+async def _stop(session: CommandContext, app: str) -> Status:
+    with session.waiting(f"stopping {app}"):
+        status: Status = await session.client.ask("POST", app_path(app, "stop"))
+    return status
+
+
+async def _restart(session: CommandContext, app: str) -> Status:
+    with session.restarting(app, f"restarting {app}"):
+        status: Status = await session.client.ask("POST", app_path(app, "restart"))
+    note_readiness(session, status)
+    return status
+
+
+def _show(session: CommandContext, status: Status) -> None:
+    if session.output.json:
+        session.output.value(status)
+    else:
+        session.output.sentence(one_line_status(status))
+        show_problems(session, status)
+        advice = (entry["text"] for entry in status.get("advice", ()))
+        if status["running"] and status["pendingRestart"]:
+            session.output.sentence(f"{status['name']}: {restart_line(status['name'])}")
+        for text in (*(text for text in advice if text.startswith(EXPOSED)), *closed_ports(status)):
+            session.output.sentence(f"{status['name']}: {text}")
+
+
+@command("signal", "ood signal example.com USR2", "ood signal example.com HUP")
+@click.argument("app", type=APP)
+@click.argument("signal")
+async def signal_command(session: CommandContext, app: str, signal: str) -> None:
+    """Send a signal to the app's program, for example to reopen its log files.
+
+    Every worker gets it, but not npm or a shell that started it. To stop an app, use ood stop.
+    """
+    status = await session.client.ask("POST", app_path(app, "signal"), {"signal": signal})
+    session.output.result(status, f"{app} got the signal.")
+
+
+@command(
+    "scale",
+    "ood scale example.com 12",
+    "ood scale example.com +2",
+    "ood scale example.com -1",
+    "ood scale example.com max",
+    "ood scale example.com 0-4",
+    # "-1" is a number here, not an option.
+    context_settings={"ignore_unknown_options": True},
+)
+@click.argument("app", type=APP)
+@click.argument("instances")
+async def scale_command(session: CommandContext, app: str, instances: str) -> None:
+    """Set the number of workers: N, +N, -N, or max for one per processor.
+
+    With a range such as 1-4 it follows the load; with 0-4 the app sleeps while it has no visitors.
+    """
+    with session.waiting(f"scaling {app} to {instances}"):
+        body = {"instances": instances}
+        status = await session.client.ask("POST", app_path(app, "scale"), body)
+    _show(session, status)
+    if not session.output.json:
+        for advice in status.get("advice", ()):
+            if advice["key"] != OPEN_PORTS:
+                await offer(session, app, advice)
+
+
+async def offer(session: CommandContext, app: str, advice: Mapping[str, Any]) -> None:
+    """Show a recommendation; apply it if the user agrees."""
+    if not advice["key"] or not is_interactive(session.output):
+        session.output.sentence(f"{app}: {advice_line(app, advice)}")
+        return
+    session.output.sentence(f"{app}: {advice['text']}.")
+    setting = {advice["key"]: advice["value"]}
+    if confirm(f"Set {advice['key']} to {advice['value']}?", default=True):
+        await set_config(session, app, setting)
+
+
+@command("delete", "ood delete testapp", "ood delete testapp --purge")
+@click.argument("app", type=APP)
+@click.option("--purge", is_flag=True, help="Also remove its releases, data, logs and user.")
+@click.option("--yes", is_flag=True, help="Don't ask for confirmation.")
+@click.option("--if-exists", is_flag=True, help="Don't fail if there is no such app.")
+def delete_command(
+    invocation: Invocation, app: str, *, purge: bool, yes: bool, if_exists: bool
+) -> None:
+    """Stop an app and remove it; its files, releases, data and logs are kept."""
+    alias = click.get_current_context().info_name
+    must_confirm = alias in CONFIRMED_ALIASES and not is_interactive(invocation.output)
+    if must_confirm and not yes:
+        raise UnconfirmedError(
+            f"{app} was not deleted", f"confirm it with: ood {alias} {quote(app)} --yes"
+        )
+
+    async def act(session: CommandContext) -> None:
+        if yes or await _confirm_delete(session, app, purge=purge, if_exists=if_exists):
+            await _delete(session, app, purge=purge, if_exists=if_exists)
+        else:
+            session.output.remark("Nothing was changed.")
+
+    invocation.run(act)
+
+
+async def _confirm_delete(
+    session: CommandContext, app: str, *, purge: bool, if_exists: bool
+) -> bool:
+    """Ask for confirmation on a terminal; scripts aren't asked.
+
+    :raises ApiError: there is no such app.
+    """
+    if not is_interactive(session.output):
+        return True
+    try:
+        name_and_parts = with_parts(await session.client.ask("GET", app_path(app)))
+    except ApiError as error:
+        if if_exists and error.code == NotFoundError.code:
+            return True
+        raise
+    what = (
+        f"Delete {name_and_parts} with its releases, data and logs?"
+        if purge
+        else f"Delete {name_and_parts}?"
+    )
+    return confirm(what)
+
+
+async def _delete(session: CommandContext, app: str, *, purge: bool, if_exists: bool) -> None:
+    query, changed = "?purge=true" if purge else "", True
+    guards: list[str] = []
+    was_site = False
+    try:
+        settings = await session.client.ask("GET", app_path(app, "config"))
+        was_site = settings["type"] in SITES
+        guards = [
+            key for key in ("basicAuth", "allow", "deny", "clientCa", "rules") if settings[key]
+        ]
+        with session.waiting(f"stopping {app}"):
+            await session.client.ask("DELETE", app_path(app) + query)
+    except ApiError as error:
+        if not if_exists or error.code != NotFoundError.code:
+            raise
+        changed = False
+    rest = " with its releases, data and logs" if purge else "; its files were kept"
+    done = f"{app} was deleted{rest}." if changed else f"There is no app {app}."
+    session.output.result({"deleted": app, "changed": changed}, done)
+    if guards and changed and not purge:
+        session.output.remark(
+            f"A new app of this name gets its data, but not its guards: {', '.join(guards)}."
+        )
+    if changed and was_site:
+        await remark_on_last_site(session)

@@ -1,0 +1,146 @@
+"""Commands about a site as its visitors see it: maintenance, passwords, and the cache."""
+
+from __future__ import annotations
+
+from functools import partial
+from shlex import quote
+from typing import Any
+from urllib.parse import urlencode
+
+import click
+
+from ood.api.types import app_path
+from ood.cli.console.prompts import read_password
+from ood.cli.names import APP
+from ood.cli.root import command, group
+from ood.cli.session import CommandContext, Invocation
+from ood.cli.settings.config import show_warnings
+from ood.errors import ConflictError, NotFoundError
+
+
+@command(
+    "maintenance",
+    "ood maintenance example.com on",
+    'ood maintenance example.com on --message "Back at noon." ',
+    "ood maintenance example.com on --hold 30s",
+    "ood maintenance example.com off",
+)
+@click.argument("app", type=APP)
+@click.argument("state", type=click.Choice(("on", "off")))
+@click.option("--message", metavar="TEXT", default="", help="Text for visitors.")
+@click.option(
+    "--hold",
+    metavar="TIME",
+    default="0",
+    help="Let requests wait for the end, up to this time: 30s.",
+)
+def maintenance_command(
+    invocation: Invocation, app: str, state: str, message: str, hold: str
+) -> None:
+    """Answer all requests to an app with a maintenance page (status 503).
+
+    Clients in the app's maintenanceAllow still reach it. --hold without a unit means seconds.
+    """
+    if state == "off" and (message or hold != "0"):
+        raise click.UsageError("--message and --hold require on")
+
+    invocation.run(
+        lambda session: maintain(session, app, on=state == "on", message=message, hold=hold)
+    )
+
+
+async def maintain(session: CommandContext, app: str, *, on: bool, message: str, hold: str) -> None:
+    """Start or end an app's maintenance."""
+    body: dict[str, Any] = {"on": on}
+    if on:
+        body |= {"message": message, "hold": f"{hold}s" if hold.isdigit() else hold}
+    status = await session.client.ask("POST", app_path(app, "maintenance"), body)
+    if session.output.json:
+        session.output.value(status)
+    elif on:
+        end = f"ood maintenance {quote(app)} off"
+        session.output.advise(f"{app} is in maintenance; to end it: {end}")
+        if body["hold"] != "0s":
+            session.output.say(f"Requests wait for the end for up to {body['hold']}.")
+    else:
+        session.output.say(f"{app} is no longer in maintenance.")
+
+
+@command(
+    "password",
+    "ood password example.com ann",
+    "pwgen -s 20 1 | tee ann.txt | ood password example.com ann",
+    "ood password example.com ann --remove",
+)
+@click.argument("app", type=APP)
+@click.argument("user")
+@click.option("--remove", is_flag=True, help="Remove the user.")
+def password_command(invocation: Invocation, app: str, user: str, remove: bool) -> None:
+    """Set a user's password for a site (HTTP Basic authentication).
+
+    The password is prompted for or read from stdin; only its hash is stored, in basicAuth.
+    As soon as there is a user, the site requires a password; basicAuthPaths limits this to
+    some paths.
+    """
+    secret = None if remove else read_password(user)
+    invocation.run(lambda session: set_password(session, app, user, secret))
+
+
+async def set_password(session: CommandContext, app: str, user: str, secret: str | None) -> None:
+    """Set a user's password, or remove the user if ``secret`` is None."""
+    import secrets
+
+    from ood.model.http.passwords import SALT_BYTES, make_hash
+
+    path = app_path(app)
+    if secret is None:
+        users = (await session.client.ask("GET", app_path(app, "config")))["basicAuth"]
+        if user not in users:
+            known = ", ".join(users) or "none"
+            raise NotFoundError(f"there is no user {user}", f"users of {app}: {known}")
+    stored = None if secret is None else make_hash(secret.encode(), secrets.token_bytes(SALT_BYTES))
+    values = await session.client.ask("PATCH", path, {f"basicAuth.{user}": stored})
+    if secret is None and user in values["basicAuth"]:
+        raise ConflictError(
+            f"{user} can still log in to {app}, with the password in the project's settings",
+            "remove the user there and deploy again, or set a password of your own, which "
+            f"replaces the project's users: ood password {quote(app)} USER",
+        )
+    if secret is not None:
+        show_warnings(session.output, values)
+    if session.output.json:
+        session.output.value(
+            {"app": app, "users": list(values["basicAuth"]), "changed": values.get("changed", True)}
+        )
+    elif secret is None:
+        session.output.say(f"{user} can no longer log in to {app}.")
+    else:
+        session.output.say(f"{user} can log in to {app} with this password.")
+    if secret is None and not values["basicAuth"] and not session.output.json:
+        session.output.say(f"There are no users left: {app} is open to everyone.")
+
+
+cache = group(
+    "cache",
+    "Empty apps' caches.\n\n"
+    "An app has one if you set it: ood config -a APP -s cache true. ood status APP shows its use.",
+    "ood cache clear example.com",
+    "ood cache clear example.com /news",
+)
+subcommand = partial(command, parent=cache)
+
+
+@subcommand("clear", "ood cache clear example.com", "ood cache clear example.com /news")
+@click.argument("app", type=APP)
+@click.argument("path", default="")
+async def clear_command(session: CommandContext, app: str, path: str) -> None:
+    """Clear an app's stored responses, or only those to PATH and all below it.
+
+    Deployments and restarts empty the cache, too.
+    """
+    query = f"?{urlencode({'path': path})}" if path else ""
+    status = await session.client.ask("DELETE", f"{app_path(app, 'cache')}{query}")
+    done = (
+        f"{path} is no longer in the cache of {app}." if path else f"The cache of {app} is empty."
+    )
+    session.output.result(status, done)

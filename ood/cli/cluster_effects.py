@@ -1,0 +1,39 @@
+"""Names the machines of a cluster on which a command has not taken effect."""
+
+from __future__ import annotations
+
+import json
+
+from ood.api.types import EFFECT_APPS_MAX
+from ood.cli.connection.client import ApiClient
+from ood.cli.console.output import Output
+from ood.cli.console.progress import Progress
+from ood.errors import OodError
+
+ANSWER_SECONDS = 60.0
+"""Far longer than the service waits for the other machines."""
+
+
+async def report_effects(client: ApiClient, output: Output) -> bool:
+    """Write a line for each such machine to stderr; return whether there is one."""
+    paths = sorted(client.effects)
+    if len(paths) > EFFECT_APPS_MAX:
+        paths = [paths[0].partition("?")[0]]
+    missed = []
+    try:
+        with Progress(output.err, client.clock, "waiting for the other machines"):
+            for path in paths:
+                answer = await client.ask("GET", path, timeout=ANSWER_SECONDS, prefix="")
+                missed += [entry for entry in answer["notInEffect"] if entry not in missed]
+    except OodError as error:
+        missed.append({"machine": "", "reason": error.message})
+    if not missed:
+        return False
+    output.flush()
+    if output.json:
+        output.err.write(json.dumps({"notInEffect": missed}) + "\n")
+        return True
+    for entry in missed:
+        lead = f"Not in effect on {entry['machine']}" if entry["machine"] else "Not confirmed"
+        output.remark(f"{lead}: {entry['reason']}")
+    return True

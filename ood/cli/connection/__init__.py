@@ -1,0 +1,1 @@
+"""Reaches the service: locally, over SSH or by URL."""

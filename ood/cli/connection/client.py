@@ -1,0 +1,265 @@
+"""API client, built on treq.
+
+It doesn't use :mod:`ood.net.httpsclient`, which imports OpenSSL: the API is plain HTTP on loopback
+or on an ssh tunnel's unix socket, and commands have to start quickly.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import pwd
+import socket
+from collections.abc import Awaitable, Callable, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+from urllib.parse import quote, urlencode
+
+from treq.client import HTTPClient
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.endpoints import TCP4ClientEndpoint, UNIXClientEndpoint
+from twisted.internet.error import ConnectError, ConnectionClosed
+from twisted.internet.interfaces import (
+    IProtocol,
+    IProtocolFactory,
+    IReactorTime,
+    IStreamClientEndpoint,
+)
+from twisted.internet.threads import deferToThread
+from twisted.web.client import URI, Agent, ResponseFailed
+from twisted.web.iweb import IAgentEndpointFactory
+from zope.interface import implementer
+
+from ood.api.types import (
+    EFFECT_HEADER,
+    EFFECT_HEADER_ALIAS,
+    JSON_TYPE,
+    LOOPBACK,
+    PREFIX,
+    USER_HEADER,
+)
+from ood.cli.connection.access import ApiAccess, ApiError, NoAccessError, is_taken, not_running
+from ood.common.clock import MonotonicClock
+from ood.errors import OodError, UnavailableError
+from ood.net.responses import causes, receive_body
+
+if TYPE_CHECKING:
+    from ood.cli.connection.ssh import SshTunnel
+
+CONNECT_SECONDS = 5.0
+"""Timeout for connecting to the local service."""
+NEW_VERSION = "new_version"
+"""Error code if the installed version of ood doesn't start."""
+
+
+class NotTextError(OodError):
+    """Input that isn't UTF-8, which JSON can't contain."""
+
+    code = "not_text"
+
+
+def _encoded(body: object) -> bytes:
+    try:
+        return json.dumps(body, ensure_ascii=False).encode()
+    except UnicodeEncodeError as error:
+        hint = "names, values and paths must be UTF-8 text"
+        raise NotTextError(f"not UTF-8: {error.object!a}", hint) from None
+
+
+@implementer(IStreamClientEndpoint)
+class _TunnelEndpoint:
+    """Connects through a tunnel, first checking that it still leads to ood: the token is sent
+    immediately.
+    """
+
+    def __init__(self, reactor: Any, tunnel: SshTunnel) -> None:
+        untyped: Any = UNIXClientEndpoint
+        self._inner = untyped(reactor, str(tunnel.socket), timeout=CONNECT_SECONDS)
+        self._tunnel = tunnel
+
+    def connect(self, protocolFactory: IProtocolFactory) -> Deferred[IProtocol]:
+        checked = deferToThread(self._tunnel.check)
+        return checked.addCallback(lambda _: self._inner.connect(protocolFactory))
+
+
+@implementer(IAgentEndpointFactory)
+class _EndpointFactory:
+    """Connects to the API's address without a resolver, or through a tunnel."""
+
+    def __init__(self, reactor: Any, home: Path, tunnel: SshTunnel | None) -> None:
+        self._reactor = reactor
+        self._home = home
+        self._tunnel = tunnel
+
+    def endpointForURI(self, uri: URI) -> IStreamClientEndpoint:
+        if self._tunnel is not None:
+            return _TunnelEndpoint(self._reactor, self._tunnel)
+        # Commands that outlast a restart of ood reconnect.
+        if is_taken(self._home, uri.port):
+            raise not_running(self._home)
+        return TCP4ClientEndpoint(self._reactor, LOOPBACK, uri.port, timeout=CONNECT_SECONDS)
+
+
+def connect(reactor: Any, access: ApiAccess, tunnel: SshTunnel | None = None) -> ApiClient:
+    """:param reactor: an IReactorTCP, IReactorUNIX and IReactorTime.
+    :param tunnel: the ssh tunnel, if the service is remote.
+    """
+    untyped: Any = Agent
+    agent = untyped.usingEndpointFactory(reactor, _EndpointFactory(reactor, access.home, tunnel))
+    user = _user() if tunnel is None else f"{_user()}@{socket.gethostname()}"
+    return ApiClient(HTTPClient(agent), access, MonotonicClock(reactor), user)
+
+
+def _user() -> str:
+    """Return the name of the person who runs this command, also through sudo."""
+    try:
+        return os.environ.get("SUDO_USER") or pwd.getpwuid(os.getuid()).pw_name
+    except KeyError:
+        return f"user {os.getuid()}"
+
+
+class ApiClient:
+    """Sends requests to the API.
+
+    :param user: named in the history.
+    :ivar clock: the clock of its connections.
+    :ivar effects: in a cluster, the paths that tell where its changes have not taken effect.
+    """
+
+    def __init__(self, http: Any, access: ApiAccess, clock: IReactorTime, user: str = "") -> None:
+        self._http = http
+        self._user = quote(user, errors="replace")
+        self._token = access.token
+        self.home = access.home
+        self.port = access.port
+        self.clock = clock
+        self.effects: set[str] = set()
+
+    async def ask(
+        self,
+        method: str,
+        path: str,
+        body: object = None,
+        timeout: float | None = None,
+        prefix: str = PREFIX,
+    ) -> Any:
+        """Return the API's response to a request below ``prefix``.
+
+        :raises OodError: the request was refused, or the service isn't running.
+        """
+        response = await self._send(method, prefix + path, body, timeout=timeout)
+        content = await self._translating_errors(response.content())
+        value = self._read(response.code, content)
+        self._note_effect(response)
+        return value
+
+    async def stream(
+        self, method: str, path: str, body: object, line: Callable[[dict[str, Any]], None]
+    ) -> None:
+        """Send a request, and call ``line`` with each object in the response as it arrives."""
+        last: dict[str, Any] = {}
+
+        def decoded(text: bytes) -> None:
+            nonlocal last
+            last = json.loads(text)  # noqa: TID251 - the API's answer
+            line(last)
+
+        response = await self._lines(method, path, body, decoded)
+        if "error" not in last:
+            self._note_effect(response)
+
+    def _note_effect(self, response: Any) -> None:
+        for name in (EFFECT_HEADER, EFFECT_HEADER_ALIAS):
+            self.effects.update(response.headers.getRawHeaders(name, ()))
+
+    async def events(
+        self, query: Mapping[str, str], event: Callable[[str, dict[str, Any]], None]
+    ) -> None:
+        """Call ``event`` with the kind and data of each server-sent event, until the stream
+        ends.
+        """
+        kind = ""
+
+        def line(text: bytes) -> None:
+            nonlocal kind
+            name, _, value = text.partition(b": ")
+            if name == b"event":
+                kind = value.decode()
+            elif name == b"data":
+                event(kind, json.loads(value))  # noqa: TID251 - the API's answer
+
+        await self._lines("GET", f"/events?{urlencode(query)}", None, line)
+
+    async def _lines(
+        self, method: str, path: str, body: object, line: Callable[[bytes], None]
+    ) -> Any:
+        """Call ``line`` with each line of the response's body; return the response."""
+        response = await self._send(method, PREFIX + path, body, unbuffered=True)
+        if response.code != 200:
+            self._read(response.code, await self._translating_errors(response.content()))
+        rest = b""
+
+        def received(piece: bytes) -> None:
+            nonlocal rest
+            *complete, rest = (rest + piece).split(b"\n")
+            for one in complete:
+                line(one)
+
+        await self._translating_errors(receive_body(response, received))
+        return response
+
+    async def _send(self, method: str, path: str, body: object = None, **options: Any) -> Any:
+        headers = {"Authorization": f"Bearer {self._token}"}
+        if self._user:
+            headers[USER_HEADER] = self._user
+        if isinstance(body, bytes):
+            options["data"] = body
+        elif body is not None:
+            headers["Content-Type"] = JSON_TYPE
+            options["data"] = _encoded(body)
+        url = self._origin() + path
+        return await self._translating_errors(
+            self._http.request(method, url, headers=headers, allow_redirects=False, **options)
+        )
+
+    def _origin(self) -> str:
+        return f"http://{LOOPBACK}:{self.port}"
+
+    def _not_ood(self, _status: int, /) -> OodError:
+        return NoAccessError(f"what listens on port {self.port} is not ood", "check apiPort")
+
+    def _wrong_token(self) -> OodError:
+        reason = f"the ood on port {self.port} doesn't belong to {self.home}"
+        return NoAccessError(reason, "specify its home with --home")
+
+    async def _translating_errors(self, sent: Awaitable[Any]) -> Any:
+        """Wait for ``sent``; translate connection errors."""
+        try:
+            return await sent
+        except ConnectError:
+            raise not_running(self.home) from None
+        except (ConnectionClosed, ResponseFailed) as error:
+            if any(isinstance(cause, CancelledError) for cause in causes(error)):
+                raise UnavailableError(
+                    "ood doesn't respond in time", "is it stopped, or is this machine overloaded?"
+                ) from error
+            raise UnavailableError(
+                "ood closed the connection", "it may have just stopped; to check: ood status"
+            ) from error
+
+    def _read(self, status: int, content: bytes) -> Any:
+        if status == 204:
+            return None
+        try:
+            # the balancer's routes respond to a wrong token without a body
+            value = json.loads(content or b"null") if status == 401 else json.loads(content)  # noqa: TID251 - the API's answer
+        except ValueError:
+            raise self._not_ood(status) from None
+        if status < 400:
+            return value
+        if status == 401:
+            raise self._wrong_token()
+        error = value.get("error") if isinstance(value, dict) else None
+        if isinstance(error, str):
+            error = {"message": error}
+        raise ApiError(error if isinstance(error, dict) else {"message": f"status {status}"})

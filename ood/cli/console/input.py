@@ -1,0 +1,112 @@
+"""Reads files and standard input."""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+from collections.abc import Callable
+
+import click
+
+from ood.common import userfiles
+from ood.errors import Fault, InvalidError, NotFoundError
+from ood.model.values.units import parse_duration_ms
+from ood.text.encoding import TextError, decode, decode_line, encoding_of
+
+STDIN = "-"
+"""File name that stands for standard input."""
+_OPEN_FILES = ("/dev/stdin", "/dev/fd/", "/proc/self/fd/")
+"""Paths of descriptors that this process has open, as for ``<(command)`` in a shell."""
+
+
+def read_file(path: str, bytes_max: int = -1) -> bytes:
+    """Return the beginning of a file that the user named.
+
+    In a site's directory, root reads only what a user who could have planted a symlink can read.
+
+    :raises OSError: the file can't be read.
+    """
+    if path.startswith(_OPEN_FILES):
+        with open(path, "rb") as file:
+            return file.read(bytes_max)
+    return userfiles.read_file(path, bytes_max)
+
+
+def read_bytes(path: str) -> bytes:
+    """Return the content of a file, or of standard input for ``-``.
+
+    :raises NotFoundError: the file can't be read.
+    """
+    if path == STDIN:
+        return b"" if sys.stdin is None else sys.stdin.buffer.read()
+    try:
+        return read_file(path)
+    except OSError as error:
+        hint = "use another file"
+        if isinstance(error, PermissionError) and os.geteuid() == 0:
+            hint = (
+                "make it readable by the owner of its directory, who could replace it with a link"
+            )
+        raise NotFoundError(f"can't read {path}: {error.strerror}", hint) from None
+
+
+def read_text(path: str) -> str:
+    """Return the text of a file in any encoding.
+
+    :raises InvalidError: the encoding is unknown.
+    """
+    try:
+        return decode(read_bytes(path))
+    except TextError as error:
+        raise _invalid(path, error) from None
+
+
+def read_line(path: str) -> str:
+    """Return the first line of a file in any encoding, without waiting for more.
+
+    :raises InvalidError: the encoding is unknown.
+    """
+    try:
+        return decode_line(_first_line() if path == STDIN else read_bytes(path))
+    except TextError as error:
+        raise _invalid(path, error) from None
+
+
+def _first_line() -> bytes:
+    if sys.stdin is None:
+        return b""
+    line = sys.stdin.buffer.readline()
+    cut = line.endswith(b"\n") and encoding_of(line + b"\0")[0] == "utf-16-le"
+    return line + sys.stdin.buffer.read(1) if cut else line
+
+
+def _invalid(path: str, error: TextError) -> InvalidError:
+    name = "standard input" if path == STDIN else path
+    return InvalidError([Fault(f"{name}, {error.position}", error.problem)])
+
+
+def absolute(source: str | None) -> str | None:
+    """Make a source's path absolute, because the service has another working directory."""
+    if source is None or (":" in source and not os.path.exists(source)):
+        return source
+    return os.path.abspath(source)
+
+
+def seconds_up_to(most: int) -> Callable[[click.Context, click.Parameter, str | None], int | None]:
+    """Return the callback of an option that is a time with a unit."""
+
+    def parse(_context: click.Context, _parameter: click.Parameter, text: str | None) -> int | None:
+        if text is None:
+            return None
+        try:
+            # A bare number would be milliseconds.
+            seconds = parse_duration_ms(text) // 1000 if re.search("[A-Za-z]", text) else 0
+        except (ValueError, OverflowError):
+            seconds = 0
+        if not 0 < seconds <= most:
+            longest = most // 86_400
+            raise click.BadParameter(f"give a time from 1s to {longest}d, such as 30m, 2h or 7d")
+        return seconds
+
+    return parse

@@ -1,0 +1,140 @@
+"""Writes results: text for people, JSON for programs."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections.abc import Container, Sequence
+from dataclasses import dataclass
+from shutil import get_terminal_size
+from typing import Any, TextIO
+
+from ood.cli.console.text import HANG, visible, with_sudo, wrap_sentence
+
+_ANSI = {"red": "31", "yellow": "33", "dim": "2"}
+
+
+def is_terminal(stream: TextIO) -> bool:
+    """Whether ``stream`` is a terminal with cursor control."""
+    return stream.isatty() and os.environ.get("TERM") != "dumb"
+
+
+def sentence_lines(stream: TextIO, text: str, hang: int = HANG) -> list[str]:
+    """Split ``text`` into lines for ``stream``: only wrapped on a terminal."""
+    return wrap_sentence(text, get_terminal_size().columns, hang) if is_terminal(stream) else [text]
+
+
+def adapt_sudo(text: str) -> str:
+    """Adapt the commands suggested in ood's messages to the current user."""
+    return with_sudo(text, os.environ, os.geteuid())
+
+
+@dataclass
+class Output:
+    """:ivar out: for results.
+    :ivar err: for remarks.
+    :ivar json: whether to write JSON.
+    """
+
+    out: TextIO
+    err: TextIO
+    json: bool = False
+
+    @property
+    def terminal(self) -> bool:
+        """Whether results go to a terminal."""
+        return is_terminal(self.out)
+
+    @property
+    def colours(self) -> bool:
+        """Whether results may have colours."""
+        return self.terminal and not os.environ.get("NO_COLOR")
+
+    def say(self, text: str = "") -> None:
+        self.out.write(visible(text) + "\n")
+
+    def advise(self, text: str) -> None:
+        """Write a line that suggests the next command."""
+        self.say(adapt_sudo(text))
+
+    def sentence(self, text: str, *, hang: int = HANG) -> None:
+        """Write a sentence, wrapped on a terminal.
+
+        :param hang: indentation of continuation lines.
+        """
+        for line in sentence_lines(self.out, visible(adapt_sudo(text)), hang):
+            self.out.write(line + "\n")
+
+    def value(self, value: Any, *, indent: int | None = 2) -> None:
+        self.out.write(json.dumps(value, indent=indent) + "\n")
+
+    def result(self, value: Any, *lines: str) -> None:
+        """Write ``value`` for programs, or ``lines`` for people."""
+        if self.json:
+            self.value(value)
+        else:
+            for line in lines:
+                self.say(line)
+
+    def remark(self, text: str) -> None:
+        """Write a line that isn't part of the results."""
+        self.err.write(visible(adapt_sudo(text)) + "\n")
+
+    def painted(self, text: str, colour: str) -> None:
+        """Write a line in colour, if colours are enabled."""
+        code = _ANSI.get(colour, "")
+        if self.colours and code:
+            self.out.write(f"\x1b[{code}m{visible(text)}\x1b[0m\n")
+        else:
+            self.say(text)
+
+    def found(
+        self, head: str, text: str, pattern: re.Pattern[str] | None, colour: str = ""
+    ) -> None:
+        """Write a line; on a terminal, matches of ``pattern`` in ``text`` are highlighted."""
+        shown = visible(text)
+        if pattern is None or not self.colours:
+            self.painted(head + text, colour)
+            return
+        marked = pattern.sub(lambda match: _marked(match[0]), shown)
+        begin = f"\x1b[{_ANSI[colour]}m" if colour else ""
+        self.out.write(f"{begin}{visible(head)}{marked}\x1b[0m\n")
+
+    def flush(self) -> None:
+        self.out.flush()
+
+    def table(
+        self, headers: Sequence[str], rows: Sequence[Sequence[str]], right: Container[str] = ()
+    ) -> None:
+        """Write a table.
+
+        :param right: right-aligned columns.
+        """
+        if self.terminal:
+            from ood.cli.console.terminal import console_of, make_table
+
+            console = console_of(self.out, colours=self.colours)
+            console.print(make_table(headers, rows, right, console.width))
+        else:
+            for line in plain_table(headers, rows, right):
+                self.say(line)
+
+
+def _marked(text: str) -> str:
+    return f"\x1b[1;7m{text}\x1b[22;27m" if text else ""
+
+
+def plain_table(
+    headers: Sequence[str], rows: Sequence[Sequence[str]], right: Container[str]
+) -> list[str]:
+    """Return a table's lines, aligned with spaces; an empty cell is a dash for ``awk``."""
+    cells = [list(headers), *([visible(cell) or "-" for cell in row] for row in rows)]
+    widths = [max(len(row[column]) for row in cells) for column in range(len(headers))]
+    aligns = [str.rjust if header in right else str.ljust for header in headers]
+    return [
+        "  ".join(
+            align(cell, width) for align, cell, width in zip(aligns, row, widths, strict=True)
+        ).rstrip()
+        for row in cells
+    ]

@@ -1,0 +1,1 @@
+"""Commands for databases, snapshots and backups."""

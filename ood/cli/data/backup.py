@@ -1,0 +1,308 @@
+"""``ood backup`` and ``ood restore``."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+import sys
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+import click
+
+from ood.cli.connection.access import ApiError
+from ood.cli.console.input import STDIN, absolute, read_line, read_text
+from ood.cli.console.text import count, decimal_size, moment
+from ood.cli.data.backup_api import ask_with_key, follow
+from ood.cli.data.rollback import OVERWRITE
+from ood.cli.names import APP
+from ood.cli.omissions import gap_lines, report_gaps
+from ood.cli.root import command, group
+from ood.cli.session import CommandContext, Invocation
+from ood.common.paths import recovery_key
+from ood.errors import Fault, InvalidError, OodError
+
+PROGRAMS = {
+    "": ("restic", "restic"),
+    "sftp:": ("openssh-client", "ssh"),
+    "rclone:": ("rclone", "rclone"),
+}
+"""Package and program that a backup location requires, by location prefix."""
+
+KEY_FILE = click.option(
+    "--key-file",
+    metavar="FILE",
+    type=click.Path(dir_okay=False, allow_dash=True),
+    help="Recovery key of existing backups.",
+)
+TO = click.option(
+    "--to",
+    metavar="PLACE",
+    help="Store backups here from now on: a directory, sftp://USER@HOST/PATH, s3:… or rclone:…",
+)
+FROM = click.option("--from", "place", metavar="PLACE", help="Where the backups are.")
+
+backup = group(
+    "backup",
+    "Make a backup of all sites, with their data, databases, certificates and settings.\n\n"
+    "ood also makes one every night, and tests a restore every week.",
+    "sudo ood backup",
+    "sudo ood backup --to sftp://backup@nas/ood",
+    "ood backup list",
+    "sudo ood backup key",
+    default="now",
+    options=(TO, KEY_FILE),
+)
+subcommand = partial(command, parent=backup)
+
+
+@subcommand("now", "sudo ood backup now", "sudo ood backup now --to /mnt/disk/ood")
+@TO
+@KEY_FILE
+async def now(session: CommandContext, to: str | None, key_file: str | None) -> None:
+    """Create a backup now."""
+    from ood.model.data.backups import OFF
+
+    if to == OFF:
+        status = await session.client.ask("PUT", "/backups/place", {"place": OFF})
+        if session.output.json:
+            session.output.value(status)
+            return
+        session.output.advise("Backups are off. To turn them on again: ood backup --to PLACE")
+        return
+    before = await session.client.ask("GET", "/backups")
+    place = absolute(to) or before["place"]
+    await install_restic(session, place)
+    if place != OFF and (to or key_file or not before["wanted"]):
+        body = {"place": place, "key": read_key_file(key_file)}
+        with session.waiting(f"preparing {place}"):
+            await session.client.ask("PUT", "/backups/place", body)
+        if not session.output.json:
+            _show_new_key(session, place)
+    status = await _follow_with_gaps(session, "/backups")
+    if session.output.json:
+        session.output.value(status)
+        report_gaps(session.invocation, status.get("gaps", ()))
+        return
+    if status.get("gaps"):
+        session.output.sentence(f"The backup is in {place}, but it is not complete:")
+        report_gaps(session.invocation, status["gaps"])
+        session.output.sentence("Backups will run every night.")
+    elif others := await _other_servers(session):
+        session.output.sentence(
+            f"This machine's sites and databases are saved in {place}. Backups will run every "
+            f"night. For those on {', '.join(others)}, run ood backup there."
+        )
+    else:
+        session.output.sentence(f"Everything is saved in {place}. Backups will run every night.")
+    if status["sameMachine"]:
+        session.output.advise(
+            "That is on this machine. For an off-site copy: sudo ood backup --to sftp://USER@HOST/PATH"
+        )
+
+
+async def _other_servers(session: CommandContext) -> list[str]:
+    """Return the other machines of the cluster that run sites; each has backups of its own."""
+    try:
+        machines = (await session.client.ask("GET", "/cluster"))["machines"]
+    except ApiError:  # there is no cluster
+        return []
+    return [found["name"] for found in machines if not (found["here"] or found["witness"])]
+
+
+@subcommand("list", "ood backup list", "sudo ood backup list --from sftp://backup@nas/ood")
+@FROM
+@KEY_FILE
+async def list_backups(session: CommandContext, place: str | None, key_file: str | None) -> None:
+    """Show all backups and their content."""
+    await install_restic(session, place or "")
+    if place or key_file:
+        body = {"place": absolute(place) or "", "key": read_key_file(key_file)}
+        found = (await ask_with_key(session, "/backups/saved", body))["backups"]
+    else:
+        with session.waiting("reading the list of backups"):
+            found = (await session.client.ask("GET", "/backups/saved"))["backups"]
+    if session.output.json:
+        session.output.value({"backups": found})
+        return
+    if not found:
+        session.output.advise("There are no backups yet. To make one: sudo ood backup")
+        return
+    machines = len({saved["machine"] for saved in found}) > 1
+    rows = [
+        [
+            saved["name"],
+            moment(saved["time"]),
+            *([saved["machine"]] if machines else []),
+            count(len(saved["sites"]), "site"),
+            decimal_size(sum(site["bytes"] for site in saved["sites"])),
+        ]
+        for saved in found
+    ]
+    headers = ("backup", "time", *(["machine"] if machines else []), "sites", "size")
+    session.output.table(headers, rows, {"size"})
+    if newest := next((saved for saved in found if saved["sites"]), None):
+        words = [newest["sites"][0]["name"], *(["--from", place] if place else [])]
+        words += ["--at", newest["name"], *(["--machine", newest["machine"]] if machines else [])]
+        session.output.advise(f"To restore a site: sudo ood restore {shlex.join(words)}")
+
+
+@subcommand("check", "sudo ood backup check")
+async def check(session: CommandContext) -> None:
+    """Test whether the newest backup can be restored, without affecting any site."""
+    status = await _follow_with_gaps(session, "/backups/check")
+    text = "A test restore of each site's newest backup succeeded."
+    if names := ", ".join(status.get("onlyRead", ())):
+        text = (
+            f"Each app's newest backup is intact. The disk has no room for a full test restore of "
+            f"{names}, so what doesn't fit was only read and compared with its checksums."
+        )
+    session.output.result(status, text)
+    for line in () if session.output.json else gap_lines(status.get("gaps", ())):
+        session.output.sentence(line)
+
+
+@subcommand("key", "sudo ood backup key")
+def key(invocation: Invocation) -> None:
+    """Show the recovery key, without which nobody can read the backups."""
+
+    invocation.require_local("backup key")
+    invocation.run(show_key)
+
+
+@command(
+    "restore",
+    "sudo ood restore shop.example",
+    "sudo ood restore shop.example --at 2026-12-24",
+    "sudo ood restore shop.example --path uploads/logo.png",
+    "sudo ood restore shop.example --files /root/shop",
+    "sudo ood restore --from sftp://backup@nas/ood",
+)
+@click.argument("sites", metavar="[SITE]...", type=APP, nargs=-1)
+@FROM
+@KEY_FILE
+@click.option("--at", metavar="BACKUP", help="Name or date of the backup  [default: the newest]")
+@click.option("--machine", metavar="NAME", help="Which machine's backups, if there are several.")
+@click.option(
+    "--files", metavar="DIR", help="Only write a site's files and dumps into this directory."
+)
+@click.option(
+    "--path", metavar="PATH", multiple=True, help="Only restore this file or directory of an app."
+)
+@click.option("-y", "--yes", is_flag=True, help="Don't ask.")
+@OVERWRITE
+async def restore(
+    session: CommandContext,
+    *,
+    sites: Sequence[str],
+    place: str | None,
+    key_file: str | None,
+    at: str | None,
+    machine: str | None,
+    files: str | None,
+    path: Sequence[str],
+    yes: bool,
+    overwrite: bool,
+) -> None:
+    """Restore sites from a backup, on this machine or a new one.
+
+    Without a SITE, it restores all of them, and the settings. A site's present data is saved first.
+    """
+    from ood.cli.data.restore import Restoration
+
+    if files and len(sites) != 1:
+        raise click.UsageError("--files takes one SITE")
+    if path and (files or len(sites) != 1 or len(path) != 1 or not path[0]):
+        raise click.UsageError("--path takes one SITE and one PATH, without --files")
+    order = {
+        "place": absolute(place) or "",
+        "key": read_key_file(key_file),
+        "sites": sites,
+        "at": at or "",
+        "machine": machine or "",
+        "directory": os.path.abspath(files) if files else "",
+    }
+    await install_restic(session, place or "")
+    restoration = Restoration(session, order)
+    if path:
+        await restoration.put_path(path[0], yes=yes)
+    elif files:
+        await restoration.unpack()
+    else:
+        await restoration.run(yes=yes, overwrite=overwrite)
+
+
+def _show_new_key(session: CommandContext, place: str) -> None:
+    try:
+        key = _read_key(session, place)
+    except OodError:
+        session.output.advise("Keep the recovery key elsewhere. To show it: sudo ood backup key")
+        return
+    session.output.say(f"Recovery key: {key}")
+    session.output.sentence(
+        "Keep it elsewhere, such as in a password manager: if this machine is lost, the "
+        "backups can't "
+        "be read without it."
+    )
+
+
+def _read_key(session: CommandContext, place: str) -> str:
+    if session.is_remote:
+        raise OodError("the key is on the other machine")
+    try:
+        return recovery_key(session.invocation.home_path, place).read_text(encoding="utf-8").strip()
+    except FileNotFoundError:
+        raise OodError("there is no recovery key yet", "to make a backup: ood backup") from None
+    except OSError as error:
+        hint = "only the user that ood runs as may see it: sudo ood backup key"
+        raise OodError(f"can't read the recovery key: {error.strerror}", hint) from None
+
+
+async def show_key(session: CommandContext) -> None:
+    place = (await session.client.ask("GET", "/backups"))["place"]
+    key = _read_key(session, place)
+    session.output.result({"place": place, "key": key}, key)
+
+
+def read_key_file(path: str | None) -> str:
+    """Return the text with a recovery key, in which the service finds the key.
+
+    :raises InvalidError: the file is empty.
+    """
+    if path is None:
+        return ""
+    typed = path == STDIN and sys.stdin is not None and sys.stdin.isatty()
+    text = read_line(path) if typed else read_text(path)
+    if not text.strip():
+        raise InvalidError([Fault("--key-file", f"{path} is empty", "what ood backup key shows")])
+    return text
+
+
+async def _follow_with_gaps(session: CommandContext, path: str) -> Mapping[str, Any]:
+    """Run a backup or its test; if it fails for some sites, still show what the others lack."""
+    try:
+        return await follow(session, path)
+    except ApiError:
+        if not session.output.json:
+            with suppress(OodError):
+                status = await session.client.ask("GET", "/backups")
+                report_gaps(session.invocation, status.get("gaps", ()))
+        raise
+
+
+async def install_restic(session: CommandContext, place: str) -> None:
+    """Install any missing programs that a backup location requires."""
+    if session.is_remote:
+        return  # the service reports what is missing
+    for prefix, (name, program) in PROGRAMS.items():
+        if place.startswith(prefix) and shutil.which(program) is None:
+            from ood.cli.packages import Package, install
+
+            missing = OodError(
+                f"{name}, which ood needs for this, is not installed",
+                f"install it: sudo apt install {shlex.quote(name)}",
+            )
+            await install(session.output, Package(name, program), missing)

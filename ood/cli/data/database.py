@@ -1,0 +1,427 @@
+"""``ood database``: the databases of sites."""
+
+from __future__ import annotations
+
+import os
+import sys
+import tempfile
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, nullcontext
+from functools import partial
+from shlex import join, quote
+from typing import Any
+
+import click
+
+from ood.analyzer.blocking import analyse
+from ood.api.types import app_path
+from ood.cli.apps.relay import READ_BYTES
+from ood.cli.connection.access import ApiError
+from ood.cli.console.input import STDIN
+from ood.cli.console.output import is_terminal
+from ood.cli.console.prompts import choose, is_interactive, require_confirmation
+from ood.cli.data.database_client import is_stream, run_shell, write_dump
+from ood.cli.data.database_url import read_url
+from ood.cli.data.rollback import OVERWRITE, overwriting, show_replaced
+from ood.cli.deploying.deploy import run_deployment, show_release
+from ood.cli.deploying.first_deployment import show_readiness
+from ood.cli.names import APP
+from ood.cli.root import command, group
+from ood.cli.session import CommandContext, Invocation
+from ood.cli.settings.config import note_readiness
+from ood.cli.status.problems import ask_problems
+from ood.common.atomic import room_bytes
+from ood.detect.databases.advice import (
+    as_note,
+    is_required,
+    local_logins,
+    question,
+    unmet,
+    unmet_suggestion,
+)
+from ood.detect.request import RUNNING, Request, Start
+from ood.errors import ConflictError, NotFoundError, OodError, OtherSourcesError
+from ood.model.data.engines import TITLES
+from ood.model.logins import NONE
+from ood.net.listen import port_is_free
+
+SPOOL = "/var/tmp"  # noqa: S108 - for files with random names
+"""Directory for a dump that comes through a pipe; /tmp may be in memory."""
+
+database = group(
+    "database",
+    "Manage the databases of sites.\n\n"
+    "Each site has a database and a user of its own, and gets them through environment "
+    "variables. ENGINE is needed only if a site has several databases.",
+    "ood database",
+    "ood database add wiki.example postgres",
+    "ood database dump wiki.example wiki.dump",
+    default="list",
+)
+subcommand = partial(command, parent=database)
+
+
+def _engines(_ctx: click.Context, _param: click.Parameter, incomplete: str) -> list[str]:
+    return [name for name in TITLES if name.startswith(incomplete)]
+
+
+ENGINE = click.argument("engine", required=False, shell_complete=_engines)
+ENGINE_OPTION = click.option(
+    "--engine",
+    metavar="ENGINE",
+    shell_complete=_engines,
+    help="Which database, if the app has several.",
+)
+
+
+def _path(app: str, engine: str, action: str = "") -> str:
+    return "/".join(filter(None, (app_path(app, "databases"), engine, action)))
+
+
+@subcommand("list", "ood database list", "ood database list --json")
+async def list_databases(session: CommandContext) -> None:
+    """List the databases of all sites."""
+    answer = await session.client.ask("GET", "/databases")
+    if session.output.json:
+        session.output.value(answer)
+    elif answer["databases"]:
+        rows = [
+            [one["app"], one["title"], one["database"], _server(one), _note(one)]
+            for one in answer["databases"]
+        ]
+        session.output.table(("app", "engine", "database", "server", ""), rows)
+        for problem in await ask_problems(session):
+            if problem["kind"] == "database":
+                session.output.remark(f"{problem['cause']} Run: {problem['command']}")
+    else:
+        session.output.advise("No site has one. To add one: ood database add APP postgres")
+
+
+def _has_name(entry: Mapping[str, Any]) -> bool:
+    """Redis has numbers instead, which its URLs may leave out."""
+    return bool(entry["database"]) and not entry["database"].isdecimal()
+
+
+def _server(one: Mapping[str, Any]) -> str:
+    host: str = one["machine"] or one["host"]
+    return f"{host}:{one['port']}" if one["port"] else host
+
+
+def _note(one: Mapping[str, Any]) -> str:
+    remarks = {"external": "not ood's", "deleted": "the app is deleted", "moved": "left behind"}
+    return ", ".join(text for key, text in remarks.items() if one.get(key))
+
+
+@subcommand(
+    "add",
+    "ood database add wiki.example postgres",
+    "ood database add wiki.example --url - < url.txt",
+)
+@click.argument("app", type=APP)
+@ENGINE
+@click.option("--url", metavar="URL", help="Use an existing database; - reads it from stdin.")
+@click.option("--url-file", metavar="FILE", help="Read its URL from a file, such as .env.")
+def add(
+    invocation: Invocation, app: str, engine: str | None, url: str | None, url_file: str | None
+) -> None:
+    """Give an app a database: postgres, mariadb, mongodb or redis.
+
+    Its server is installed if Debian has it. If the app has migrations or a schema, its current
+    version is deployed again to create the tables. Variables that you have set stay as they are.
+    Other users see a URL in the command line while the command runs.
+    """
+    if [engine, url, url_file].count(None) != 2:
+        raise click.UsageError("specify either ENGINE, --url or --url-file")
+    if url == STDIN or url_file is not None:
+        url = read_url(url_file or STDIN)
+    wanted = {"engine": engine} if url is None else {"url": url}
+
+    async def work(session: CommandContext) -> None:
+        added = await add_database(session, app, wanted, silent=session.output.json)
+        if added.get("needsRelease"):
+            await _create_tables(session, app)
+        if session.output.json:
+            session.output.value(added)
+        elif not added.get("needsRelease"):
+            session.output.advise(f"To start using it: ood restart {quote(app)}")
+
+    invocation.run(work)
+
+
+async def _create_tables(session: CommandContext, app: str) -> None:
+    try:
+        steps = await run_deployment(session, app_path(app, "deploy"), {"repeat": True})
+    except OodError as error:
+        if error.code == OtherSourcesError.code:
+            session.invocation.is_incomplete = True
+            session.output.remark(
+                f"It has no tables yet, because {error.message}. To deploy the present ones, and "
+                f"create the tables: ood deploy {quote(app)}"
+            )
+            return
+        session.output.remark(
+            f"The database stays, but has no tables yet. To try again: ood update {quote(app)}"
+        )
+        raise
+    assert steps.result is not None, "it succeeded"
+    if not steps.result["running"]:
+        await show_readiness(session, steps.result)
+    elif session.output.json:
+        note_readiness(session, steps.result)
+    else:
+        show_release(session, steps.result)
+
+
+async def provide_databases(
+    session: CommandContext,
+    app: str,
+    values: Mapping[str, Any],
+    given: str | None,
+) -> None:
+    """Give a new app the databases that it needs.
+
+    :param values: its configuration.
+    :param given: the user's decision; None: ask if there is a terminal.
+    """
+    if given is None:
+        given = _offer_databases(session, app, values)
+    for engine in filter(None, given.replace(NONE, "").split(",")):
+        await add_database(session, app, {"engine": engine}, silent=session.output.json)
+
+
+def _offer_databases(session: CommandContext, app: str, values: Mapping[str, Any]) -> str:
+    """Return the engines that the user accepts; without a terminal, only suggest them."""
+    start = Start(values.get("script", ""), values.get("interpreter", "node"))
+    infers = values.get("sourceAnalysis") is not False
+    facts = analyse(
+        Request(stage=RUNNING, root=values["cwd"], app=app, reads_code=infers, start=start)
+    )
+    dead = [login.engine for login in local_logins(facts) if port_is_free(login.port)]
+    needs = [*unmet(facts, values.get("env", {}), dead)]
+    missing = [need.engine for need in needs if is_required(facts.databases, need, dead)]
+    if missing and is_interactive(session.output):
+        asked = question(missing)
+        return choose(asked.message, [vars(one) for one in asked.choices])
+    for need in () if session.output.json else needs:
+        session.output.sentence(f"  {as_note(unmet_suggestion(facts.databases, app, need))}")
+    return ""
+
+
+async def add_database(
+    session: CommandContext,
+    app: str,
+    wanted: Mapping[str, Any],
+    *,
+    silent: bool = False,
+) -> Mapping[str, Any]:
+    """Add a database to an app; report and return the result."""
+    from ood.cli.packages import install_missing
+
+    path = app_path(app, "databases")
+    added: Mapping[str, Any]
+    try:
+        added = await session.client.ask("POST", path, wanted)
+    except ApiError as error:
+        await install_missing(session.invocation, error)
+        added = await session.client.ask("POST", path, wanted)
+    if silent:
+        return added
+    variables = (
+        f"; credentials are in {', '.join(added['variables'])}" if added["variables"] else ""
+    )
+    name = f"the database {added['database']} in " if _has_name(added) else ""
+    session.output.sentence(f"{app} has {name}{added['title']}{variables}")
+    for note in added.get("notes", ()):
+        session.output.sentence(note)
+    return added
+
+
+@subcommand("shell", "ood database shell wiki.example")
+@click.argument("app", type=APP)
+@ENGINE
+def shell(invocation: Invocation, app: str, engine: str | None) -> None:
+    """Open the database's own command line, as the app's user.
+
+    SQL on stdin stops at the first error, and can't run other programs.
+    """
+    invocation.require_local("database shell")
+    run_shell(_program(invocation, app, engine, dumps=False))
+
+
+@subcommand(
+    "dump",
+    "ood database dump wiki.example wiki.dump",
+    "ood database dump wiki.example | ssh nas 'cat > wiki.dump'",
+)
+@click.argument("app", type=APP)
+@click.argument("file", required=False)
+@ENGINE_OPTION
+def dump(invocation: Invocation, app: str, file: str | None, engine: str | None) -> None:
+    """Write a consistent state of a database to FILE or stdout, while the app keeps running."""
+    invocation.require_local("database dump")
+    if file is None and is_terminal(sys.stdout):
+        raise click.UsageError("specify a FILE: a dump can't be written to a terminal")
+    program = _program(invocation, app, engine, dumps=True)
+    doubts, gaps = write_dump(program, file), program.get("gaps", ())
+    invocation.is_incomplete |= bool(doubts or gaps)
+    for doubt in doubts:
+        invocation.output.remark(f"Caution: {doubt}")
+    for gap in gaps:
+        invocation.output.remark(f"Not in the dump: {gap}")
+    if file is not None and not is_stream(file):
+        invocation.output.say(f"Wrote {file}.")
+
+
+def _program(
+    invocation: Invocation, app: str, engine: str | None, *, dumps: bool
+) -> Mapping[str, Any]:
+    found: list[Mapping[str, Any]] = []
+
+    async def work(session: CommandContext) -> None:
+        kind = await _engine_in_use(session, app, engine)
+        query = "?dumps=true" if dumps else ""
+        found.append(await session.client.ask("GET", _path(app, kind, "program") + query))
+
+    invocation.run(work)
+    return found[0]
+
+
+async def _engine_in_use(session: CommandContext, app: str, engine: str | None) -> str:
+    """Return the engine of an app's database; warn if the app no longer uses that database."""
+    found = await _find(session, app, engine)
+    if found.get("moved"):
+        session.invocation.is_incomplete = True
+        session.output.remark(
+            f"Caution: {app} runs on another machine, and this is the database that it left "
+            "behind. For its present data, run the command there."
+        )
+    return str(found["engine"])
+
+
+async def _find(session: CommandContext, app: str, engine: str | None) -> Mapping[str, Any]:
+    """Return an app's only database, or the one in ``engine``.
+
+    :raises OodError: no database matches, or several do.
+    """
+    answer = await session.client.ask("GET", "/databases")
+    found: list[Mapping[str, Any]] = [
+        entry
+        for entry in answer["databases"]
+        if entry["app"] == app and engine in {None, entry["engine"]}
+    ]
+    if len(found) > 1:
+        names = ", ".join(entry["engine"] for entry in found)
+        raise ConflictError(f"{app} has several databases", f"specify one of them: {names}")
+    if not found:
+        which = f" in {engine}" if engine else ""
+        hint = f"to add one: ood database add {quote(app)} {quote(engine or 'postgres')}"
+        apps = (await session.client.ask("GET", "/apps"))["apps"]
+        parts = [part for one in apps if one["name"] == app for part in one.get("parts", ())]
+        for part in (entry["app"] for entry in answer["databases"] if entry["app"] in parts):
+            hint = f"its part {part} has one; repeat the command with that name"
+        raise NotFoundError(f"{app} has no database{which}", hint)
+    return found[0]
+
+
+@subcommand(
+    "load",
+    "ood database load wiki.example wiki.sql.gz",
+    "ssh old-server pg_dump wiki | ood database load wiki.example - --yes",
+)
+@click.argument("app", type=APP)
+@click.argument("file")
+@ENGINE_OPTION
+@OVERWRITE
+@click.option("--yes", is_flag=True, help="Don't ask for confirmation.")
+def load(
+    invocation: Invocation, app: str, file: str, engine: str | None, *, overwrite: bool, yes: bool
+) -> None:
+    """Replace the contents of a database with a dump; - is stdin.
+
+    The dump can be one that ood wrote, or SQL from another machine, also compressed. If it fails,
+    nothing changes. Otherwise ood keeps a snapshot of the previous contents.
+    """
+    invocation.require_local("database load")
+    if not yes:
+        words = ["ood", "database", "load", app, file, *(["--engine", engine] if engine else [])]
+        question = f"Replace everything in the database of {app}?"
+        require_confirmation(invocation.output, question, _line(words, overwrite=overwrite))
+    with _on_disk(file, invocation) as path:
+
+        async def work(session: CommandContext) -> None:
+            route = _path(app, await _engine_in_use(session, app, engine), "content")
+
+            async def attempt(anyway: bool) -> Any:
+                with session.unstoppable("The load", app), session.waiting(f"loading {file}"):
+                    body = {"path": path, "overwrite": anyway}
+                    return await session.client.ask("PUT", route, body)
+
+            replaced = await overwriting(session, overwrite, attempt)
+            source = "the dump" if file == STDIN else file
+            session.output.result(replaced, f"Loaded {source} into the database of {app}.")
+            show_replaced(session, replaced, "Not loaded")
+
+        invocation.run(work)
+
+
+def _line(words: list[str], *, overwrite: bool) -> str:
+    return join([*words, "--overwrite"] if overwrite else words)
+
+
+@contextmanager
+def _on_disk(file: str, invocation: Invocation) -> Iterator[str]:
+    """Provide a path that the service can open, since it can't read this process's pipes."""
+    if file != STDIN and not is_stream(file):
+        yield os.path.abspath(file)
+        return
+    with (
+        nullcontext(sys.stdin.buffer) if file == STDIN else open(file, "rb") as source,
+        tempfile.NamedTemporaryFile(dir=SPOOL) as copy,
+    ):
+        try:
+            while piece := source.read(READ_BYTES):
+                if room_bytes(os.fstatvfs(copy.fileno())) < len(piece):
+                    reason = f"there isn't enough disk space for the dump in {SPOOL}"
+                    raise ConflictError(reason, "save it as a file on another disk, and load that")
+                copy.write(piece)
+        except KeyboardInterrupt:
+            invocation.output.remark("Cancelled; nothing was loaded.")
+            raise
+        copy.flush()
+        yield copy.name
+
+
+@subcommand("remove", "ood database remove wiki.example")
+@click.argument("app", type=APP)
+@ENGINE
+@OVERWRITE
+@click.option("--yes", is_flag=True, help="Don't ask for confirmation.")
+def remove(
+    invocation: Invocation, app: str, engine: str | None, *, overwrite: bool, yes: bool
+) -> None:
+    """Remove an app's database with all its data, after taking a snapshot of it.
+
+    A database that was given by its URL is only forgotten.
+    """
+
+    async def work(session: CommandContext) -> None:
+        found = await _find(session, app, engine)
+        name = f" {found['database']}" if _has_name(found) else ""
+        what = f"the {found['title']} database{name} of {app}"
+        if not yes:
+            words = ["ood", "database", "remove", app, *filter(None, [engine])]
+            question = f"Remove {what} with all its data{', for good' * found['deleted']}?"
+            question = f"Forget {what}?" if found["external"] else question
+            require_confirmation(session.output, question, _line(words, overwrite=overwrite))
+
+        async def attempt(anyway: bool) -> Any:
+            with session.unstoppable("The removal", app), session.waiting(f"removing {what}"):
+                route = _path(app, found["engine"], "remove")
+                return await session.client.ask("POST", route, {"overwrite": anyway})
+
+        removed = await overwriting(session, overwrite, attempt)
+        done = f"Forgot {what}." if found["external"] else f"Removed {what} with all its data."
+        session.output.result(removed, done)
+        show_replaced(session, removed)
+
+    invocation.run(work)

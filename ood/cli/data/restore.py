@@ -1,0 +1,227 @@
+"""Plans, confirms and runs a restore, and reports on it."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Any
+
+import click
+
+from ood.cli.connection.access import ApiError
+from ood.cli.console.prompts import UnconfirmedError, confirm, is_interactive
+from ood.cli.console.text import age, decimal_size, moment
+from ood.cli.data.backup_api import ask_with_key, follow
+from ood.cli.data.rollback import show_replaced
+from ood.cli.omissions import NOT_RESTORED, report_gaps
+from ood.cli.packages import install_any
+from ood.cli.session import CommandContext
+from ood.cli.status.describe import shared_remarks
+from ood.common.clock import wall_time
+from ood.errors import OodError, UnsafeError
+
+Answer = Mapping[str, Any]
+
+
+class Restoration:
+    """:param order: the request for the API."""
+
+    def __init__(self, session: CommandContext, order: Mapping[str, Any]) -> None:
+        self._session = session
+        self._output = session.output
+        self._order = dict(order)
+        self._tried_packages: list[Sequence[str]] = []
+        self._declined: list[str] = []
+
+    async def unpack(self) -> None:
+        """Write a site's files into a directory."""
+        await self._plan()
+        result = await follow(self._session, "/backups/restore", self._order)
+        text = f"{self._order['directory']} contains {result['sites'][0]} {_as_of(result['time'])}."
+        self._output.result(result, text)
+        report_gaps(self._session.invocation, result["gaps"])
+
+    async def put_path(self, path: str, *, yes: bool) -> None:
+        """Restore one file or directory of a site."""
+        self._order["path"] = path
+        (site,) = (await self._plan())["sites"]
+        what = f"{path} of {site['name']} {_as_of(site['time'])}"
+        if not yes and not is_interactive(self._output):
+            raise UnconfirmedError(f"this restores {what}", "confirm it with --yes")
+        question = f"Restore {what}? If it exists, all of it is moved aside, and the app restarts."
+        if not yes and not confirm(question, default=True):
+            raise click.Abort
+        result = await follow(self._session, "/backups/restore", self._order)
+        self._output.result(result, f"Restored {what}.")
+        self._report_gaps(result)
+        replaced = result["results"][site["name"]]
+        show_replaced(self._session, {**replaced, "notes": result["notes"] + replaced["notes"]})
+        _raise_problems(result)
+
+    async def run(self, *, yes: bool, overwrite: bool) -> None:
+        """:raises OodError: something wasn't restored, or doesn't answer."""
+        plan = await self._plan()
+        if not yes:
+            await self._confirm(plan)
+        self._order["overwrite"] = [site["name"] for site in plan["sites"] if overwrite]
+        while await self._install(plan["packages"]):
+            plan = await self._plan()
+        result = await self._attempt()
+        try:
+            while await self._install(result["packages"]) or self._ask_to_overwrite(
+                {name: result["failed"][name] for name in result["unsafe"]}
+            ):
+                result = _merged(result, await self._attempt())
+        finally:
+            await self._show(result)
+        _raise_problems(result)
+
+    async def _plan(self) -> Answer:
+        """Return the plan, and keep to its backups, even if another one is made meanwhile."""
+        plan = await ask_with_key(self._session, "/backups/plan", self._order)
+        self._order |= {"machine": plan["machine"], "until": plan["until"]}
+        return plan
+
+    async def _confirm(self, plan: Answer) -> None:
+        """Show what will be restored, and ask for confirmation.
+
+        :raises UnconfirmedError: something would be replaced, and the user can't be prompted.
+        """
+        replaced = [site["name"] for site in plan["sites"] if site["exists"]]
+        if plan["settings"] and (await self._session.client.ask("GET", "/apps"))["apps"]:
+            replaced.append("the settings")
+        if not is_interactive(self._output) and not replaced:
+            return
+        for line in _described(plan):
+            self._output.remark(line)
+        if not is_interactive(self._output):
+            raise UnconfirmedError(f"this replaces {', '.join(replaced)}", "confirm it with --yes")
+        kept = " The current data is kept as a snapshot." if replaced else ""
+        if not confirm(f"Restore that?{kept}", default=True):
+            raise click.Abort
+
+    async def _attempt(self) -> Answer:
+        """Run the restore; if it is of one site, again once its obstacle is removed."""
+        while True:
+            try:
+                return await follow(self._session, "/backups/restore", self._order)
+            except ApiError as error:
+                packages = error.error.get("packages")
+                unsafe = self._order["sites"] if error.code == UnsafeError.code else ()
+                if not (
+                    await self._install([packages] if packages else [])
+                    or self._ask_to_overwrite(dict.fromkeys(unsafe, error.message))
+                ):
+                    raise
+
+    async def _install(self, servers: Iterable[Sequence[str]]) -> bool:
+        """Install missing servers, each once; return whether any was installed.
+
+        If that fails, only the sites that need the server fail.
+        """
+        installed = False
+        for names in servers:
+            if names in self._tried_packages:
+                continue
+            self._tried_packages.append(names)
+            impossible = OodError(f"can't install {names[0]} from here")
+            try:
+                await install_any(self._session.invocation, names, impossible)
+                installed = True
+            except OodError as error:
+                self._output.remark(str(error))
+        return installed
+
+    def _ask_to_overwrite(self, reasons: Mapping[str, str]) -> bool:
+        """Ask about each site that may lose data; return whether the user accepts that for any."""
+        accepted: list[str] = []
+        for name, reason in reasons.items() if is_interactive(self._output) else ():
+            if name not in (*self._order["overwrite"], *self._declined):
+                self._output.remark(f"{name}: {reason}")
+                (accepted if confirm("Restore it anyway?") else self._declined).append(name)
+        self._order["overwrite"] += accepted
+        return bool(accepted)
+
+    async def _show(self, result: Answer) -> None:
+        output = self._output
+        if output.json:
+            output.value(result)
+            self._report_gaps(result)
+            return
+        for line in (*_restored(result["times"]), *_unchanged(result), *result["notes"]):
+            output.sentence(line)
+        if not (result["sites"] or result["done"] or result["failed"]):
+            output.sentence(f"Restored the settings {_as_of(result['time'])}; there are no sites.")
+        self._report_gaps(result)
+        # Where directories overlap, the last replacement has to be undone first.
+        for replaced in reversed(result["results"].values()):
+            show_replaced(self._session, {**replaced, "gaps": ()})
+        apps = (await self._session.client.ask("GET", "/apps"))["apps"]
+        for text in shared_remarks(app for app in apps if app["name"] in result["sites"]):
+            output.sentence(text)
+
+    def _report_gaps(self, result: Answer) -> None:
+        report_gaps(self._session.invocation, result["gaps"])
+        report_gaps(self._session.invocation, result["unrestored"], NOT_RESTORED)
+
+
+def _raise_problems(result: Answer) -> None:
+    problems = [f"{name} could not be restored: {why}" for name, why in result["failed"].items()]
+    problems += (
+        f"{name} is restored, but {why} (see: ood why {shlex.quote(name)})"
+        for name, why in result["down"].items()
+    )
+    if problems:
+        partly = result["failed"] and (result["sites"] or result["done"])
+        hint = "repeating the command leaves the restored sites alone" if partly else ""
+        raise OodError("; ".join(problems), hint)
+
+
+def _as_of(time: str) -> str:
+    return f"as of {moment(time)} ({age(time, wall_time())} old)"
+
+
+def _described(plan: Answer) -> Iterator[str]:
+    yield f"From the backups of {plan['label']}:"
+    for site in plan["sites"]:
+        part = f", a part of {site['partOf']}" if site["partOf"] else ""
+        yield f"  {site['name']}{part}, {decimal_size(site['bytes'])}, {_as_of(site['time'])}"
+    if plan["settings"]:
+        yield f"  the settings, {_as_of(plan['settings'])}"
+    if plan["missing"]:
+        yield f"There is no backup of: {', '.join(plan['missing'])}"
+    yield from _unchanged(plan)
+
+
+def _restored(times: Mapping[str, str]) -> Iterator[str]:
+    """Yield a line for each backup that was used, the newest first."""
+    for number, time in enumerate(sorted(set(times.values()), reverse=True)):
+        sites = ", ".join(name for name in times if times[name] == time)
+        yield f"Restored{' from an older backup,' if number else ''} {_as_of(time)}: {sites}"
+
+
+def _unchanged(answer: Answer) -> Iterator[str]:
+    """Yield what a plan or a result leaves as it is."""
+    if answer["done"]:
+        yield (
+            f"Left as they are, because an earlier attempt restored them: "
+            f"{', '.join(answer['done'])}. To replace one again: ood restore SITE"
+        )
+    for site, parts in answer["otherParts"].items():
+        yield (
+            f"The parts of {site} keep their present data: {', '.join(parts)}. To restore them as "
+            f"well, name them: ood restore {shlex.join([site, *parts])}"
+        )
+
+
+def _merged(first: Answer, second: Answer) -> Answer:
+    """Combine the results of two attempts; what has failed is told by the second."""
+    return {
+        **second,
+        **{
+            key: first[key] + second[key]
+            for key in ("sites", "replaced", "notes", "gaps", "unrestored")
+        },
+        **{key: first[key] | second[key] for key in ("times", "results", "otherParts")},
+        "done": first["done"],
+    }

@@ -1,0 +1,265 @@
+"""``ood rollback``, which returns to an earlier release or snapshot."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from itertools import takewhile
+from shlex import quote
+from typing import Any, TypeVar
+
+import click
+
+from ood.api.types import app_path
+from ood.cli.connection.access import ApiError
+from ood.cli.console.progress import Steps, restarting
+from ood.cli.console.prompts import UnconfirmedError, confirm, is_interactive
+from ood.cli.console.text import age
+from ood.cli.data.snapshots import Snapshot, app_and_parts, ask_snapshots, occasion, taken_at
+from ood.cli.deploying.deploy import show_release
+from ood.cli.names import APP
+from ood.cli.omissions import NOT_RESTORED, report_gaps
+from ood.cli.root import command
+from ood.cli.session import CommandContext
+from ood.common.clock import wall_time
+from ood.errors import NotFoundError, UnsafeError
+from ood.model.copies import FAILED, MANUAL, REPLACED, UNSTARTED, UPDATE
+from ood.model.copies import rollback_command as command_for
+from ood.model.deployment.release import OWN_DIRECTORY
+
+T = TypeVar("T")
+
+OVERWRITE = click.option(
+    "--overwrite",
+    is_flag=True,
+    help="Go on even if that replaces others' files, or data that ood can't take a snapshot of.",
+)
+
+
+@command(
+    "rollback",
+    "ood rollback example.com",
+    "ood rollback example.com 20260102-030405-1a2b",
+    "ood rollback example.com cwd",
+    "ood rollback example.com --data",
+    "ood rollback example.com --snapshot 20260105-140211-104729",
+)
+@click.argument("app", type=APP)
+@click.argument("release", required=False)
+@click.option("--data", is_flag=True, help="Also restore its data from before the update.")
+@click.option(
+    "--snapshot", "--copy", metavar="NAME", help="Restore this snapshot; see ood snapshots."
+)
+@OVERWRITE
+@click.option("--yes", is_flag=True, help="Don't ask for confirmation of --data or --snapshot.")
+async def rollback_command(
+    session: CommandContext,
+    app: str,
+    release: str | None,
+    *,
+    data: bool,
+    snapshot: str | None,
+    overwrite: bool,
+    yes: bool,
+) -> None:
+    """Return to the previous release, or to RELEASE; cwd is the app's own directory.
+
+    The data is kept, unless --data or --snapshot is given: then the app and its parts return to a
+    snapshot. Visitors wait during the switch.
+    """
+    if snapshot is not None and release is not None:
+        raise click.UsageError(
+            "a snapshot has its own release: specify either RELEASE or --snapshot"
+        )
+    if not data and snapshot is None:
+
+        def go_back(anyway: bool) -> Awaitable[None]:
+            return _rollback(
+                session, app, {"release": release} | ({"overwrite": True} if anyway else {})
+            )
+
+        await overwriting(session, overwrite, go_back)
+        return
+    snapshots = await ask_snapshots(session, app)
+    chosen = _chosen(app, snapshots, release, snapshot)
+    if _confirmed(session, app, snapshots, chosen, yes=yes):
+        body = {"copy": chosen["name"]}
+
+        async def attempt(anyway: bool) -> None:
+            with session.unstoppable("The rollback", app):
+                await _rollback(session, app, {**body, "overwrite": True} if anyway else body)
+
+        await overwriting(session, overwrite, attempt)
+
+
+async def _rollback(session: CommandContext, app: str, body: Mapping[str, object]) -> None:
+    client, what = session.client, f"rolling {app} back"
+    steps = Steps(session.output, client.clock, what)
+    with restarting(client, session.output.err, app, what, steps.progress):
+        await client.stream("POST", f"{app_path(app, 'rollback')}?steps=true", body, steps.take)
+    status = steps.finished()
+    show_release(session, status)
+    if status.get("replaced"):
+        show_replaced(session, status["replaced"])
+
+
+async def overwriting(
+    session: CommandContext, overwrite: bool, attempt: Callable[[bool], Awaitable[T]]
+) -> T:
+    """Make an attempt; if the service finds it unsafe, ask the user, and repeat it.
+
+    :param attempt: called with whether to overwrite.
+    """
+    try:
+        return await attempt(overwrite)
+    except ApiError as error:
+        if overwrite or error.code != UnsafeError.code or not is_interactive(session.output):
+            raise
+        session.output.remark(error.message)
+    if not confirm("Do it anyway?"):
+        raise click.Abort
+    return await attempt(True)
+
+
+def show_replaced(
+    session: CommandContext, replaced: Mapping[str, Any], lead: str = NOT_RESTORED
+) -> None:
+    """Show the remarks on a replacement of data, what it has left out, and how to undo it."""
+    report_gaps(session.invocation, replaced["gaps"], lead)
+    if session.output.json:
+        return
+    for note in replaced["notes"]:
+        session.output.sentence(note)
+    if replaced["undo"]:
+        session.output.advise(f"To undo that: {replaced['undo']}")
+
+
+def _confirmed(
+    session: CommandContext,
+    app: str,
+    snapshots: Sequence[Snapshot],
+    snapshot: Snapshot,
+    *,
+    yes: bool,
+) -> bool:
+    """Say what a snapshot replaces; return whether the user accepts that.
+
+    :raises UnconfirmedError: the user can't be prompted.
+    """
+    output, apps = session.output, " with ".join(filter(None, app_and_parts(app, snapshot)))
+    release = f"release {snapshot['release']}" if snapshot["release"] else "its own directory"
+    what = "its database" if snapshot["partial"] else f"{release} and its data"
+    what = (
+        what if snapshot["partial"] or app in (snapshot["apps"] or [app]) else "its code and data"
+    )
+    reason = f", {occasion(snapshot)}" if snapshot["reason"] else ""
+    output.remark(
+        f"{apps} goes back to {what} from {taken_at(snapshot)}{reason}. Data written in the "
+        f"{age(snapshot['time'], wall_time())} since then is replaced; ood keeps a snapshot of it. "
+        "Visitors wait during the switch."
+    )
+    for gap in snapshot["gaps"]:
+        output.remark(f"Not in that snapshot: {gap['text']}")
+    if excluded := snapshot.get("excluded"):
+        output.remark(f"Excluded from that snapshot, and left unchanged: {', '.join(excluded)}")
+    if snapshot.get("inProgress"):
+        output.remark("That snapshot is still in progress; the rollback waits for it.")
+    if fuller := snapshot.get("fuller"):
+        output.remark(f"The snapshot from a later attempt has more: {command_for(app, fuller)}")
+    if snapshot.get("doubtful"):
+        output.remark(
+            "An earlier failed update, which had no snapshot, may have changed that data. A backup "
+            "may have the data from before it: ood backup list"
+        )
+    if failed := _failed_before(app, snapshots, snapshot, until={UPDATE, REPLACED}):
+        output.remark(
+            f"The failed update of {taken_at(failed)} may have changed that data. For the data "
+            f"from before it: {command_for(app, failed['name'])}"
+        )
+    elif snapshot["kind"] == FAILED and (
+        failed := _failed_before(app, snapshots, snapshot, until={UPDATE})
+    ):
+        output.remark(
+            f"The update of {taken_at(failed)} had failed, too. Unless the data was repaired after "
+            f"that, go back to before it: {command_for(app, failed['name'])}"
+        )
+    if snapshot["previous"] and (failed := _failed_since(snapshots, snapshot)):
+        output.remark(
+            f"A later update, of {taken_at(failed)}, has failed; its workers may have changed "
+            f"data. For the data from before it: {command_for(app, failed['name'])}"
+        )
+    if snapshot is not snapshots[0]:
+        output.remark(f"There are newer snapshots, too: ood snapshots {quote(app)}")
+    if not yes and not is_interactive(output):
+        command_line = f"{command_for(app, snapshot['name'])} --yes"
+        raise UnconfirmedError(f"{app} was not changed", f"confirm it with: {command_line}")
+    if yes or confirm("Go back?"):
+        return True
+    output.remark("Nothing was changed.")
+    return False
+
+
+def _failed_before(
+    app: str, snapshots: Sequence[Snapshot], snapshot: Snapshot, until: set[str]
+) -> Snapshot | None:
+    """Return the snapshot of the first failed migration that an update's snapshot follows.
+
+    :param until: the kinds of commands that end the search, if they had all of the site's data.
+    """
+
+    def ends(other: Snapshot) -> bool:
+        return other["kind"] in until and not other["partial"] and app in (other["apps"] or [app])
+
+    if snapshot["kind"] == REPLACED:
+        return None
+    older = snapshots[snapshots.index(snapshot) + 1 :]
+    series = takewhile(lambda other: not ends(other), older)
+    return next((other for other in reversed([*series]) if other["kind"] == FAILED), None)
+
+
+def _failed_since(snapshots: Sequence[Snapshot], snapshot: Snapshot) -> Snapshot | None:
+    """Return the first snapshot of the latest updates, if they failed without a migration."""
+    newer = [other for other in snapshots[: snapshots.index(snapshot)] if other["kind"] != MANUAL]
+    series = [*takewhile(lambda other: other["kind"] == UNSTARTED, newer)]
+    return series[-1] if series else None
+
+
+def _chosen(
+    app: str, snapshots: Sequence[Snapshot], release: str | None, name: str | None
+) -> Snapshot:
+    """Return the snapshot with a name, or the one of a release, or the default.
+
+    :raises NotFoundError: there is none.
+    """
+    if name is not None:
+        found, what = (
+            [snapshot for snapshot in snapshots if snapshot["name"] == name],
+            f"named {name}",
+        )
+    elif release is not None:
+        wanted = "" if release == OWN_DIRECTORY else release
+        automatic = (
+            snapshot
+            for snapshot in snapshots
+            if snapshot["kind"] != MANUAL and not snapshot["partial"]
+        )
+        found = [snapshot for snapshot in automatic if snapshot["release"] == wanted]
+        # After failed updates, the default is the one of these that they haven't damaged.
+        own = (snapshot for snapshot in found if app in (snapshot["apps"] or [app]))
+        failures = takewhile(lambda snapshot: snapshot["kind"] in {FAILED, UNSTARTED}, own)
+        found, what = (
+            [snapshot for snapshot in failures if snapshot["previous"]] or found,
+            f"of {release}",
+        )
+    else:
+        found, what = (
+            [snapshot for snapshot in snapshots if snapshot["previous"]],
+            "from before the last update",
+        )
+    if not found:
+        hint = (
+            f"to list its snapshots: ood snapshots {quote(app)}"
+            if snapshots
+            else "updates take one by default"
+        )
+        raise NotFoundError(f"there is no snapshot of {app} {what}", hint)
+    return found[0]

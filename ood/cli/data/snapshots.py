@@ -1,0 +1,147 @@
+"""``ood snapshots``: lists, takes and removes snapshots of an app's data."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from functools import partial
+from shlex import join, quote
+from typing import Any
+
+import click
+
+from ood.api.types import app_path
+from ood.cli.console.progress import Steps
+from ood.cli.console.prompts import require_confirmation
+from ood.cli.console.text import decimal_size, local_time
+from ood.cli.names import APP
+from ood.cli.omissions import report_gaps
+from ood.cli.root import command, group
+from ood.cli.session import CommandContext
+from ood.errors import NotFoundError
+from ood.model.copies import MANUAL, REPLACED, rollback_command
+
+Snapshot = Mapping[str, Any]
+
+snapshots = group(
+    "snapshots",
+    "List, take or remove snapshots of an app's data.\n\n"
+    "A snapshot has the app's release, files and databases, and stays on this machine. To return "
+    "to one, use ood rollback.",
+    "ood snapshots example.com",
+    "ood snapshots take example.com",
+    "ood snapshots remove example.com 20260105-140211-104729",
+    "ood config -a example.com -s snapshots migrations",
+)
+snapshots.implied = "list"
+snapshots.aliases = {"add": "take", "create": "take", "delete": "remove", "rm": "remove"}
+subcommand = partial(command, parent=snapshots)
+
+
+@subcommand("list", "ood snapshots list example.com", "ood snapshots list example.com --json")
+@click.argument("app", type=APP)
+async def list_snapshots(session: CommandContext, app: str) -> None:
+    """List an app's snapshots, newest first."""
+    await _show(session, app)
+
+
+@command("copies", "ood copies example.com")
+@click.argument("app", type=APP)
+async def copies_command(session: CommandContext, app: str) -> None:
+    """The same as ood snapshots list."""
+    await _show(session, app)
+
+
+@subcommand("take", "ood snapshots take example.com")
+@click.argument("app", type=APP)
+async def take(session: CommandContext, app: str) -> None:
+    """Take a snapshot of an app and its parts. It is kept until you remove it."""
+    output, path = session.output, f"{app_path(app, 'copies')}?steps=true"
+    steps = Steps(output, session.client.clock, f"taking a snapshot of {app}")
+    session.invocation.if_interrupted = f"It continues in the background; see: {_listing(app)}"
+    with steps.progress:
+        await session.client.stream("POST", path, None, steps.take)
+    taken = steps.finished()
+    output.result(taken, f"Took snapshot {taken['name']} of {app} ({decimal_size(taken['size'])}).")
+    report_gaps(session.invocation, taken["gaps"], "Not in the snapshot")
+    if not output.json:
+        if taken["excluded"]:
+            output.sentence(f"Left out by backupExclude: {', '.join(taken['excluded'])}")
+        output.sentence(f"To go back to it: {rollback_command(app, taken['name'])}")
+
+
+@subcommand("remove", "ood snapshots remove example.com 20260105-140211-104729")
+@click.argument("app", type=APP)
+@click.argument("name")
+@click.option("--yes", is_flag=True, help="Don't ask for confirmation.")
+async def remove(session: CommandContext, app: str, name: str, *, yes: bool) -> None:
+    """Remove a snapshot for good."""
+    by_name = {snapshot["name"]: snapshot for snapshot in await ask_snapshots(session, app)}
+    if name not in by_name:
+        raise NotFoundError(f"{app} has no snapshot {name}", f"to list them: {_listing(app)}")
+    output, snapshot = session.output, by_name[name]
+    if not yes:
+        output.remark(f"That snapshot is from {taken_at(snapshot)}, {occasion(snapshot)}.")
+        if snapshot["kind"] == REPLACED or snapshot.get("hasLosses"):
+            output.remark("It may have data that exists nowhere else.")
+        if snapshot["previous"]:
+            output.remark("It is the one that a rollback with --data returns to.")
+        line = join(("ood", "snapshots", "remove", app, name))
+        require_confirmation(output, "Remove it for good?", line)
+    with session.waiting(f"removing snapshot {name}"):
+        await session.client.ask("DELETE", f"{app_path(app, 'copies')}/{name}")
+    output.result({"name": name, "removed": True}, f"Removed snapshot {name} of {app}.")
+
+
+async def ask_snapshots(session: CommandContext, app: str) -> Sequence[Snapshot]:
+    answer = await session.client.ask("GET", app_path(app, "copies"))
+    found: Sequence[Snapshot] = answer["copies"]
+    return found
+
+
+async def _show(session: CommandContext, app: str) -> None:
+    output, found = session.output, await ask_snapshots(session, app)
+    if output.json:
+        output.value({"copies": found})
+    elif not found:
+        output.sentence(f"{app} has no snapshots. To take one: ood snapshots take {quote(app)}")
+    else:
+        rows = [_row(app, snapshot) for snapshot in found]
+        output.table(("snapshot", "time", "reason", "content", "size"), rows, {"size"})
+        example = min(found, key=lambda one: (bool(one.get("failures")), not one["previous"]))
+        output.sentence(f"To go back to one: {rollback_command(app, example['name'])}")
+
+
+def _row(app: str, snapshot: Snapshot) -> list[str]:
+    reason, size = occasion(snapshot), decimal_size(snapshot["size"])
+    if snapshot.get("inProgress"):
+        size = "in progress"
+    elif snapshot["gaps"]:
+        reason += " (incomplete)"
+    return [snapshot["name"], taken_at(snapshot), reason, _content(app, snapshot), size]
+
+
+def _content(app: str, snapshot: Snapshot) -> str:
+    own, parts = app_and_parts(app, snapshot)
+    if snapshot["partial"]:
+        return f"the database of {parts}" if parts else "its database"
+    return ", ".join(filter(None, (own and (snapshot["release"] or "its own directory"), parts)))
+
+
+def app_and_parts(app: str, snapshot: Snapshot) -> tuple[str, str]:
+    """Return the app's name if the snapshot contains it, and the parts that it contains."""
+    apps = snapshot["apps"] or [app]
+    return app if app in apps else "", ", ".join(other for other in apps if other != app)
+
+
+def occasion(snapshot: Snapshot) -> str:
+    if snapshot["kind"] == MANUAL:
+        return "taken manually"
+    return f"before {snapshot['reason'] or 'an update or a restore'}"
+
+
+def taken_at(snapshot: Snapshot) -> str:
+    return f"{local_time(snapshot['time']):%Y-%m-%d %H:%M:%S}"
+
+
+def _listing(app: str) -> str:
+    return f"ood snapshots {quote(app)}"

@@ -1,0 +1,61 @@
+"""``ood clone``."""
+
+from __future__ import annotations
+
+from shlex import join, quote
+from typing import Any
+
+import click
+
+from ood.api.types import app_path
+from ood.cli.deploying.deploy import run_deployment, show_release, unisolated_option
+from ood.cli.names import APP, KeyAndValue
+from ood.cli.root import command
+from ood.cli.session import CommandContext
+
+
+@command(
+    "clone",
+    "ood clone shop.example staging.shop.example",
+    "ood clone shop.example staging.shop.example --ref develop",
+    "ood clone shop.example staging.shop.example --refresh",
+)
+@click.argument("app", type=APP)
+@click.argument("name")
+@click.option("--ref", metavar="R", help="Deploy this branch, tag or commit in the clone.")
+@click.option("--refresh", is_flag=True, help="Copy the data into an existing clone again.")
+@click.option("--no-data", is_flag=True, help="Start with no files and empty databases.")
+@click.option("--no-secrets", is_flag=True, help="Leave out the variables that you have set.")
+@click.option("--no-start", is_flag=True, help="Leave the clone stopped.")
+@unisolated_option
+@click.option(
+    "-s",
+    "--set",
+    "settings",
+    type=KeyAndValue(),
+    metavar="KEY VALUE",
+    multiple=True,
+    help="A setting for the clone, such as env.NAME.",
+)
+async def clone_command(session: CommandContext, app: str, name: str, **options: Any) -> None:
+    """Make an isolated copy of an app, with its own user, files and databases.
+
+    It has a password, runs no cron jobs or background workers, gets no backups, and can't connect
+    to other servers. APP keeps serving. See: ood help staging
+    """
+    order = {key: options[key] for key in ("ref", "refresh", "unisolated") if options[key]}
+    order |= {key: not options[f"no_{key}"] for key in ("data", "secrets", "start")}
+    order |= {"name": name, "config": dict(options["settings"])}
+    steps = await run_deployment(session, app_path(app, "clones"), order)
+    cloned, output = steps.finished(), session.output
+    if output.json:
+        output.value({**cloned, "notes": steps.notes})
+        return
+    show_release(session, cloned["app"])
+    if cloned["password"]:
+        output.say(f"  User      {cloned['user']}")
+        output.say(f"  Password  {cloned['password']}")
+        change = join(("ood", "password", name, cloned["user"]))
+        output.sentence(f"The password is shown only now. To change it: {change}")
+    if not options["refresh"]:
+        output.sentence(f"To remove the clone: ood delete {quote(name)} --purge")

@@ -1,0 +1,347 @@
+"""``ood deploy``, ``update`` and ``releases``."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from contextlib import AsyncExitStack
+from shlex import quote
+from typing import Any
+
+import click
+import msgspec
+from twisted.internet.defer import CancelledError
+
+from ood.api.types import app_path
+from ood.cli.connection.access import ApiError
+from ood.cli.console.input import absolute
+from ood.cli.console.progress import Steps
+from ood.cli.console.prompts import ask_question, confirm, is_interactive
+from ood.cli.console.text import visible
+from ood.cli.deploying.plan_text import show_changes
+from ood.cli.names import APP
+from ood.cli.packages import install_missing
+from ood.cli.root import command
+from ood.cli.session import CommandContext, Invocation, LocalOnlyError
+from ood.cli.settings.config import note_readiness, show_problems
+from ood.cli.status.describe import one_line_status
+from ood.errors import SnapshotFailedError, UnavailableError
+from ood.model.deployment.clones import Rehearsal, UnisolatedError
+from ood.model.deployment.release import (
+    MIGRATING,
+    NO_SNAPSHOT_WANTED,
+    SNAPSHOT_OPTIONAL,
+    SNAPSHOT_REQUIRED,
+    UNCANCELLABLE_STEPS,
+)
+from ood.model.plan import Entry, PlanChanges
+
+
+class DeployProgress(Steps):
+    """Shows the steps of a deployment, whose result is the app's state.
+
+    :param path: that of the request.
+    :param seen: entries of the plan that aren't printed again.
+    :ivar order: the request's body.
+    :ivar changed: whether anything has changed.
+    :ivar notes: what was detected and done.
+    :ivar migrated: whether a release command has begun.
+    """
+
+    def __init__(
+        self, session: CommandContext, path: str, order: dict[str, Any], seen: Sequence[Entry]
+    ) -> None:
+        super().__init__(session.output, session.client.clock, "deploying")
+        self.app, self.order = order.get("name") or path.split("/")[2], order
+        self.changed, self.migrated = True, False
+        self.notes: list[str] = []
+        self._is_new = path.endswith("/init") and not seen
+        self._seen = seen
+        self._shows_log = session.invocation.is_by_url and not session.output.json
+        self._plans: list[PlanChanges] = []
+        self._is_below_plan = False  # where a note would pass for a line of the plan
+
+    def outcome(self) -> dict[str, Any]:
+        """Return the app's state, with what the deployment has reported."""
+        assert self.result is not None, "it succeeded"
+        plans = {"planChanges": msgspec.to_builtins(self._plans)} if self._plans else {}
+        return {**self.result, "changed": self.changed, "notes": self.notes, **plans}
+
+    def take(self, event: dict[str, Any]) -> None:
+        if "app" in event:
+            self.result = event["app"]
+            self.changed = event.get("changed", True)
+        elif "plan" in event:
+            self._take_plan(msgspec.convert(event["plan"], PlanChanges))
+        elif event.get("note"):
+            self.notes.append(event["note"])
+            if not self._output.json:
+                self.progress.clear()
+                if self._is_below_plan:
+                    self._output.say("Notes:")
+                    self._is_below_plan = False
+                self._output.sentence(f"  {event['note']}")
+                self._output.flush()
+        else:
+            super().take(event)
+            if self._shows_log and event.get("line"):
+                self.progress.clear()
+                self._output.err.write(f"{'':10}{visible(event['line'])}\n")
+            self._is_below_plan = False
+            self.migrated |= self.step.startswith(MIGRATING)
+
+    def _take_plan(self, changes: PlanChanges) -> None:
+        is_first = self._is_new and all(plan.part != changes.part for plan in self._plans)
+        self._plans.append(changes)
+        if not self._output.json:
+            self.progress.clear()
+            entries = tuple(entry for entry in changes.entries if entry not in self._seen)
+            unseen = msgspec.structs.replace(changes, entries=entries)
+            show_changes(self._output, self.app, unseen, is_first=is_first)
+            self._is_below_plan |= bool(entries or changes.removed or changes.suggestions)
+            self._output.flush()
+
+
+async def deploy(session: CommandContext, app: str, order: Mapping[str, Any]) -> None:
+    """:param order: parameters for the API, with the source as it was typed."""
+    path, body = app_path(app, "deploy"), with_source(session, order)
+    async with AsyncExitStack() as stack:
+        if session.invocation.is_by_url and (body["source"] or "").startswith("/"):
+            from ood.cli.deploying.upload import uploaded
+
+            body["source"] = await stack.enter_async_context(uploaded(session, body["source"]))
+        steps = await run_deployment(session, path, body)
+    show_release(session, steps.outcome())
+
+
+def with_source(session: CommandContext, order: Mapping[str, Any]) -> dict[str, Any]:
+    """Return ``order`` with a source that the service can find."""
+    source = order.get("source")
+    return {
+        **order,
+        "source": absolute(source) if session.tunnel is None else _remote_source(source),
+    }
+
+
+async def run_deployment(
+    session: CommandContext,
+    path: str,
+    body: dict[str, Any],
+    *,
+    seen: Sequence[Entry] = (),
+    installs: bool = True,
+) -> DeployProgress:
+    """Create a release or plan one, prompting for answers as needed.
+
+    :param installs: whether to install missing system packages.
+    :raises OodError: the deployment failed, or the user can't be prompted.
+    """
+    installed: list[list[str]] = []
+    asks = path.endswith("/deploy") and "snapshot" not in body and is_interactive(session.output)
+    clones = path.endswith(("/clones", "/rehearsal")) and is_interactive(session.output)
+    if asks:
+        body = {**body, "snapshot": SNAPSHOT_REQUIRED}
+    while True:
+        steps = DeployProgress(session, path, body, seen)
+        try:
+            await _attempt(session, path, steps)
+        except ApiError as error:  # it came before the first step
+            if not (asks or clones):
+                raise
+            steps.error = error
+        if steps.error is None:
+            return steps
+        packages = steps.error.error.get("packages")
+        if installs and packages and packages not in installed:
+            installed.append(packages)
+            await install_missing(session.invocation, steps.error)
+        elif asks and _predates_snapshot_option(steps.error):
+            asks, body = False, {key: body[key] for key in body if key != "snapshot"}
+        elif asks and steps.error.code == SnapshotFailedError.code:
+            if not confirm("The snapshot failed, so the migration can't be undone. Run it anyway?"):
+                raise steps.error
+            body = {**body, "snapshot": SNAPSHOT_OPTIONAL}
+        elif steps.error.code == UnisolatedError.code and clones:
+            if not confirm(f"{steps.error.message}. Go on anyway?"):
+                raise steps.error
+            body = {**body, "unisolated": True}
+        else:
+            answers = {**body.get("answers", {}), **ask_question(session.output, steps.error)}
+            body = {**body, "answers": answers}
+
+
+def _predates_snapshot_option(error: ApiError) -> bool:
+    return any(fault["key"] == "snapshot" for fault in error.error.get("faults", ()))
+
+
+async def _attempt(session: CommandContext, path: str, steps: DeployProgress) -> None:
+    app = steps.app
+    try:
+        with steps.progress:
+            await session.client.stream("POST", path, steps.order, steps.take)
+    except CancelledError:
+        if steps.step in UNCANCELLABLE_STEPS:
+            session.output.remark(f"It will be completed anyway; see: ood releases {quote(app)}")
+        elif path.endswith("/deploy"):
+            session.output.remark("Cancelled; the current release stays in use")
+            if steps.migrated:
+                session.output.remark(
+                    "The release command may have changed its data. To look for a snapshot: "
+                    f"ood snapshots {quote(app)}"
+                )
+        raise
+    if steps.error is None and steps.result is None:
+        raise UnavailableError(
+            "ood exited before the deployment was complete", "to check: ood status"
+        )
+
+
+def _remote_source(source: str | None) -> str | None:
+    """Return a source that the service's machine can reach.
+
+    :raises HereOnlyError: the source exists only on this machine.
+    """
+    if source is None or ":" in source or source.startswith("/"):
+        return source
+    hint = "use a git URL, or copy it there and use its full path"
+    raise LocalOnlyError(f"{source} is on this machine, but the service isn't", hint)
+
+
+def show_release(session: CommandContext, status: Mapping[str, Any]) -> None:
+    note_readiness(session, status)
+    if session.output.json:
+        session.output.value(status)
+        return
+    release = f"release {status['release']}" if status["release"] else "its own directory"
+    if session.output.terminal:
+        session.output.sentence(one_line_status(status))
+        session.output.say(f"  {release}")
+    else:
+        session.output.say(f"{one_line_status(status)}  {release}")
+    show_problems(session, status)
+
+
+unisolated_option = click.option(
+    "--unisolated", is_flag=True, help="Accept a clone that can reach what the app can."
+)
+_no_snapshot = click.option(
+    "--no-snapshot", is_flag=True, help="Take no snapshot of its data, even before a migration."
+)
+
+
+@command(
+    "deploy",
+    "ood deploy example.com",
+    "ood deploy example.com /home/dev/site",
+    "ood deploy example.com https://github.com/me/site.git --ref v2 --build",
+    "ood deploy example.com site-2.0.0.tgz",
+    "ood deploy example.com --on-push",
+)
+@click.argument("app", type=APP)
+@click.argument("source", required=False)
+@click.option("--ref", metavar="R", help="Branch, tag or commit of a git repository.")
+@click.option("--build", is_flag=True, help="Run the package's build script.")
+@click.option("--directory", metavar="DIR", help="The app's directory in a SOURCE with several.")
+@click.option("--script", metavar="FILE", help="The file to run, if it has changed.")
+@click.option("--on-push", is_flag=True, help="Deploy each push to its repository from now on.")
+@_no_snapshot
+def deploy_command(invocation: Invocation, /, app: str, *, on_push: bool, **options: Any) -> None:
+    """Deploy a new release. If it doesn't start, the old one continues.
+
+    SOURCE is a directory, an archive, a git URL or npm:NAME; by default, the one that the app
+    came from. It is copied, installed and built as the app's user.
+
+    With OOD_API_URL and OOD_API_TOKEN, it deploys on another machine, and uploads a directory or
+    an archive. See: ood help ci
+    """
+    if on_push:
+        if any(options.values()):
+            raise click.UsageError(
+                "--on-push can't be combined with a source: it deploys the app's own"
+            )
+
+        invocation.run(lambda session: deploy_on_push(session, app))
+        return
+    directory = options.pop("directory")
+    options["snapshot"] = NO_SNAPSHOT_WANTED if options.pop("no_snapshot") else None
+    # an outdated service would refuse unknown keys
+    order = {key: value for key, value in options.items() if value is not None}
+    if directory:
+        order["answers"] = {"directory": directory}
+    invocation.run(lambda session: deploy(session, app, order))
+
+
+async def deploy_on_push(session: CommandContext, app: str) -> None:
+    """Enable deployment of pushes, and show the webhook's configuration."""
+    hook = await session.client.ask("GET", app_path(app, "push-hook"))
+    changed = await session.client.ask("PATCH", app_path(app), {"onPush": True})
+    output = session.output
+    if output.json:
+        output.value({**hook, "changed": changed["changed"]})
+        return
+    branch = hook["branch"] or "the default branch"
+    output.sentence(f"From now on, pushes to {branch} deploy {app}.", hang=0)
+    show_webhook(session, hook, "push")
+    output.sentence(f"To turn it off: ood config -a {quote(app)} --unset onPush")
+
+
+def show_webhook(session: CommandContext, hook: dict[str, str], events: str) -> None:
+    output = session.output
+    output.say("Add this webhook to the repository (GitHub, GitLab, Bitbucket, Gitea, Forgejo):")
+    output.say(f"  URL     {hook['url']}")
+    output.say(f"  Secret  {hook['secret']}")
+    output.say(f"  Type    application/json, only for {events} events")
+
+
+@command(
+    "update",
+    "ood update example.com",
+    "ood update example.com --security",
+    "ood update example.com --fresh",
+    "ood update example.com --rehearse",
+)
+@click.argument("app", type=APP)
+@click.option("--security", is_flag=True, help="Keep the sources, and close holes in packages.")
+@click.option("--fresh", is_flag=True, help="Install and build anew, even if nothing has changed.")
+@click.option("--rehearse", is_flag=True, help="Only try the update, on a temporary clone.")
+@unisolated_option
+@_no_snapshot
+async def update_command(session: CommandContext, app: str, **options: bool) -> None:
+    """Deploy the latest version of the app's source, if it or a build setting has changed."""
+    rehearses, unisolated = options.pop("rehearse"), options.pop("unisolated")
+    if any(options.values()) if rehearses else unisolated:
+        raise click.UsageError("--rehearse takes only --unisolated, which needs it")
+    if rehearses:
+        await _rehearse(session, app, unisolated=unisolated)
+        return
+    snapshot = {"snapshot": NO_SNAPSHOT_WANTED} if options.pop("no_snapshot") else {}
+    chosen = {option: True for option, is_given in options.items() if is_given}
+    await deploy(session, app, {**(chosen or {"ifNew": True}), **snapshot})
+
+
+async def _rehearse(session: CommandContext, app: str, *, unisolated: bool) -> None:
+    steps = await run_deployment(session, app_path(app, "rehearsal"), {"unisolated": unisolated})
+    output = session.output
+    if output.json:
+        output.value(steps.finished())
+        return
+    output.sentence(f"The update works on a clone of {app}:")
+    for line in msgspec.convert(steps.finished(), Rehearsal).lines():
+        output.sentence(f"  {line}")
+    output.sentence(f"{app} was not updated. To update it: ood update {quote(app)}")
+
+
+@command("releases", "ood releases example.com")
+@click.argument("app", type=APP)
+async def releases_command(session: CommandContext, app: str) -> None:
+    """Show an app's releases, newest first."""
+    answer = await session.client.ask("GET", app_path(app, "releases"))
+    if session.output.json:
+        session.output.value(answer)
+    elif answer["releases"]:
+        rows = [
+            [one["name"], "current" if one["current"] else "", one["time"][:19], one["source"]]
+            for one in answer["releases"]
+        ]
+        session.output.table(("release", "", "time", "source"), rows)
+    else:
+        session.output.advise(f"{app} has no releases. To create one: ood deploy {quote(app)}")

@@ -1,0 +1,118 @@
+"""``ood init APP SOURCE``: creates an app from a source."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from shlex import quote
+from typing import Any
+
+import click
+
+from ood.api.types import app_path
+from ood.cli.console.prompts import ROOT, confirm_root, is_interactive
+from ood.cli.deploying.deploy import run_deployment, with_source
+from ood.cli.deploying.plan_review import Reviewed, review
+from ood.cli.session import CommandContext, Invocation
+from ood.cli.status.describe import job_sentence
+from ood.model.data.engines import SQL, TITLES
+from ood.model.logins import ASK, DATABASE
+from ood.model.remarks import IN_PART
+
+
+def init_from_source(
+    invocation: Invocation, app: str, options: Mapping[str, Any], config: Mapping[str, Any]
+) -> None:
+    """:param config: configuration from the options."""
+    if config.get("cwd"):
+        raise click.UsageError(
+            "SOURCE and --cwd can't be combined: a release has its own directory"
+        )
+    if config.get("user") in ROOT and not options["yes"]:
+        confirm_root(invocation.output)
+    names = ("directory", "script", DATABASE)
+    answers = {name: options[name] for name in names if options[name]}
+    if DATABASE not in answers and is_interactive(invocation.output):
+        answers[DATABASE] = ASK
+    order = {
+        "source": options["source"],
+        "ref": options["ref"],
+        "answers": answers,
+        "config": {key: value for key, value in config.items() if key != "script"},
+    }
+
+    async def work(session: CommandContext) -> None:
+        await _init(
+            session, app, order, reviews=is_interactive(session.output) and not options["yes"]
+        )
+
+    invocation.run(work)
+
+
+async def offer_sleep(session: CommandContext, app: str, status: Mapping[str, Any]) -> None:
+    """If memory is short, offer to let a new app sleep while it has no visitors."""
+    for advice in status.get("advice", ()):
+        if advice["key"] == "instances":
+            from ood.cli.apps.lifecycle import offer
+
+            await offer(session, app, advice)
+
+
+async def _init(
+    session: CommandContext, app: str, order: Mapping[str, Any], *, reviews: bool
+) -> None:
+    output = session.output
+    body = with_source(session, order)
+    body, seen = await review(session, app, body) if reviews else Reviewed(body)
+    steps = await run_deployment(session, app_path(app, "init"), body, seen=seen)
+    assert steps.result is not None, "it succeeded"
+    if output.json:
+        output.value(steps.outcome())
+        if not steps.result["running"] and steps.result["job"] is None:
+            await show_readiness(session, steps.result)
+    elif steps.result["job"] is not None:
+        output.say(f"{app} is ready: {job_sentence(steps.result)}")
+    elif steps.result["running"]:
+        output.say(f"{app} is running: {' '.join(steps.result['urls'][:1])}")
+    else:
+        await offer_sleep(session, app, steps.result)
+        await show_readiness(session, steps.result)
+
+
+async def show_readiness(session: CommandContext, status: Mapping[str, Any]) -> None:
+    """Say whether a stopped app can be started, or what its database lacks.
+
+    A missing database leaves the exit status at 0: scripts go on with ``&& ood database add``.
+    """
+    app, parts = status["name"], status.get("parts", ())
+    start = f"ood start {quote(app)}"
+    states = [await _lack(session, name, start, is_part=name != app) for name in (*parts, app)]
+    if not session.output.json:
+        for state in [*filter(None, states)] or [f"ready. Next: {start}"]:
+            session.output.advise(f"{app} is {state}")
+
+
+async def _lack(session: CommandContext, app: str, start: str, *, is_part: bool) -> str:
+    """Describe what the build of an app has found missing; empty if nothing."""
+    releases = (await session.client.ask("GET", app_path(app, "releases")))["releases"]
+    current: Mapping[str, Any] = next((record for record in releases if record["current"]), {})
+    part = IN_PART.format(app) if is_part else ""
+    # SQL comes last, because adding it builds the app, which may need the others.
+    missing = sorted(current.get("missingDatabases", ()), key=lambda engine: engine in SQL)
+    if missing:
+        known = (await session.client.ask("GET", "/databases"))["databases"]
+        added = {database["engine"] for database in known if database["app"] == app}
+        missing = [engine for engine in missing if engine not in added]
+    if missing and not is_part:
+        from ood.model.apps.tasks import replace_part_command
+
+        settings = await session.client.ask("GET", app_path(app, "config"))
+        if command := replace_part_command(app, settings):
+            return f"deployed, but lacks the database of {settings['partOf']}. Next: {command}"
+    if missing:
+        titles = " and ".join(TITLES[engine] for engine in missing)
+        adding = " && ".join(f"ood database add {quote(app)} {quote(engine)}" for engine in missing)
+        return f"deployed, but {part}it seems to need {titles}. Next: {adding} && {start}"
+    if (current.get("tables") or {}).get("failure"):
+        session.invocation.is_incomplete = True
+        return f"not ready: {part}its tables are not set up. If it creates them itself: {start}"
+    return ""

@@ -1,0 +1,171 @@
+"""``ood plan``: shows what a deployment would do."""
+
+from __future__ import annotations
+
+import json
+import os
+import secrets
+from collections.abc import Mapping
+from shlex import quote
+from typing import Any
+
+import click
+import msgspec
+from click.shell_completion import CompletionItem
+
+from ood.api.types import app_path
+from ood.cli.connection.access import ApiError
+from ood.cli.console.output import Output
+from ood.cli.deploying.deploy import run_deployment, with_source
+from ood.cli.deploying.plan_text import INDENT, plans_in, show_entries, show_suggestions
+from ood.cli.deploying.source_options import given_variables, source_options, with_setting
+from ood.cli.names import APP
+from ood.cli.root import command
+from ood.cli.session import CommandContext, Invocation
+from ood.model.deployment.release import PLANNING
+from ood.model.logins import DATABASE
+from ood.model.plan import COMMANDS, SKIP, SKIPPABLE, Plan
+
+UNNAMED = "APP"
+"""Stands for the name of the app in the plan of a source."""
+
+
+def _complete(ctx: click.Context, param: click.Parameter, incomplete: str) -> list[CompletionItem]:
+    return APP.shell_complete(ctx, param, incomplete) or [CompletionItem(incomplete, type="file")]
+
+
+@command(
+    "plan",
+    "ood plan example.com",
+    "ood plan example.com --current",
+    "ood plan example.com -s buildCommand 'npm run build:prod'",
+    "ood plan https://github.com/me/site.git --database postgres",
+)
+@click.argument("app", metavar="APP|SOURCE", shell_complete=_complete)
+@click.argument("source", required=False)
+@click.option("--current", is_flag=True, help="Show the plan of the current release instead.")
+@source_options
+def plan_command(invocation: Invocation, /, app: str, *, current: bool, **options: Any) -> None:
+    """Show what an app's next deployment will do, and why.
+
+    With only a SOURCE, or a new name and a SOURCE, show what ood init would do. This is a dry
+    run: it changes nothing, saves no setting, and runs none of the project's code.
+    """
+    if current and any(options.values()):
+        raise click.UsageError("--current can't be combined with a source or settings")
+    order = _order(options)
+
+    async def work(session: CommandContext) -> None:
+        name = APP(app)
+        if current:
+            await _show_current(session, name)
+            return
+        apps = {one["name"] for one in (await session.client.ask("GET", "/apps"))["apps"]}
+        if name not in apps and options["source"]:
+            result = await _dry_run(session, app_path(name, "first-plan"), order)
+            _show(session.output, name, plans_in(result), is_new=True)
+        elif name not in apps and (":" in app or "/" in app or os.path.exists(app)):
+            await _show_unnamed(session, {**order, "source": app})
+        else:
+            await _show_next(session, name, order)
+
+    invocation.run(work)
+
+
+def _order(options: Mapping[str, Any]) -> dict[str, Any]:
+    order = {"source": options["source"]} if options["source"] else {}
+    if options[DATABASE]:
+        order["answers"] = {DATABASE: options[DATABASE]}
+    for key, value in (
+        *options["settings"],
+        *((key, options[key]) for key in ("ref", "directory", "script", "node") if options[key]),
+        *((f"env.{name}", value) for name, value in given_variables(options).items()),
+    ):
+        order = with_setting(order, key, value)
+    return order
+
+
+async def _dry_run(session: CommandContext, path: str, order: Mapping[str, Any]) -> Any:
+    return (await run_deployment(session, path, with_source(session, order), installs=False)).result
+
+
+async def _show_unnamed(session: CommandContext, order: Mapping[str, Any]) -> None:
+    name = f"plan-{secrets.token_hex(4)}"  # no other dry run or deleted app has it
+    try:
+        result = await _dry_run(session, app_path(name, "first-plan"), order)
+    except ApiError as error:
+        raise ApiError(_unnamed(error.error, name)) from None
+    _show(session.output, UNNAMED, plans_in(_unnamed(result, name)), is_new=True)
+
+
+def _unnamed(answer: object, name: str) -> Any:
+    return json.loads(json.dumps(answer).replace(name, UNNAMED))  # noqa: TID251 - ood's own
+
+
+async def _show_next(session: CommandContext, app: str, order: Mapping[str, Any]) -> None:
+    output = session.output
+    has_release = (await session.client.ask("GET", app_path(app)))["release"]
+    try:
+        result = await _dry_run(session, app_path(app, "plan"), order)
+    except ApiError as error:
+        if order or not has_release or error.step.endswith(PLANNING):
+            raise
+        output.remark(f"The source of {app} can't be fetched now: {error.message}")
+        output.remark("This is the plan of its current release.")
+        await _show_current(session, app)
+        return
+    if not has_release:
+        output.remark(f"{app} runs in its own directory. This plan is for: ood deploy {quote(app)}")
+    _show(output, app, plans_in(result))
+
+
+async def _show_current(session: CommandContext, app: str) -> None:
+    status = await session.client.ask("GET", app_path(app))
+    if not status["release"] and not session.output.json:
+        session.output.sentence(
+            f"{app} has no release, so only its settings apply: ood config -a {quote(app)}"
+        )
+        return
+    plans = {
+        name: msgspec.convert(await session.client.ask("GET", app_path(name, "plan")), Plan)
+        for name in (app, *status.get("parts", ()))
+    }
+    _show(session.output, app, plans, is_current=True)
+
+
+def _show(
+    output: Output,
+    app: str,
+    plans: Mapping[str, Plan],
+    *,
+    is_new: bool = False,
+    is_current: bool = False,
+) -> None:
+    if output.json:
+        parts = msgspec.to_builtins(plans)
+        output.value({"app": app, "current": is_current, **parts.pop(app), "parts": parts})
+        return
+    for name, plan in plans.items():
+        if name != app:
+            output.say()
+            output.say(f"Its linked app {name}:")
+        show_entries(output, plan.entries)
+        if plan.suggestions:
+            output.say()
+            output.say("Not applied:")
+            show_suggestions(output, plan.suggestions)
+        if plan.entries:
+            is_init = is_new and name == app
+            setter = f"ood init {quote(name)} SOURCE" if is_init else f"ood config -a {quote(name)}"
+            _show_overrides(output, plan, setter)
+
+
+def _show_overrides(output: Output, plan: Plan, setter: str) -> None:
+    output.say()
+    settings = (entry.setting for entry in plan.entries if entry.setting != SKIP)
+    keys = dict.fromkeys((*settings, *COMMANDS))
+    output.advise(f"To change an entry: {setter} -s KEY VALUE")
+    output.sentence(f"{INDENT}KEY: {', '.join(keys)}")
+    if optional := [entry.key for entry in plan.entries if entry.kind in SKIPPABLE]:
+        output.advise(f"To leave entries out: {setter} -s {SKIP} ENTRY,ENTRY")
+        output.sentence(f"{INDENT}ENTRY: {', '.join(optional)}")

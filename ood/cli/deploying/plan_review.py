@@ -1,0 +1,140 @@
+"""Lets the user of ``ood init`` correct the plan before anything runs."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+from ood.api.types import app_path
+from ood.cli.connection.access import ApiError
+from ood.cli.console.output import Output
+from ood.cli.console.prompts import ask_line, ask_secret, confirm, interruptible_prompt, is_attended
+from ood.cli.console.text import visible
+from ood.cli.deploying.deploy import run_deployment
+from ood.cli.deploying.plan_text import INDENT, aligned, cells, plans_in, show_suggestions
+from ood.cli.deploying.source_options import with_setting
+from ood.cli.session import CommandContext
+from ood.model import logins
+from ood.model.plan import (
+    COMMANDS,
+    DATABASE,
+    NONE,
+    RELEASE,
+    SECRET,
+    SKIP,
+    SKIPPABLE,
+    SUGGESTIONS_PRINTED,
+    Entry,
+    Plan,
+)
+from ood.model.schema import APP_KEYS, parse_value
+
+UNATTENDED_SECONDS = 30
+"""Wait for the first answer: a script may have a terminal, too, and must not hang."""
+LEFT_TO_INIT = frozenset({"conflict", "no_route"})
+"""Errors of a dry run that init may not have: the app exists, or the service is older."""
+
+Order = dict[str, Any]
+
+
+class Reviewed(NamedTuple):
+    """:ivar order: with the user's answers and corrections.
+    :ivar entries: those that the user has seen.
+    """
+
+    order: Order
+    entries: Sequence[Entry] = ()
+
+
+async def review(session: CommandContext, app: str, order: Order) -> Reviewed:
+    """Show the plan of a new app until the user accepts it."""
+    output, path = session.output, app_path(app, "first-plan")
+    try:
+        run = await run_deployment(session, path, order)
+    except ApiError as error:
+        if error.code not in LEFT_TO_INIT:
+            raise
+        return Reviewed(order)
+    plans, asks = plans_in(run.result), is_attended()
+    _show(output, app, plans)
+    prompt = "Enter accepts the plan; a number or a setting's name changes it"
+    answer = ""
+    if asks:
+        answer = ask_line(f"{prompt} (continuing in {UNATTENDED_SECONDS} s)", UNATTENDED_SECONDS)
+    while answer:
+        corrected = _corrected(output, run.order, _changeable(app, plans), answer)
+        if corrected != run.order:
+            try:
+                run = await run_deployment(session, path, corrected)
+            except ApiError as error:
+                output.remark(f"Not changed: {error.message}")
+            else:
+                plans = plans_in(run.result)
+                _show(output, app, plans)
+        answer = ask_line(prompt)
+    return Reviewed(run.order, [entry for plan in plans.values() for entry in plan.entries])
+
+
+def _changeable(app: str, plans: Mapping[str, Plan]) -> list[Entry]:
+    """Return the app's entries, and those of its API that the app's settings reach."""
+    return [
+        entry
+        for name, plan in plans.items()
+        for entry in plan.entries
+        if name == app or entry.kind in {*SKIPPABLE, RELEASE}
+    ]
+
+
+def _show(output: Output, app: str, plans: Mapping[str, Plan]) -> None:
+    numbers = {id(entry): number for number, entry in enumerate(_changeable(app, plans), 1)}
+    for name, plan in plans.items():
+        output.say("Plan:" if name == app else f"Plan ({name}):")
+        rows = [(f"{numbers.get(id(entry), ''):>2}", *cells(entry)) for entry in plan.entries]
+        for line in aligned(rows):
+            output.say(INDENT + line)
+        if plan.suggestions:
+            output.say("Not applied:")
+            show_suggestions(output, plan.suggestions[:SUGGESTIONS_PRINTED])
+    output.flush()
+
+
+def _corrected(output: Output, order: Order, entries: Sequence[Entry], answer: str) -> Order:
+    """Ask for a new value of the entry or setting that the user has chosen."""
+    numbered = {str(number): entry for number, entry in enumerate(entries, 1)}
+    if answer in numbered:
+        return _with_changed_entry(order, numbered[answer])
+    if answer == "user":  # root needs a confirmation
+        output.remark("To choose the user, press Ctrl-C and repeat the command with --user.")
+    elif answer.partition(".")[0] in APP_KEYS:
+        return _with_asked_setting(order, answer)
+    else:
+        output.remark(
+            f"Type a number from 1 to {len(entries)}, or a setting such as releaseCommand or "
+            "env.NAME. Ctrl-C cancels."
+        )
+    return order
+
+
+def _with_changed_entry(order: Order, entry: Entry) -> Order:
+    if entry.kind in SKIPPABLE and confirm(f"Leave out {entry.key}?"):
+        return _without(order, entry)
+    if entry.setting == SKIP:
+        return order
+    return _with_asked_setting(order, entry.setting, is_secret=entry.kind == SECRET)
+
+
+def _with_asked_setting(order: Order, key: str, *, is_secret: bool = False) -> Order:
+    skipping = f"{NONE} skips the step, " if key in COMMANDS else ""
+    prompt = f"{key} ({skipping}Enter keeps it)"
+    with interruptible_prompt():
+        value = ask_secret(f"{visible(prompt)}: ") if is_secret else ask_line(prompt)
+    return with_setting(order, key, value) if value else order
+
+
+def _without(order: Order, entry: Entry) -> Order:
+    engines = order["answers"].get(logins.DATABASE, "").split(",")
+    if entry.kind == DATABASE and entry.name in engines:
+        rest = ",".join(engine for engine in engines if engine != entry.name) or logins.NONE
+        order = {**order, "answers": {**order["answers"], logins.DATABASE: rest}}
+    skipped = parse_value(APP_KEYS, SKIP, order["config"].get(SKIP, []))
+    return with_setting(order, SKIP, [*dict.fromkeys((*skipped, entry.key))])

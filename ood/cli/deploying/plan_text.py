@@ -1,0 +1,81 @@
+"""Prints plans."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from shlex import quote
+from typing import Any
+
+import msgspec
+
+from ood.cli.console.output import Output
+from ood.cli.console.text import visible
+from ood.model.plan import DATABASE, KINDS, SETTING, VARIABLE, Entry, Plan, PlanChanges, Suggestion
+
+CELL_WIDTH_MAX = 44
+"""Characters beyond which a cell shifts only its own line, so that the others fit a terminal."""
+PENDING = "(known after the build)"
+INDENT = "  "
+
+_KIND_WIDTH = max(map(len, KINDS))
+_SEPARATORS = {DATABASE: " -> ", VARIABLE: "=", SETTING: " "}
+
+
+def plans_in(result: Mapping[str, Any] | None) -> dict[str, Plan]:
+    """Return the plans in the result of a dry run, by app."""
+    assert result is not None, "it succeeded"
+    return msgspec.convert(result["plans"], dict[str, Plan])
+
+
+def summary(entry: Entry) -> str:
+    text = _SEPARATORS.get(entry.kind, ": ").join(filter(None, (entry.name, entry.value)))
+    return f"{text} {PENDING}".lstrip() if entry.pending else text
+
+
+def cells(entry: Entry) -> tuple[str, ...]:
+    return entry.kind.ljust(_KIND_WIDTH), summary(entry), entry.evidence
+
+
+def aligned(rows: Sequence[Sequence[str]]) -> list[str]:
+    """Return the lines of a table. Nothing is cut: the end of a command matters, too."""
+    escaped = [list(map(visible, row)) for row in rows]
+    widths = [
+        max((len(cell) for cell in column if len(cell) <= CELL_WIDTH_MAX), default=0)
+        for column in zip(*escaped, strict=True)
+    ]
+    return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in escaped]
+
+
+def show_entries(output: Output, entries: Sequence[Entry], indent: str = "") -> None:
+    for line in aligned([cells(entry) for entry in entries]):
+        output.say(indent + line)
+
+
+def show_suggestions(output: Output, suggestions: Sequence[Suggestion]) -> None:
+    for suggestion in suggestions:
+        text = f"Warning: {suggestion.text}" if suggestion.warning else suggestion.text
+        if suggestion.evidence not in text:
+            text += f" ({suggestion.evidence})"
+        output.sentence(INDENT + text)
+        if suggestion.command:
+            output.advise(2 * INDENT + suggestion.command)
+
+
+def show_changes(output: Output, app: str, changes: PlanChanges, *, is_first: bool) -> None:
+    """Print what a deployment reports.
+
+    :param is_first: whether there was no plan before.
+    """
+    of_part = f" ({changes.part})" if changes.part else ""
+    for heading, entries in (
+        ("Plan" if is_first else "New in the plan", changes.entries),
+        ("No longer in the plan", changes.removed),
+    ):
+        if entries:
+            output.say(f"{heading}{of_part}:")
+            show_entries(output, entries, INDENT)
+    if changes.suggestions:
+        output.say(f"Not applied{of_part}:")
+        show_suggestions(output, changes.suggestions)
+    if changes.omitted:
+        output.advise(f"{INDENT}{changes.omitted} more: ood plan {quote(changes.part or app)}")

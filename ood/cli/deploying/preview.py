@@ -1,0 +1,127 @@
+"""``ood preview``: clones that follow an app's branches."""
+
+from __future__ import annotations
+
+import sys
+from shlex import quote
+from typing import Any
+
+import click
+
+from ood.api.types import app_path
+from ood.cli.console.input import STDIN, read_line
+from ood.cli.console.prompts import ask_secret, confirm, is_interactive
+from ood.cli.console.text import moment
+from ood.cli.deploying.deploy import show_webhook, unisolated_option
+from ood.cli.names import APP
+from ood.cli.root import command, group
+from ood.cli.session import CommandContext
+from ood.errors import OodError
+from ood.model.deployment.clones import UnisolatedError
+from ood.model.deployment.previews import USER
+
+preview = group(
+    "preview",
+    "List, enable or disable previews: a clone for each branch that is pushed.\n\n"
+    "See: ood help previews",
+    "ood preview shop.example",
+    "ood preview enable shop.example --from staging.shop.example --data",
+    "ood preview disable shop.example",
+)
+preview.implied = "list"
+
+
+@command("list", "ood preview list shop.example", parent=preview)
+@click.argument("app", type=APP)
+async def list_previews(session: CommandContext, app: str) -> None:
+    """List an app's previews, with their password."""
+    config, output = await session.client.ask("GET", app_path(app, "config")), session.output
+    apps = (await session.client.ask("GET", "/apps"))["apps"]
+    found = [status for status in apps if status.get("previewOf") == app]
+    if output.json:
+        output.value({"previews": found, **_login(config)})
+    elif not config.get("previewBranches"):
+        output.advise(f"Previews are off. To enable them: ood preview enable {quote(app)}")
+    elif not found:
+        output.sentence(f"There are no previews. If one is missing, see: ood log {quote(app)}")
+    else:
+        output.table(("branch", "address", "state", "expires"), [*map(_row, found)])
+        _show_login(session, config)
+
+
+def _row(status: dict[str, Any]) -> list[str]:
+    address = next(iter(status["urls"]), status["name"])
+    return [status["previewBranch"], address, status["state"], moment(status["previewExpires"])]
+
+
+def _login(config: dict[str, Any]) -> dict[str, Any]:
+    return {"user": USER, "password": config.get("previewPassword")}
+
+
+def _show_login(session: CommandContext, config: dict[str, Any]) -> None:
+    session.output.say(f"  User      {USER}")
+    session.output.say(f"  Password  {config['previewPassword']}")
+
+
+@command(
+    "enable",
+    "ood preview enable shop.example",
+    "ood preview enable shop.example --branches 'feature/*' --data",
+    "ood preview enable shop.example --forge-token",
+    parent=preview,
+)
+@click.argument("app", type=APP)
+@click.option("--branches", metavar="PATTERNS", help="Such as 'feature/*,fix/*' (default: all).")
+@click.option("--from", type=APP, help="The app to clone (default: APP).")
+@click.option("--data/--no-data", default=None, help="Copy its files and databases.")
+@click.option("--secrets/--no-secrets", default=None, help="Copy its environment variables.")
+@click.option("--domain", metavar="DOMAIN", help="Make previews subdomains of this.")
+@click.option("--forge-token", is_flag=True, help="Ask for a token to post commit statuses.")
+@unisolated_option
+async def enable(session: CommandContext, app: str, *, forge_token: bool, **options: Any) -> None:
+    """Give pushed branches a preview, and show the webhook. Omitted options stay as they are."""
+    client, output = session.client, session.output
+    hook = await client.ask("GET", app_path(app, "push-hook"))
+    config = await client.ask("GET", app_path(app, "config"))
+    options["branches"] = options["branches"] or config.get("previewBranches") or "*"
+    options["unisolated"] = options["unisolated"] or None
+    changes = {
+        f"preview{key.title()}": value for key, value in options.items() if value is not None
+    }
+    if forge_token:
+        is_typed = sys.stdin is not None and sys.stdin.isatty()
+        changes["forgeToken"] = (ask_secret("Token: ") if is_typed else read_line(STDIN)).strip()
+    config = await _change(session, app, changes)
+    if output.json:
+        output.value({**hook, **_login(config), "changed": config["changed"]})
+        return
+    data, secrets = (
+        "with" if config[f"preview{key}"] else "without" for key in ("Data", "Secrets")
+    )
+    output.sentence(
+        f"Branches that match {', '.join(config['previewBranches'])} get a clone of "
+        f"{config['previewFrom'] or app}, {data} its data and {secrets} its secrets.",
+        hang=0,
+    )
+    _show_login(session, config)
+    show_webhook(session, hook, "push and delete")
+    output.sentence("Previews need a wildcard DNS record; see: ood help previews")
+
+
+async def _change(session: CommandContext, app: str, changes: dict[str, Any]) -> Any:
+    try:
+        return await session.client.ask("PATCH", app_path(app), changes)
+    except OodError as error:
+        may_ask = error.code == UnisolatedError.code and is_interactive(session.output)
+        if not (may_ask and confirm(f"{error.message}. Go on anyway?")):
+            raise
+    return await session.client.ask("PATCH", app_path(app), {**changes, "previewUnisolated": True})
+
+
+@command("disable", "ood preview disable shop.example", parent=preview)
+@click.argument("app", type=APP)
+async def disable(session: CommandContext, app: str) -> None:
+    """Turn previews off, and remove them with their data."""
+    config = await session.client.ask("PATCH", app_path(app), {"previewBranches": None})
+    text = f"Previews of {app} are off; any that exist are being removed."
+    session.output.result({"changed": config["changed"]}, text)

@@ -1,0 +1,68 @@
+"""The options that ``ood init`` and ``ood plan`` share."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+import click
+
+from ood.cli.names import KeyAndValue
+from ood.cli.root import F
+from ood.cli.settings.env_file import variables_in
+
+ANSWERS = ("directory", "script")
+"""Settings that guide detection, so an order has them among its answers."""
+
+_OPTIONS = (
+    click.option("--ref", metavar="R", help="Branch, tag or commit of a git repository."),
+    click.option(
+        "--directory", metavar="DIR", help="The app's directory in a SOURCE with several."
+    ),
+    click.option("--script", metavar="FILE", help="File to run (default: detected)."),
+    click.option("--node", metavar="V", help="Version of Node.js (default: as its files say)."),
+    click.option("--env", "env", metavar="K=V", multiple=True, help="An environment variable."),
+    click.option("--env-file", metavar="FILE", help="A file of NAME=VALUE lines; - is stdin."),
+    click.option(
+        "--database",
+        metavar="ENGINE",
+        multiple=True,
+        callback=lambda _context, _option, engines: ",".join(engines) or None,
+        help="A new database: postgres, mariadb, mongodb, redis, several with commas; or none.",
+    ),
+    click.option(
+        "-s",
+        "--set",
+        "settings",
+        type=KeyAndValue(),
+        metavar="KEY VALUE",
+        multiple=True,
+        help="Another setting, such as buildCommand.",
+    ),
+)
+
+
+def source_options(function: F) -> F:
+    for option in reversed(_OPTIONS):
+        function = option(function)
+    return function
+
+
+def given_variables(options: Mapping[str, Any]) -> dict[str, str]:
+    env = {} if options["env_file"] is None else variables_in(options["env_file"])
+    return env | dict(_variable(text) for text in options["env"])
+
+
+def _variable(text: str) -> tuple[str, str]:
+    name, equals, value = text.partition("=")
+    if not name or not equals:
+        raise click.UsageError(f"--env {text}: write it as NAME=VALUE")
+    return name, value
+
+
+def with_setting(order: Mapping[str, Any], key: str, value: object) -> dict[str, Any]:
+    """Add a setting to the body of a request for a dry run or a new app."""
+    if key == "ref":
+        return {**order, key: value}
+    place = "answers" if key in ANSWERS else "config"
+    return {**order, place: {**order.get(place, {}), key: value}}

@@ -1,0 +1,85 @@
+"""Uploads a local directory or archive as the source of a deployment."""
+
+from __future__ import annotations
+
+import os
+import tarfile
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from tempfile import TemporaryFile
+from typing import IO
+
+from ood.api.types import UPLOAD_PIECE_BYTES
+from ood.cli.console.text import decimal_size
+from ood.cli.session import CommandContext
+from ood.common.programs import run_program
+from ood.errors import OodError
+
+LEFT_OUT = frozenset({".git", "node_modules"})
+"""Never uploaded: the server needs no history, and installs packages for its own system."""
+_LIST_IGNORED = ("ls-files", "-z", "--others", "--ignored", "--exclude-standard", "--directory")
+
+
+@asynccontextmanager
+async def uploaded(session: CommandContext, path: str) -> AsyncIterator[str]:
+    """Provide the source by which the service finds a copy of ``path``.
+
+    :raises OodError: it can't be read or uploaded.
+    """
+    name, is_directory = os.path.basename(path), os.path.isdir(path)
+    try:
+        with TemporaryFile() if is_directory else open(path, "rb") as file:
+            if is_directory:
+                _pack(path, file)
+            target, source = await _send(session, f"{name}.tar.gz" if is_directory else name, file)
+    except OSError as error:
+        raise OodError(f"can't upload {error.filename or path}: {error.strerror}") from None
+    try:
+        yield source
+    except OodError:  # not after Ctrl-C, when no request can be sent; uploads expire
+        await _remove(session, target)
+        raise
+    await _remove(session, target)
+
+
+async def _remove(session: CommandContext, target: str) -> None:
+    with suppress(OodError):
+        await session.client.ask("DELETE", target)
+
+
+async def _send(session: CommandContext, name: str, file: IO[bytes]) -> tuple[str, str]:
+    """Return the upload's path in the API, and on the server."""
+    size = file.seek(0, os.SEEK_END)
+    file.seek(0)
+    upload = await session.client.ask("POST", "/uploads", {"name": name, "size": size})
+    target = f"/uploads/{upload['upload']}"
+    if not session.output.json:
+        session.output.remark(f"Uploading {name} ({decimal_size(size)})")
+    for offset in range(0, size, UPLOAD_PIECE_BYTES):
+        await session.client.ask("PUT", f"{target}?offset={offset}", file.read(UPLOAD_PIECE_BYTES))
+    return target, upload["path"]
+
+
+def _pack(directory: str, file: IO[bytes]) -> None:
+    """Write an archive of a directory, without what git ignores in it, such as a ``.env``."""
+    ignored = _ignored(directory)
+
+    def wanted(entry: tarfile.TarInfo) -> tarfile.TarInfo | None:
+        is_left_out = entry.name in ignored or os.path.basename(entry.name) in LEFT_OUT
+        return None if is_left_out else entry
+
+    with tarfile.open(fileobj=file, mode="w:gz", compresslevel=6) as archive:
+        for name in sorted(os.listdir(directory)):
+            archive.add(os.path.join(directory, name), name, filter=wanted)
+
+
+def _ignored(directory: str) -> set[str]:
+    """Return nothing outside a repository, and for a directory that is ignored as a whole."""
+    try:
+        done = run_program(("git", *_LIST_IGNORED), env=os.environ, cwd=directory)
+    except FileNotFoundError:
+        return set()
+    if "safe.directory" in done.stderr:
+        reason = f"git won't list the ignored files in {directory}, which is another user's"
+        raise OodError(reason, "run this as that user, or deploy an archive")
+    return {path.rstrip("/") for path in done.stdout.split("\0")}

@@ -1,0 +1,1 @@
+"""Shows the manual, and generates its reference pages."""

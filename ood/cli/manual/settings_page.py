@@ -1,0 +1,133 @@
+"""Generates ``docs/settings.md`` from the settings' declarations.
+
+Run ``python -m ood.cli.manual.settings_page > docs/settings.md`` after changing them.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterable, Mapping
+
+import msgspec
+
+from ood.model.document import App, Settings
+from ood.model.schema import APP_KEYS, SETTINGS_KEYS, Key
+from ood.model.schema.key import every_key
+from ood.model.settings.key import keys_where
+from ood.model.values import kinds
+from ood.model.values.units import format_duration_ms, format_size_bytes
+
+
+def _listed(keys: Iterable[str]) -> str:
+    return ", ".join(f"`{key}`" for key in keys)
+
+
+HEAD = """\
+# Settings
+
+All settings with their allowed values and defaults. Invalid values and unknown keys are rejected
+with the reason, and nothing is changed. `--unset KEY` restores a default. The same keys are used in
+`config.json`, which you can also [edit by hand](service.md#editing-the-configuration-by-hand).
+
+| Value | Examples |
+|---|---|
+| duration | `10s`, `5 min`, `1.5h`, `1h 30m`, `500ms`; a plain number is milliseconds |
+| size | `300M`, `0.5G`, `64 KiB`; a plain number is bytes |
+| rate | `10/s`, `100/m`, `1000/h`, `10r/s` |
+| true or false | `true`, `on`, `yes`, `1`; `false`, `off`, `no`, `0` |
+| signal | `SIGTERM`, `TERM` or `15` |
+| host name | any case, with umlauts or as `xn--`; `*.` in front matches all subdomains |
+| address | `192.0.2.1`, `10.0.0.0/8`, `10.0.0.0 255.0.0.0`, `10.0.0.5-10.0.0.20`, `10.1.*`, `all` |
+"""
+
+LIMITS = f"""
+Unless stated otherwise, strings can have up to {kinds.TEXT_LENGTH_MAX} characters, and lists
+and objects up to {kinds.LIST_LENGTH_MAX} entries. The maximum duration is
+{format_duration_ms(kinds.DURATION_MS_MAX)}, and the maximum size is
+{format_size_bytes(kinds.SIZE_BYTES_MAX)}.
+"""
+
+SETTINGS_HEAD = """
+## Service settings
+
+```
+ood config --get                    show all
+ood config --get httpPort           show one
+ood config --set httpsPort 443      change one
+```
+"""
+
+MACHINE_NOTE = f"""
+In a cluster, all machines share these settings, except for
+{_listed(keys_where(Settings, lambda key: key.per_machine))}:
+each machine has its own.
+"""
+
+APP_HEAD = """
+## App settings
+
+```
+ood config -a example.com --get                     show all
+ood config -a example.com -g port                   show one
+ood config -a testapp -s cwd /home/test/testapp     change one
+ood config -a testapp -s instances 4 -s user www    change several, all or none
+ood config -a testapp -s env.NODE_ENV production    change one environment variable
+ood config -a testapp --unset env.NODE_ENV          remove it
+```
+
+Separate the items of a list with commas, or write it as JSON. `args` and `nodeArgs` are split into
+words as in a shell.
+"""
+
+ADMIN_KEYS = keys_where(App, lambda key: not key.in_project and not key.internal)
+RESTART_KEYS = keys_where(App, lambda key: key.needs_restart and not key.internal)
+BUILD_KEYS = keys_where(App, lambda key: key.needs_build)
+APP_NOTE = f"""
+Running workers have to be restarted for another version of Node, and for
+{_listed(RESTART_KEYS)}.
+The next deployment applies {_listed(BUILD_KEYS)}.
+
+A project's [`ood.json`](projects.md#settings-in-the-project) can set all of these but
+{_listed(ADMIN_KEYS)}.
+"""
+
+
+def _default(value: object, entry: Key) -> str:
+    if entry.default_doc:
+        return entry.default_doc
+    if value is None or value in ((), {}):
+        return ""
+    if entry.kind is kinds.DURATION and isinstance(value, int):
+        return f"`{format_duration_ms(value)}`"
+    return f"`{msgspec.json.encode(value).decode()}`".replace('"', "")
+
+
+def _table(keys: Mapping[str, Key], kind: type[App | Settings]) -> Iterable[str]:
+    defaults = every_key(kind(), keys)
+    yield ""
+    yield "| Key | Meaning | Allowed | Default |"
+    yield "|---|---|---|---|"
+    for name, entry in keys.items():
+        if not entry.internal:
+            default = _default(defaults[name], entry)
+            yield f"| `{name}` | {entry.doc} | {entry.kind.allowed} | {default} |"
+
+
+def page() -> str:
+    return "\n".join(
+        [
+            HEAD.rstrip("\n"),
+            LIMITS.rstrip("\n"),
+            SETTINGS_HEAD.rstrip("\n"),
+            *_table(SETTINGS_KEYS, Settings),
+            MACHINE_NOTE.rstrip("\n"),
+            APP_HEAD.rstrip("\n"),
+            *_table(APP_KEYS, App),
+            APP_NOTE.rstrip("\n"),
+            "",
+        ]
+    )
+
+
+if __name__ == "__main__":
+    sys.stdout.write(page())

@@ -1,0 +1,28 @@
+"""Asks the source analysis about an app that will run in its own directory."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from ood.detect.request import RUNNING, Request, Start
+from ood.detect.runtime.facts import RuntimeFacts
+from ood.errors import OodError
+from ood.model.apps.types import NODE
+
+
+def runtime_facts(name: str, values: Mapping[str, Any]) -> RuntimeFacts:
+    """Return the facts of a server that Node runs; none for other apps, or if that fails.
+
+    :param values: its settings.
+    """
+    is_off = str(values.get("sourceAnalysis")).lower() in {"false", "no", "off", "0"}
+    if is_off or values.get("interpreter", "node") != "node" or values.get("type", NODE) != NODE:
+        return RuntimeFacts()
+    from ood.analyzer.blocking import analyse
+
+    start = Start(str(values.get("script", "")))
+    try:
+        return analyse(Request(stage=RUNNING, root=values["cwd"], app=name, start=start)).runtime
+    except OodError:
+        return RuntimeFacts()

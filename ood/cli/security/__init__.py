@@ -1,0 +1,1 @@
+"""Commands for vulnerabilities and incident response."""

@@ -1,0 +1,131 @@
+"""``ood audit``: the known holes in apps' packages."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from shlex import quote
+
+import click
+import msgspec
+
+from ood.api.types import app_path
+from ood.cli.console.output import Output
+from ood.cli.console.text import count, shortened
+from ood.cli.names import APP
+from ood.cli.root import command
+from ood.cli.session import CommandContext, DegradedError
+from ood.errors import NotFoundError
+from ood.model.apps.types import PROGRAMS
+from ood.model.security.vulnerabilities import AuditReport, Hole, after_malware
+
+COLUMNS = ("severity", "package", "version", "fixed in", "advisory", "title")
+TITLE_CHARACTERS = 70
+
+
+def _statuses() -> dict[str, dict[str, str]]:
+    return {
+        "Exit status": {
+            "0": "all packages were checked, and no critical hole is open",
+            "3": "a critical hole is open, or a check has failed",
+        }
+    }
+
+
+@command(
+    "audit",
+    "ood audit",
+    "ood audit example.com",
+    "ood audit example.com --acknowledge GHSA-9qr9-h5gf-34mp",
+    notes=_statuses,
+)
+@click.argument("app", type=APP, required=False)
+@click.option(
+    "--acknowledge",
+    metavar="ADVISORY",
+    multiple=True,
+    help="Accept a hole that doesn't concern the app; may be repeated.",
+)
+async def audit_command(
+    session: CommandContext, app: str | None, acknowledge: tuple[str, ...]
+) -> None:
+    """Check the packages of all apps, or of one, for known holes.
+
+    The names and versions of its packages are sent to each app's registry.
+    """
+    if acknowledge:
+        if app is None:
+            raise click.UsageError("--acknowledge needs an APP")
+        await _acknowledge(session, app, acknowledge)
+        return
+    names = [app] if app else await _programs(session)
+    reports = []
+    for name in names:
+        with session.waiting(f"checking {name}"):
+            answer = await session.client.ask("POST", app_path(name, "audit"), {})
+        reports.append(msgspec.convert(answer, AuditReport))
+        if not session.output.json:
+            _show(session.output, reports[-1])
+    if session.output.json:
+        session.output.value({"audits": msgspec.to_builtins(reports)})
+    elif not reports:
+        session.output.say("There are no apps with packages.")
+    if any(report.fault or any(hole.is_urgent for hole in report.holes) for report in reports):
+        raise DegradedError
+
+
+async def _programs(session: CommandContext) -> list[str]:
+    apps = (await session.client.ask("GET", "/apps"))["apps"]
+    return [app["name"] for app in apps if app["type"] in PROGRAMS or app.get("release")]
+
+
+async def _acknowledge(session: CommandContext, app: str, typed: Sequence[str]) -> None:
+    report = msgspec.convert(await session.client.ask("GET", app_path(app, "audit")), AuditReport)
+    known = {hole.advisory.lower(): hole.advisory for hole in report.holes}
+    for name in typed:
+        if name.lower() not in known:
+            raise NotFoundError(f"{app} has no hole {name}", f"to see them: ood audit {quote(app)}")
+    names = [known[name.lower()] for name in typed]
+    before = (await session.client.ask("GET", app_path(app, "config"))).get("acknowledged", ())
+    after = list(dict.fromkeys((*before, *names)))
+    answer = await session.client.ask("PATCH", app_path(app), {"acknowledged": after})
+    if session.output.json:
+        session.output.value({"acknowledged": after, "changed": answer["changed"]})
+    else:
+        session.output.sentence(
+            f"{app}: {', '.join(names)} is acknowledged. To hear of all holes again: "
+            f"ood config -a {quote(app)} --unset acknowledged"
+        )
+
+
+def _show(output: Output, report: AuditReport) -> None:
+    app, packages = report.app, count(report.packages, "package")
+    found = [hole for hole in report.holes if hole.is_open]
+    if report.fault:
+        output.sentence(f"{app}: {report.unchecked}.")
+    elif not report.packages:
+        output.sentence(f"{app}: no packages are installed.")
+    elif report.holes:
+        output.sentence(f"{app}: {count(len(found), 'open hole')} in {packages}.")
+    else:
+        output.sentence(f"{app}: no known holes in {packages}.")
+    if report.skipped:
+        scopes = ", ".join(report.skipped)
+        output.sentence(f"{app}: {scopes} not checked: their registry has no advisories.")
+    if rows := [_row(hole) for hole in report.holes if not hole.development]:
+        output.table(COLUMNS, rows)
+    for hole in found:
+        if hole.is_urgent and hole.remedy:
+            output.sentence(f"{hole.package}: {hole.remedy}. {hole.url}".rstrip())
+    if tools := sorted({hole.package for hole in report.holes if hole.development}):
+        output.sentence(f"Not counted, as only development tools use them: {', '.join(tools)}.")
+    if report.fixes:
+        names = ", ".join(dict.fromkeys(fix.package for fix in report.fixes))
+        output.sentence(f"To update {names}: ood update {quote(app)} --security")
+    if any(hole.malware for hole in found):
+        output.sentence(f"Once the malware is gone, {after_malware(app)}.")
+
+
+def _row(hole: Hole) -> list[str]:
+    severity = "acknowledged" if hole.acknowledged else "malware" if hole.malware else hole.severity
+    title = shortened(hole.title, TITLE_CHARACTERS)
+    return [severity, hole.package, hole.version, hole.fixed_in, hole.advisory, title]

@@ -1,0 +1,268 @@
+"""``ood notify``: who is told of problems."""
+
+from __future__ import annotations
+
+import re
+import shlex
+import sys
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+import click
+
+from ood.cli.connection.access import ApiError
+from ood.cli.console.input import STDIN, read_line
+from ood.cli.console.output import Output
+from ood.cli.console.prompts import ask_secret, interruptible_prompt, is_interactive
+from ood.cli.names import APP
+from ood.cli.root import command, group
+from ood.cli.session import CommandContext, Invocation
+from ood.errors import ConflictError, NotFoundError, OodError
+from ood.model.monitoring.mail import ADDRESS, CA_CHARACTERS_MAX, NO_TLS, TLS_MODES, is_loopback
+from ood.model.monitoring.notify import mask
+
+TARGETS = "/notify/targets"
+TO_ADD = "ood notify add you@example.org"
+NOBODY = "No notifications are configured, so nobody is told of problems."
+UNDELIVERED = "undelivered"
+"""Code of the API's error for a failed test."""
+_SERVER = re.compile(r"(?:\[([^]]+)\]|([^:]+))(?::([0-9]{1,5}))?")
+
+TEST = click.option("--test", is_flag=True, help="Send a test message to every target.")
+
+notify = group(
+    "notify",
+    "Choose who is told of problems: by e-mail, in a chat, or through a program.",
+    "ood notify",
+    "ood notify add ann@example.org",
+    "ood notify --test",
+    "ood notify remove ann@example.org",
+    default="list",
+    options=(TEST,),
+)
+subcommand = partial(command, parent=notify)
+
+
+@subcommand("list", "ood notify list", "ood notify list --test")
+@TEST
+async def list_targets(session: CommandContext, test: bool) -> None:
+    """List the targets, with the messages that wait for them; or test them."""
+    if test:
+        await _test(session)
+        return
+    targets = (await session.client.ask("GET", TARGETS))["targets"]
+    if session.output.json:
+        settings = await session.client.ask("GET", "/settings")
+        session.output.value({"targets": settings["notify"], "status": targets})
+    elif not targets:
+        session.output.advise(f"{NOBODY} To change that: {TO_ADD}")
+    else:
+        session.output.table(("id", "target", "via", "events", "apps"), list(map(_row, targets)))
+        for target in targets:
+            if target["error"]:
+                waiting = f" Messages that wait: {target['waiting']}." if target["waiting"] else ""
+                error = target["error"].rstrip(".")
+                session.output.sentence(f"{target['target']} failed last: {error}.{waiting}")
+
+
+def _row(target: Mapping[str, Any]) -> list[str]:
+    events, apps = ",".join(target["events"]) or "default", ",".join(target["apps"]) or "all"
+    filters = ["", ""] if target["kind"] == "heartbeat" else [events, apps]
+    return [target["id"], target["target"], target["via"] or target["kind"], *filters]
+
+
+async def _test(session: CommandContext) -> None:
+    with session.waiting("sending test messages"):
+        results = (await session.client.ask("POST", "/notify/test"))["results"]
+    lines = (f"{result['target']}: {result['error'] or 'sent'}" for result in results)
+    session.output.result({"results": results}, *lines)
+    failed = [result for result in results if result["error"]]
+    if not results:
+        raise OodError("no notifications are configured", f"add one: {TO_ADD}")
+    if failed:
+        what = f"{len(failed)} of {len(results)} test messages failed"
+        raise OodError(what, "to correct a target, add it again: ood help notify add")
+
+
+@subcommand(
+    "add",
+    "ood notify add ann@example.org",
+    "ood notify add ann@example.org --smtp smtp.example.org --user ann",
+    "ood notify add https://hooks.example/T0/B0/secret --app shop.example",
+    "ood notify add tgram://TOKEN/CHAT",
+    "ood notify add --heartbeat https://hc-ping.com/UUID",
+    "ood notify add --program '/usr/local/bin/page --urgent' --events problem",
+)
+@click.argument("target")
+@click.option("--smtp", metavar="HOST[:PORT]", help="Send through this mail server; port 587.")
+@click.option(
+    "--tls",
+    type=click.Choice(TLS_MODES),
+    help="By default tls on port 465, else starttls; none is for a relay without a login.",
+)
+@click.option(
+    "--ca-file",
+    type=click.File(errors="replace"),
+    metavar="FILE",
+    help="Trust this private CA, in PEM format, for the mail server.",
+)
+@click.option("--user", metavar="NAME", help="Log in at the mail server.")
+@click.option("--password-file", metavar="FILE", help="Read the password there; - is stdin.")
+@click.option("--from", "sender", metavar="ADDRESS", help="The sender of the e-mails.")
+@click.option("--heartbeat", is_flag=True, help="TARGET is a URL to call while ood is well.")
+@click.option("--program", is_flag=True, help="TARGET is a program, with its arguments.")
+@click.option("--app", "apps", type=APP, multiple=True, help="Tell only about this app.")
+@click.option("--events", metavar="KIND,...", help="Tell of these events; see the manual.")
+def add(invocation: Invocation, target: str, **options: Any) -> None:
+    """Send a test message to TARGET, and add it if that works.
+
+    TARGET is an e-mail address, a chat's webhook, or a URL for Apprise (Telegram, ntfy, Teams and
+    others). Other users can see a URL in the command line for a moment; - reads it from
+    stdin. E-mail goes the way of the other addresses, or through the machine's sendmail; if that
+    fails, ood asks for an SMTP server.
+    """
+    if "://" in target:
+        _hide(target)
+    values = _address(read_line(STDIN) if target == STDIN else target, options)
+    if options["smtp"]:
+        values["smtp"] = _given_server(invocation.output, options)
+    elif any(options[key] for key in ("tls", "ca_file", "user", "password_file")):
+        raise click.UsageError("--tls, --ca-file, --user and --password-file need --smtp")
+    values |= {key: options[key] for key in ("sender", "apps", "events") if options[key]}
+    invocation.run(lambda session: _add(session, values))
+
+
+def _hide(url: str) -> None:
+    """Hide a URL from the process list, which every user can read."""
+    if url in sys.argv:
+        from setproctitle import setproctitle
+
+        setproctitle("ood notify add")
+
+
+def _address(text: str, options: Mapping[str, Any]) -> dict[str, Any]:
+    text = text.strip()
+    if options["heartbeat"] and options["program"]:
+        raise click.UsageError("specify either --heartbeat or --program")
+    if options["heartbeat"]:
+        return {"heartbeat": text}
+    if options["program"] or text.startswith("/"):
+        try:
+            return {"command": shlex.split(text)}
+        except ValueError:
+            raise click.UsageError("a quote in the program's arguments isn't closed") from None
+    if re.match(r"https?://(hc-ping\.com/|[^/]+/(api/push|ping)/)", text):
+        raise click.UsageError("this URL expects signs of life, not messages: add --heartbeat")
+    if "://" in text:
+        return {"webhook" if re.match("https?:", text, re.IGNORECASE) else "apprise": text}
+    if "@" not in text:
+        raise click.UsageError("TARGET is an e-mail address, a URL, or a program with --program")
+    return {"email": text.removeprefix("mailto:")}
+
+
+def _server(text: str) -> dict[str, Any]:
+    found = _SERVER.fullmatch(text.strip())
+    if found is None:
+        raise click.UsageError("a mail server is HOST or HOST:PORT, such as smtp.example.org:587")
+    return {"host": found[1] or found[2], **({"port": int(found[3])} if found[3] else {})}
+
+
+def _given_server(output: Output, options: Mapping[str, Any]) -> dict[str, Any]:
+    server = _server(options["smtp"])
+    server |= {key: options[key] for key in ("tls", "user") if options[key]}
+    if options["ca_file"]:
+        server["ca"] = options["ca_file"].read(CA_CHARACTERS_MAX + 1)
+    if options["password_file"]:
+        server["password"] = read_line(options["password_file"])
+    elif options["user"] and is_interactive(output):
+        server["password"] = ask_secret(f"Password of {options['user']}: ")
+    elif options["user"]:
+        raise click.UsageError("without a terminal, --user needs --password-file")
+    return server
+
+
+def _ask_server(values: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the target with the user's answers."""
+    ask: Callable[..., Any] = partial(click.prompt, err=True)
+    with interruptible_prompt():
+        server = ask("SMTP server of your mail provider (HOST or HOST:PORT)", value_proc=_server)
+        user = ask("User name (empty for no login)", default="", show_default=False).strip()
+        if user:
+            server |= {"user": user, "password": ask_secret("Password: ")}
+        elif is_loopback(server["host"]):
+            server["tls"] = NO_TLS
+        usual = values.get("sender") or (user if "@" in user else values["email"])
+        return {**values, "smtp": server, "sender": ask("Sender's address", default=usual)}
+
+
+async def _add(session: CommandContext, values: Mapping[str, Any]) -> None:
+    from ood.cli.packages import install_missing
+
+    output = session.output
+    try:
+        added = await _post(session, values)
+    except ApiError as error:
+        if error.code != UNDELIVERED or "email" not in values or "smtp" in values:
+            await install_missing(session.invocation, error)
+        elif is_interactive(output):
+            output.remark(f"ood needs a mail server: {error.message.partition(' added: ')[2]}")
+            values = _ask_server(values)
+        else:
+            again = f"ood notify add {shlex.quote(values['email'])}"
+            hint = f"name a mail server: {again} --smtp HOST --user NAME --password-file FILE"
+            raise OodError(error.message, hint) from None
+        added = await _post(session, values)
+    if output.json:
+        output.value(added)
+    else:
+        output.sentence(f"Added {added['target']}. {_outcome(added)}", hang=0)
+
+
+async def _post(session: CommandContext, values: Mapping[str, Any]) -> Any:
+    with session.waiting("sending a test message"):
+        return await session.client.ask("POST", TARGETS, values)
+
+
+def _outcome(added: Mapping[str, Any]) -> str:
+    if added["kind"] == "heartbeat":
+        return "It has answered; ood calls it twice a minute while it is well."
+    if added["kind"] != "email":
+        return "It has taken a test message."
+    is_local = added["via"] == "sendmail"
+    server = "this machine's mail server" if is_local else added["via"]
+    handed = (
+        f"A test message was handed to {server}. That doesn't prove that it arrives: look for it, "
+        "also among spam."
+    )
+    other_way = " If it is missing, add the address again with --smtp and your provider's server."
+    return handed + other_way if is_local else handed
+
+
+@subcommand("remove", "ood notify remove ann@example.org", "ood notify remove 3fa2c1")
+@click.argument("target")
+async def remove(session: CommandContext, target: str) -> None:
+    """Remove a target, named by its address, URL, program or ID."""
+    targets = (await session.client.ask("GET", TARGETS))["targets"]
+    shown = target
+    with suppress(ValueError):
+        if "://" not in target:
+            shown = ADDRESS.parse(target)
+        elif "/***#" not in target:
+            shown = mask(target)
+    found = {
+        other["id"]: other["target"]
+        for other in targets
+        if shown in {other["id"], other["target"], other["target"].partition(" ")[0]}
+    }
+    if not found:
+        raise NotFoundError(f"{shown} is not a target", "see: ood notify")
+    if len(found) > 1:
+        hint = f"remove one by its ID ({', '.join(found)}); see: ood notify"
+        raise ConflictError(f"{len(found)} targets have this address", hint)
+    ((id_, name),) = found.items()
+    await session.client.ask("DELETE", f"{TARGETS}/{id_}")
+    is_last = all(other["id"] == id_ or other["kind"] == "heartbeat" for other in targets)
+    line = f"Removed {name}.{' Nobody is told of problems now.' if is_last else ''}"
+    session.output.result({"removed": id_}, line)

@@ -1,0 +1,151 @@
+"""Switches the running service to the installed ood, and waits for it and its apps."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from twisted.internet.task import deferLater
+
+from ood.cli.connection.access import ApiError, find_access, service_pid
+from ood.cli.connection.client import NEW_VERSION, connect
+from ood.cli.console.progress import Progress
+from ood.cli.session import Invocation, run_coroutine
+from ood.common.clock import MonotonicClock
+from ood.common.paths import ADDRESS_FILE
+from ood.errors import ConflictError, OodError
+from ood.system.stalls import IDLE_SECONDS_MAX, StallTimer
+
+APPS_SECONDS_MAX = 90.0
+"""Timeout for apps to be online again: some have to download their Node first."""
+
+
+BUSY_SECONDS_MAX = 90.0
+"""Timeout for an older service to accept the update, which it refuses while a worker starts or
+drains. By default, a worker takes at most 60 s to drain and stop.
+"""
+
+
+REFUSALS = (NEW_VERSION, ConflictError.code)
+"""Codes of errors after which the old service keeps running."""
+
+
+RETRY_SECONDS = 0.2
+"""Interval between checks."""
+
+
+STATUS_SECONDS_MAX = 10.0
+"""Timeout for fetching the apps' status."""
+
+
+def bring_up(invocation: Invocation, restart: Callable[[], None], renewable: bool) -> list[str]:
+    """Switch the service to this ood; return the apps that were online and no longer are.
+
+    :param restart: restarts the service.
+    :param renewable: whether a running service may be upgraded in place, keeping its apps running.
+    :raises OodError: the service stalls without responding, or it refuses
+        the update (:data:`REFUSALS`), in which case the old version keeps running.
+    """
+
+    lost: list[str] = []
+
+    async def switch() -> None:
+        from twisted.internet import reactor
+
+        lost.extend(await Service(reactor, invocation).switch(restart, renewable))
+
+    run_coroutine(switch)
+    return lost
+
+
+class Service:
+    """The service of a home, looked up for each request because it may have restarted."""
+
+    def __init__(self, reactor: Any, invocation: Invocation) -> None:
+        self._reactor = reactor
+        self._clock = MonotonicClock(reactor)
+        self._home = invocation.home_path
+        self._err = invocation.output.err
+
+    async def ask(self, method: str, path: str, timeout: float | None = None) -> Any:
+        client = connect(self._reactor, find_access(self._home))
+        return await client.ask(method, path, timeout=timeout)
+
+    async def switch(self, restart: Callable[[], None], renewable: bool) -> list[str]:
+        """See :func:`bring_up`."""
+        before = await self.online()
+        if not (renewable and await self.renew()):
+            restart()
+        await self.wait_until_up()
+        return await self.back_online(before)
+
+    async def online(self) -> set[str]:
+        """Return the apps that are online; none if there is no service to ask."""
+        try:
+            apps = (await self.ask("GET", "/apps", STATUS_SECONDS_MAX))["apps"]
+        except OodError:
+            return set()
+        return {app["name"] for app in apps if app["state"] == "online"}
+
+    async def renew(self) -> bool:
+        """Switch to the installed ood while apps continue; return False if it has to be restarted.
+
+        :raises ApiError: the old version refuses, and keeps running.
+        """
+        before = self._announced()
+        try:
+            await self._request_renewal()
+        except OodError as error:
+            if isinstance(error, ApiError) and error.code in REFUSALS:
+                raise
+            return False
+        timer = StallTimer(service_pid(self._home), self._clock.seconds)
+        while self._announced() == before and not timer.has_expired():
+            await deferLater(self._reactor, RETRY_SECONDS)
+        return True
+
+    async def _request_renewal(self) -> None:
+        deadline = self._clock.seconds() + BUSY_SECONDS_MAX
+        with Progress(self._err, self._clock, "waiting for ood to accept the update"):
+            while True:
+                try:
+                    await self.ask("POST", "/renew")
+                    return
+                except ApiError as error:
+                    if error.code != ConflictError.code:
+                        raise
+                    if self._clock.seconds() > deadline:
+                        hint = "the old version keeps running; stop that app, or try again later"
+                        raise ApiError({**error.error, "hint": hint}) from None
+                await deferLater(self._reactor, RETRY_SECONDS)
+
+    def _announced(self) -> int:
+        """Return a value that changes when a service announces itself."""
+        try:
+            return (self._home / ADDRESS_FILE).stat().st_mtime_ns
+        except OSError:
+            return 0
+
+    async def wait_until_up(self) -> None:
+        """Wait until the service answers, and serves visitors.
+
+        :raises OodError: the wait timed out; includes the last error.
+        """
+        timer = StallTimer(service_pid(self._home), self._clock.seconds)
+        with Progress(self._err, self._clock, "waiting for ood to respond"):
+            while True:
+                try:
+                    await self.ask("GET", "/health", IDLE_SECONDS_MAX)
+                    return
+                except OodError:
+                    if timer.has_expired():
+                        raise
+                await deferLater(self._reactor, RETRY_SECONDS)
+
+    async def back_online(self, apps: set[str]) -> list[str]:
+        """Wait for these apps to come back online; return those that don't make it in time."""
+        deadline = self._clock.seconds() + APPS_SECONDS_MAX
+        with Progress(self._err, self._clock, "waiting for the apps to respond"):
+            while (missing := apps - await self.online()) and self._clock.seconds() <= deadline:
+                await deferLater(self._reactor, RETRY_SECONDS)
+        return sorted(missing)

@@ -1,0 +1,1 @@
+"""Commands for settings and environment variables."""

@@ -1,0 +1,461 @@
+"""``ood config``: the settings, and apps' configurations."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Collection, Iterable, Mapping
+from itertools import pairwise
+from pathlib import Path
+from shlex import quote
+from types import MappingProxyType
+from typing import Any
+
+import click
+
+from ood.api.types import app_path
+from ood.cli.connection.access import NotRunningError
+from ood.cli.console.output import Output
+from ood.cli.console.text import format_value, restart_line
+from ood.cli.help import OodCommand
+from ood.cli.names import APP, KEY, KeyAndValue
+from ood.cli.root import command
+from ood.cli.session import CommandContext, Invocation
+from ood.cli.settings.env_file import variables_in
+from ood.common.atomic import replace_file
+from ood.common.userfiles import as_user_of
+from ood.errors import NotFoundError, StoreError, UnavailableError
+from ood.model.apps.types import STATIC
+from ood.model.deployment.build_variables import is_built_in
+from ood.model.plan import PLAN_SETTINGS
+from ood.model.remarks import MISSED, NOT_READY
+from ood.model.values.units import missing_unit_warning, with_unit
+
+KEY_IS_VALUE = re.compile(r"[A-Za-z]+(?:\.[\w-]+)?=")
+"""Matches the start of ``KEY=VALUE``; a redirect's path may also contain an equals sign."""
+
+BACKUP_SUFFIX = "~"
+"""Suffix for the backup of a file that ``--export`` overwrites."""
+
+
+FILE_MODE = 0o644
+
+
+def _keys() -> dict[str, dict[str, str]]:
+    from ood.model.schema import APP_KEYS, SETTINGS_KEYS
+
+    return {
+        title: {key: one.doc for key, one in table.items() if not one.internal}
+        for title, table in (("Settings", SETTINGS_KEYS), ("Keys of an app", APP_KEYS))
+    }
+
+
+class ConfigCommand(OodCommand):
+    """Also accepts ``--set KEY=VALUE``, like many other programs."""
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Split ``KEY=VALUE`` into two arguments."""
+        words: list[str] = []
+        for before, word in pairwise(["", *args]):
+            joined = before in ("-s", "--set") and KEY_IS_VALUE.match(word)
+            words += word.split("=", 1) if joined else [word]
+        return super().parse_args(ctx, words)
+
+
+@command(
+    "config",
+    "ood config --get",
+    "ood config --get httpPort",
+    "ood config --set httpsPort 443",
+    "ood config --get --app example.com",
+    "ood config -a example.com -g port",
+    "ood config -a testapp -s cwd /home/test/testapp",
+    "ood config -a testapp -s env.NODE_ENV production -s instances 4",
+    "ood config -a testapp --env-file .env",
+    "ood config -a testapp --export",
+    "ood config --reload",
+    cls=ConfigCommand,
+    notes=_keys,
+)
+@click.option("-a", "--app", metavar="APP", type=APP, help="An app's configuration.")
+@click.option(
+    "-g",
+    "--get",
+    "get",
+    type=KEY,
+    metavar="[KEY]",
+    is_flag=False,
+    flag_value="",
+    help="Show one key or all.",
+)
+@click.option(
+    "-s",
+    "--set",
+    "changes",
+    type=KeyAndValue(),
+    metavar="KEY VALUE",
+    multiple=True,
+    help="Set a key.",
+)
+@click.option(
+    "--unset",
+    type=KEY,
+    metavar="KEY",
+    multiple=True,
+    help="Restore a key's default, or remove a variable.",
+)
+@click.option(
+    "--env-file",
+    metavar="FILE",
+    help="Set an app's environment variables from a file of NAME=VALUE lines; - is standard "
+    "input. Their values are not shown.",
+)
+@click.option(
+    "--export",
+    metavar="[FILE]",
+    is_flag=False,
+    flag_value="ood.json",
+    help="Write an app's settings to ood.json, for its repository.",
+)
+@click.option("--reload", is_flag=True, help="Apply edits made in config.json.")
+@click.option(
+    "--overwrite",
+    is_flag=True,
+    help="Change an app's machines even if it then runs without the files that it has written.",
+)
+def config_command(
+    invocation: Invocation,
+    app: str | None,
+    get: str | None,
+    changes: tuple[tuple[str, str], ...],
+    unset: tuple[str, ...],
+    *,
+    env_file: str | None,
+    export: str | None,
+    reload: bool,
+    overwrite: bool,
+) -> None:
+    """Show or change the settings, or an app's configuration.
+
+    Several changes are made together: all, or none if one of them is invalid.
+    """
+    if app == "":  # an unset variable in a script must not select the service's settings
+        raise click.UsageError("--app is empty")
+    if env_file is not None and (app is None or reload or export is not None):
+        raise click.UsageError(
+            "--env-file requires --app, and can't be combined with --export and --reload"
+        )
+    variables = {} if env_file is None else variables_in(env_file)
+    secret = {f"env.{name}": value for name, value in variables.items()}
+    wanted: dict[str, str | None] = {**dict(changes), **dict.fromkeys(unset), **secret}
+    if overwrite and (app is None or "machines" not in wanted):
+        raise click.UsageError("--overwrite applies only to a change of an app's machines")
+    if reload:
+        if wanted or not (get is app is export is None):
+            raise click.UsageError(
+                "--reload can't be combined with other options: it applies the whole file"
+            )
+        reload_config(invocation)
+        return
+    if export is not None:
+        if wanted or get is not None or app is None:
+            raise click.UsageError(
+                "--export requires --app, and can't be combined with other options"
+            )
+        invocation.run(lambda session: export_config(session, app, export))
+        return
+    if wanted and get is not None:
+        raise click.UsageError("--get can't be combined with --set and --unset")
+    if len(wanted) < len(changes) + len(unset) + len(secret):
+        raise click.UsageError("a key is given twice")
+    if wanted and app is None:
+        set_settings(invocation, wanted)
+    elif wanted:
+        invocation.run(lambda session: set_config(session, app, wanted, secret, overwrite))
+    else:
+        invocation.run(lambda session: get_config(session, app, get or ""))
+
+
+async def get_config(session: CommandContext, app: str | None, key: str) -> None:
+    path = app_path(app, "config") if app else "/settings"
+    values = await session.client.ask("GET", path)
+    if key:
+        value = _lookup(values, key)
+        session.output.result(value, format_value(value))
+    else:
+        _show_values(session.output, values, values, _defaults(app=bool(app)))
+
+
+def _defaults(*, app: bool) -> Mapping[str, Any]:
+    """Return the defaults of an app's keys, or of the settings."""
+    from ood.model.document import App, Settings
+    from ood.model.schema import APP_KEYS, SETTINGS_KEYS
+    from ood.model.schema.key import every_key
+
+    defaults = every_key(App(), APP_KEYS) if app else every_key(Settings(), SETTINGS_KEYS)
+    return {key: list(one) if isinstance(one, tuple) else one for key, one in defaults.items()}
+
+
+def set_settings(invocation: Invocation, changes: Mapping[str, str | None]) -> None:
+    """Change settings atomically; if the service is down, edit its home directly."""
+    try:
+        invocation.run(lambda session: set_config(session, None, changes))
+    except NotRunningError as fault:
+        if invocation.host is not None:
+            raise
+        from ood.cli.settings.offline import change_settings
+
+        values = change_settings(invocation.home_path, changes, fault)
+        _show_values(invocation.output, values, list(changes))
+        if not invocation.output.json:
+            _warn_of_missing_units(invocation.output, changes)
+            invocation.output.say("ood isn't running; this takes effect at its next start.")
+
+
+def reload_config(invocation: Invocation) -> None:
+    """Make the service reload its configuration file; if it is down, just validate the file."""
+
+    async def ask(session: CommandContext) -> None:
+        result = await session.client.ask("POST", "/settings/reload")
+        show_warnings(session.output, result)
+        if session.output.json:
+            session.output.value(result)
+            return
+        changed = result["changed"]
+        session.output.say(
+            "config.json has been applied." if changed else "config.json has not changed."
+        )
+        _show_deferred(session, result["atNextStart"])
+
+    try:
+        invocation.run(ask)
+    except NotRunningError:
+        if invocation.host is not None:
+            raise
+        from ood.cli.doctor.gather import document_of
+        from ood.common.paths import DOCUMENT_FILE
+
+        _, fault = document_of(invocation.home_path / DOCUMENT_FILE)
+        if fault:
+            raise StoreError(fault, "fix it before you start ood") from None
+        invocation.output.result(
+            {"changed": False, "atNextStart": []},
+            "ood isn't running; config.json takes effect at its next start.",
+        )
+
+
+async def set_config(
+    session: CommandContext,
+    app: str | None,
+    changes: Mapping[str, str | None],
+    secret: Collection[str] = (),
+    overwrite: bool = False,
+) -> None:
+    """Change keys atomically.
+
+    :param secret: keys whose values must not be shown.
+    """
+    path = app_path(app) if app else "/settings"
+    before = await session.client.ask("GET", path) if app else {}
+    body = {**changes, "overwrite": True} if overwrite else dict(changes)
+    values = await session.client.ask("PATCH", path, body)
+    _show_values(session.output, values, [key for key in changes if key not in secret])
+    show_warnings(session.output, values)
+    if session.output.json:
+        return
+    if secret:
+        for verb, unset in (("Set", False), ("Removed", True)):
+            if keys := [key for key in secret if (changes[key] is None) == unset]:
+                session.output.sentence(f"{verb}: {', '.join(keys)}.")
+    _warn_of_missing_units(session.output, changes)
+    if app:
+        status = await session.client.ask("GET", app_path(app))
+        if changes.keys() & {"port", "cwd"}:
+            show_problems(session, status)
+        if "cache" in changes:
+            _show_new_advice(session.output, before, status)
+        if rebuild := _redeploy_line(app, values, changes) or _rebuild_line(app, values, changes):
+            session.output.remark(rebuild)
+        elif status["pendingRestart"] and not before["pendingRestart"]:
+            session.output.remark(restart_line(app))  # else it may be due to another change
+    if app and "upstreams" in changes:
+        show_unverified(session, values)
+    if not app:
+        _show_deferred(session, changes)
+    if changes.get("webDomain"):
+        from ood.cli.certs.commands import ask_for_terms
+
+        await ask_for_terms(session)
+        session.output.remark("To check its certificate: ood cert list")
+        session.output.remark("To let somebody log in there: ood user invite NAME")
+
+
+def show_warnings(output: Output, result: Mapping[str, Any]) -> None:
+    """Print what a change has opened, or fails to guard."""
+    for warning in result.get("warnings", ()):
+        output.remark(warning)
+
+
+def _redeploy_line(app: str, values: Mapping[str, Any], changes: Collection[str]) -> str:
+    """Return the advice to deploy, if ``changes`` has settings of the plan."""
+    keys = [key for key in changes if key in PLAN_SETTINGS]
+    if not keys or not values["changed"]:
+        return ""
+    takes = "takes" if len(keys) == 1 else "take"
+    verb = "update" if values["source"] else "deploy"
+    return f"{', '.join(keys)} {takes} effect with the next deployment: ood {verb} {quote(app)}"
+
+
+def _rebuild_line(app: str, values: Mapping[str, Any], changes: Collection[str]) -> str:
+    """Return the advice to build again, if ``changes`` has variables that a restart can't apply."""
+    names = [key.removeprefix("env.") for key in changes if key.startswith("env.")]
+    built_in = ", ".join(
+        filter(is_built_in, (*names, *(values["env"] if "env" in changes else ())))
+    )
+    if not built_in or not values["changed"]:
+        return ""
+    text, quoted = f"a build puts {built_in} into its pages; to build it again", quote(app)
+    if values["source"]:
+        return f"{text}: ood update {quoted}"
+    if values["release"] or values["type"] == STATIC:
+        return f"{text}: ood deploy {quoted} --build"
+    return f"{text}: ood run {quoted} -- npm run build && ood restart {quoted}"
+
+
+def _show_new_advice(output: Output, before: Mapping[str, Any], after: Mapping[str, Any]) -> None:
+    for advice in after.get("advice", ()):
+        if advice not in before.get("advice", ()):
+            output.remark(advice["text"])
+
+
+def show_unverified(session: CommandContext, configuration: Mapping[str, Any]) -> None:
+    """Warn of servers whose certificates aren't verified."""
+    for one in configuration["upstreams"]:
+        if not one.get("verify", True):
+            session.output.sentence(
+                f"The certificate of {one['address']} is not verified, so others could "
+                "intercept and change the traffic (better: caFile=PATH)."
+            )
+
+
+def _show_deferred(session: CommandContext, changes: Iterable[str]) -> None:
+    """Say which settings only take effect when the service starts."""
+    from ood.model.schema import AT_START
+
+    for key in sorted(AT_START.intersection(changes)):
+        session.output.say(f"{key} is saved, and takes effect when the service restarts.")
+
+
+def _show_values(
+    output: Output,
+    values: Mapping[str, Any],
+    keys: Collection[str],
+    defaults: Mapping[str, Any] = MappingProxyType({}),
+) -> None:
+    """Show keys with their values; defaults are dimmed."""
+    if output.json:
+        output.value(values)
+        return
+    width = max(map(len, keys), default=0)
+    for key in keys:
+        value, unit = _lookup(values, key, None), _unit(key)
+        quantity = type(value) is int and value and unit
+        text = with_unit(value, unit) if quantity else format_value(value)
+        colour = (
+            "dim" if key in defaults and format_value(defaults[key]) == format_value(value) else ""
+        )
+        output.painted(f"{key:<{width}}  {text}".rstrip(), colour)
+
+
+def _unit(key: str) -> str:
+    """Return the implied unit of ``key``; empty if it isn't a quantity."""
+    from ood.model.schema import APP_KEYS
+
+    return APP_KEYS[key].kind.unit if key in APP_KEYS else ""
+
+
+def _warn_of_missing_units(output: Output, changes: Mapping[str, str | None]) -> None:
+    """Warn of numbers without a unit that are certainly a mistake."""
+    defaults = _defaults(app=True)
+    for key, text in changes.items():
+        warning = missing_unit_warning(text or "", _unit(key), defaults.get(key))
+        if warning:
+            output.remark(f"{key}: {warning}")
+
+
+_REQUIRED = object()
+
+
+def _lookup(values: Mapping[str, Any], key: str, default: object = _REQUIRED) -> Any:
+    """Return the value of ``key``, which may name an entry, as ``env.NAME`` does."""
+    from ood.model.schema import APP_KEYS
+    from ood.model.schema.key import stored_key
+
+    head, _, entry = stored_key(APP_KEYS, values, key).partition(".")
+    entries = values.get(head)
+    if entry and isinstance(entries, dict) and entry in entries:
+        return entries[entry]
+    if key in values:
+        return values[key]
+    if default is not _REQUIRED:
+        return default
+    import difflib
+
+    near = difflib.get_close_matches(key, values, n=1)
+    hint = f"did you mean {near[0]}?" if near else f"keys: {', '.join(values)}"
+    raise NotFoundError(f"there is no key {key}", hint)
+
+
+def note_readiness(session: CommandContext, status: Mapping[str, Any]) -> None:
+    """Let the exit status say if an app lacks its database or its tables."""
+    if any(text.startswith(NOT_READY) for text in status["trouble"]):
+        session.invocation.is_incomplete = True
+
+
+def show_problems(session: CommandContext, status: Mapping[str, Any]) -> None:
+    """Print the reasons why an app isn't fully reachable."""
+    for text in status["trouble"]:
+        if not text.endswith(MISSED):  # every command ends by naming these machines
+            session.output.sentence(f"{status['name']}: {text}")
+
+
+async def export_config(session: CommandContext, app: str, file: str) -> None:
+    """Write an app's settings to ``file``, omitting secrets and machine-specific keys."""
+    from ood.model.sitefile import exported
+
+    configuration = await session.client.ask("GET", app_path(app, "config"))
+    defaults = _defaults(app=True)
+    chosen = {key: value for key, value in configuration.items() if value != defaults.get(key)}
+    values, omitted = exported(app, chosen)
+    text = json.dumps(values, indent=2, ensure_ascii=False) + "\n"
+    if file == "-":
+        session.output.out.write(text)
+        return
+    changed = _write(Path(file), text.encode())
+    if session.output.json:
+        session.output.value({"file": file, "changed": changed, "left": omitted})
+        return
+    session.output.sentence(
+        f"{file} contains the settings of {app}: {', '.join(values) or 'none yet'}."
+    )
+    if omitted:
+        session.output.sentence(f"Left out because they may be secret: {', '.join(omitted)}.")
+
+
+def _write(path: Path, content: bytes) -> bool:
+    """Write a file, keeping a backup of the old one; return whether the content changed.
+
+    :raises UnavailableError: the file can't be written.
+    """
+    try:
+        with as_user_of(path.parent):
+            before = path.read_bytes() if path.exists() else None
+            if before == content:
+                return False
+            if before is not None:
+                path.replace(path.with_name(path.name + BACKUP_SUFFIX))
+            replace_file(path, content, mode=FILE_MODE)
+    except OSError as error:
+        reason = f"can't write {path}: {error.strerror}"
+        raise UnavailableError(reason, "specify another file: --export FILE") from None
+    return True

@@ -1,0 +1,75 @@
+"""``ood env``: an app's environment variables."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from shlex import quote
+
+import click
+
+from ood.api.types import app_path
+from ood.cli.console.text import visible
+from ood.cli.names import APP
+from ood.cli.root import command
+from ood.cli.session import CommandContext, Invocation
+from ood.cli.settings.config import set_config
+from ood.errors import NotFoundError
+from ood.text.dotenv import format_dotenv
+
+
+@command(
+    "env",
+    "ood env example.com",
+    "ood env example.com DATABASE_URL",
+    "ood env example.com LOG_LEVEL=debug TZ=Europe/Berlin",
+    "ood env example.com --unset LOG_LEVEL",
+)
+@click.argument("app", type=APP)
+@click.argument("words", metavar="[NAME | NAME=VALUE...]", nargs=-1)
+@click.option("--unset", metavar="NAME", multiple=True, help="Remove a variable.")
+def env_command(
+    invocation: Invocation, app: str, words: tuple[str, ...], unset: tuple[str, ...]
+) -> None:
+    """List an app's variables, show one, or set some.
+
+    Other users of this machine can see arguments. For secrets: ood config -a APP --env-file FILE
+    """
+    if not unset and len(words) <= 1 and not any("=" in word for word in words):
+        invocation.run(lambda session: _show(session, app, *words))
+        return
+    changes: dict[str, str | None] = {f"env.{name}": None for name in unset}
+    for word in words:
+        name, equals, value = word.partition("=")
+        if not (name and equals):  # it may be a secret, so it isn't repeated
+            raise click.UsageError("to set variables, write each as NAME=VALUE")
+        changes[f"env.{name}"] = value
+    if len(changes) < len(words) + len(unset):
+        raise click.UsageError("a variable is given twice")
+    invocation.run(lambda session: _change(session, app, changes, unset))
+
+
+async def _variables(session: CommandContext, app: str, *needed: str) -> Mapping[str, str]:
+    """:raises NotFoundError: one of the ``needed`` variables isn't set."""
+    env: Mapping[str, str] = (await session.client.ask("GET", app_path(app, "config")))["env"]
+    for name in needed:
+        if name not in env:
+            hint = f"to list them: ood env {quote(app)}"
+            raise NotFoundError(f"{app} has no variable {name}", hint)
+    return env
+
+
+async def _show(session: CommandContext, app: str, *names: str) -> None:
+    env = await _variables(session, app, *names)
+    output = session.output
+    if output.json:
+        output.value(env[names[0]] if names else env)
+        return
+    text = f"{env[names[0]]}\n" if names else format_dotenv(dict(sorted(env.items())))
+    output.out.write("\n".join(map(visible, text.split("\n"))) if output.out.isatty() else text)
+
+
+async def _change(
+    session: CommandContext, app: str, changes: Mapping[str, str | None], unset: tuple[str, ...]
+) -> None:
+    await _variables(session, app, *unset)
+    await set_config(session, app, changes, changes)

@@ -1,0 +1,29 @@
+"""Reads the ``.env`` files that commands are given."""
+
+from __future__ import annotations
+
+from ood.cli.console.input import read_text
+from ood.errors import Fault, InvalidError
+from ood.text.dotenv import DotenvError, parse_dotenv
+
+
+def variables_in(path: str) -> dict[str, str]:
+    """Return the variables that a file sets.
+
+    :param path: the file; ``-`` is standard input.
+    :raises NotFoundError: the file can't be read.
+    :raises InvalidError: a line is invalid, or the file sets no variables.
+    """
+    return variables_of(read_text(path), path)
+
+
+def variables_of(content: str, path: str) -> dict[str, str]:
+    """Like :func:`variables_in`, for a file that has been read."""
+    try:
+        found = parse_dotenv(content, strict=True)
+    except DotenvError as error:
+        fault = Fault(f"{path}, line {error.line}", "is not understood", "NAME=VALUE")
+        raise InvalidError([fault]) from None
+    if not found:
+        raise InvalidError([Fault(path, "sets nothing", "lines such as NAME=VALUE")])
+    return found

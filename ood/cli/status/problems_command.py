@@ -1,0 +1,77 @@
+"""``ood problems``: what is wrong now, and silencing it."""
+
+from __future__ import annotations
+
+import re
+from functools import partial
+
+import click
+
+from ood.cli.console.input import seconds_up_to
+from ood.cli.console.text import moment
+from ood.cli.root import command, group
+from ood.cli.session import CommandContext, DegradedError
+from ood.cli.status.problems import any_unsilenced, cause_of, show_problems
+from ood.errors import NotFoundError
+from ood.model.monitoring.problems import SILENCE_SECONDS_MAX
+
+ENDED_SHOWN = 5
+"""Past problems to show; --json has them all."""
+
+problems = group(
+    "problems",
+    "Show what is wrong now and what was wrong lately, or silence a problem for a time.",
+    "ood problems",
+    "ood problems silence 3fa9c1d2 --for 2h",
+    default="list",
+)
+subcommand = partial(command, parent=problems)
+
+
+@subcommand("list", "ood problems list", "ood problems list --json")
+async def list_problems(session: CommandContext) -> None:
+    """Show the problems. The exit status is 3 if there is one that isn't silenced."""
+    answer, output = await session.client.ask("GET", "/problems"), session.output
+    if output.json:
+        output.value(answer)
+    else:
+        show_problems(output, answer["problems"])
+        if not answer["problems"]:
+            output.say("There are no problems.")
+        if answer["ended"]:
+            output.say()
+        for problem in answer["ended"][:ENDED_SHOWN]:
+            output.sentence(f"Over since {moment(problem['ended'])}: {cause_of(problem)}")
+    if any_unsilenced(answer["problems"]):
+        raise DegradedError
+
+
+def _path(problem: str) -> str:
+    if not re.fullmatch("[0-9a-f]+", problem):
+        raise NotFoundError(f"{problem} is not the ID of a problem", "see: ood problems")
+    return f"/problems/{problem}/silence"
+
+
+@subcommand("silence", "ood problems silence 3fa9c1d2", "ood problems silence 3fa9c1d2 --for 2h")
+@click.argument("problem", metavar="ID")
+@click.option(
+    "--for",
+    "seconds",
+    metavar="TIME",
+    default="1d",
+    callback=seconds_up_to(SILENCE_SECONDS_MAX),
+    help="How long, such as 2h (default: 1d).",
+)
+async def silence(session: CommandContext, problem: str, seconds: int) -> None:
+    """Send no notifications about a problem for a time, and leave it out of exit statuses."""
+    answer = await session.client.ask("PUT", _path(problem), {"seconds": seconds})
+    text = f"Silenced until {moment(answer['silencedUntil'])}: {cause_of(answer)}"
+    session.output.result(answer, text)
+
+
+@subcommand("unsilence", "ood problems unsilence 3fa9c1d2")
+@click.argument("problem", metavar="ID")
+async def unsilence(session: CommandContext, problem: str) -> None:
+    """End a problem's silence."""
+    answer = await session.client.ask("DELETE", _path(problem))
+    session.output.result(answer, f"No longer silenced: {cause_of(answer)}")

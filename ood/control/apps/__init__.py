@@ -1,0 +1,1 @@
+"""Creates, configures and describes apps."""

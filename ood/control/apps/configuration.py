@@ -1,0 +1,234 @@
+"""Reads and changes keys of settings and apps, after checking them for conflicts."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from contextlib import suppress
+from shlex import quote
+from typing import Any
+
+import msgspec
+
+from ood.control.dependencies import Parts, changed
+from ood.control.deploying.deployments import Deployments
+from ood.control.machines import Machines
+from ood.control.settings.checks import check_files, check_same, check_user, normalize_new
+from ood.control.settings.generated_secrets import with_renewed_secrets
+from ood.control.settings.provenance import with_user_changes, without_unset_variables
+from ood.control.settings.users import NEW, choose_user
+from ood.errors import ConflictError, OodError
+from ood.model.access.changes import openings, site_openings
+from ood.model.access.weak_rules import change_warnings, check_new_guards
+from ood.model.apps.types import PROXY
+from ood.model.conflicts import check_change, check_listeners
+from ood.model.deployment.clones import check_isolated, new_password
+from ood.model.deployment.previews import original_for
+from ood.model.document import App, Document, free_port, to_plain
+from ood.model.schema import (
+    APP_KEYS,
+    AT_START,
+    SETTINGS_KEYS,
+    changed_app,
+    changed_settings,
+    check_app,
+    check_settable,
+)
+from ood.model.schema.conditions import OVERWRITE, check_unchanged, split_conditions
+from ood.model.schema.key import every_key
+from ood.model.schema.needs import FILE_KEYS, NODE_KEYS, OWNER_KEYS
+from ood.model.schema.settings import effective_settings
+from ood.net import interfaces
+
+
+class Configuration:
+    """Implements ``ood config``."""
+
+    def __init__(self, parts: Parts, machines: Machines, deployments: Deployments) -> None:
+        self._parts = parts
+        self._store, self._overrides = parts.store, parts.overrides
+        self._machines = machines
+        self._deployments = deployments
+
+    def show(self, name: str | None) -> dict[str, Any]:
+        """Return the settings, or an app's keys, including defaults."""
+        return self._shown(self._store.document, name)
+
+    def _shown(self, document: Document, name: str | None) -> dict[str, Any]:
+        if name is None:
+            shown = effective_settings(document.settings, root=os.geteuid() == 0)
+            return {**shown, **self._overrides}
+        return every_key(document.app(name), APP_KEYS)
+
+    async def add(self, name: str, values: Mapping[str, Any]) -> dict[str, Any]:
+        """Add an app; return its keys, and whether it is new."""
+        check_settable(values)
+        existing = self._store.document.apps.get(name)
+        if existing is not None:
+            wanted = {key: value for key, value in values.items() if (key, value) != ("user", NEW)}
+            check_same(name, existing, wanted)
+            return {**self.show(name), "changed": False}
+
+        def planned(document: Document) -> App:
+            app = check_app(name, {"port": self.free_port(document), **values})
+            check_new_guards({}, to_plain(app))
+            return normalize_new(app)
+
+        user = await choose_user(self._parts.data, name, planned(self._store.document))
+        former = self._parts.sites.former(name) if self._parts.sites else None
+
+        def change(document: Document) -> Document:
+            if name in document.apps:
+                raise ConflictError(
+                    f"the app {name} already exists",
+                    f"change it with: ood config --app {quote(name)} --set KEY VALUE",
+                )
+            app = with_renewed_secrets(
+                msgspec.structs.replace(planned(document), user=user), former
+            )
+            check_user(app)
+            check_files(app)
+            if app.type != PROXY:
+                app = self._machines.pinned(app)  # other machines don't have its files
+            return self.checked(document.with_app(name, app))
+
+        node = await self._machines.choose_node(name, change(self._store.document).apps[name])
+        await self._store.update(lambda document: changed(change(document), name, node_choice=node))
+        shown, added = self.show(name), self._store.document.app(name)
+        warnings = [*site_openings(name, App(), added), *change_warnings(shown, values)]
+        if former is not None and former.is_program and former.release and added.is_program:
+            warnings.append(
+                f"the deleted {name} ran releases, and what it wrote in them is not in "
+                f"{added.cwd}. To go on with that data instead: ood delete {quote(name)}, and "
+                "repeat ood init with its source in place of --cwd"
+            )
+        return _with_warnings({**shown, "changed": True}, warnings)
+
+    async def change(self, name: str | None, body: Mapping[str, Any]) -> dict[str, Any]:
+        """Change the settings or an app's keys; return all keys, and whether any changed."""
+        changes, conditions = split_conditions(body)
+        check_settable(changes)
+        cluster = self._machines.cluster
+        if name is None or cluster is None or "machines" not in changes:
+            return await self._change(name, changes, conditions)
+        async with self._deployments.locked(name):  # a migration or a restore must not be left
+            before = self._store.document.app(name)
+            after = changed_app(name, before, changes)
+            cluster.relocation.check_names(before.machines, after.machines)
+            overwrite = body.get(OVERWRITE, False)
+            warnings = await cluster.relocation.check(name, before, after, overwrite=overwrite)
+            result = await self._change(name, changes, conditions)
+            try:
+                await self._machines.settled(name, again=True)
+            except OodError as error:
+                error.message = f"the settings are saved, but {error.message}"
+                raise
+        return _with_warnings(result, [*result.get("warnings", ()), *warnings])
+
+    async def _change(
+        self, name: str | None, changes: Mapping[str, Any], conditions: Mapping[str, Any]
+    ) -> dict[str, Any]:
+        if name is not None:
+            present = self._store.document.app(name)
+            if present.is_site and changes.get("port", "") is None:
+                changes = {**changes, "port": self.free_port(self._store.document)}
+            if changes.get("type") == PROXY:
+                changes = {"user": None, "confine": None, **changes}  # ood may have chosen them
+            app = changed_app(name, present, changes)
+            first_user = app.is_program and not present.is_program and app.user is None
+            if "user" in changes or first_user:
+                changes = {**changes, "user": await choose_user(self._parts.data, name, app)}
+
+        def change(document: Document) -> Document:
+            if conditions:
+                table = SETTINGS_KEYS if name is None else APP_KEYS
+                check_unchanged(table, self._shown(document, name), conditions)
+            if name is None:
+                settings = changed_settings(document.settings, changes)
+                return self.checked(msgspec.structs.replace(document, settings=settings))
+            return self.checked(self._with_changes(document, name, changes))
+
+        before = self._store.document
+        if name is None or not NODE_KEYS & set(changes):
+            after = await self._store.update(change)
+        else:
+            node = await self._machines.choose_node(name, change(before).apps[name])
+            after = await self._store.update(
+                lambda document: changed(change(document), name, node_choice=node)
+            )
+        if name is not None and OWNER_KEYS & set(changes):
+            with suppress(OodError):  # the settings are saved; the app's status shows the rest
+                await self._machines.settled(name, again=True)
+        shown = self.show(name)
+        warnings = [*openings(before, after), *change_warnings(shown, changes)]
+        return _with_warnings({**shown, "changed": after != before}, warnings)
+
+    def _with_changes(self, document: Document, name: str, changes: Mapping[str, Any]) -> Document:
+        before = document.app(name)
+        if not before.port and changes.get("type", before.type) != before.type:
+            before = msgspec.structs.replace(before, port=self.free_port(document))
+        app = with_user_changes(changed_app(name, before, changes), changes)
+        check_new_guards(to_plain(before), to_plain(app))
+        if app.origins or before.origins:  # keys that are reset get the release's values
+            app = self._deployments.guards.as_released(document, name, app)
+            app = without_unset_variables(before, app, changes)
+        if OWNER_KEYS & set(changes):
+            check_user(app)
+        if FILE_KEYS & set(changes):
+            check_files(self._parts.releases.placed(name, app))
+        document = document.with_app(name, app)
+        if app.preview_branches and any(key.startswith("preview") for key in changes):
+            return self._ready_for_previews(document, name)
+        return document
+
+    def _ready_for_previews(self, document: Document, name: str) -> Document:
+        """:raises OodError: every push would fail."""
+        app = document.app(name)
+        original_for(document, name)
+        if not app.preview_unisolated:
+            check_isolated(self._parts.isolation_fault())
+        return changed(document, name, preview_password=app.preview_password or new_password())
+
+    async def reload(self) -> dict[str, Any]:
+        """Apply edits of the document's file; return the changes."""
+        before = self._store.document
+
+        def check(document: Document) -> Document:
+            for overrides in (self._overrides, {}):
+                settings = _overridden(document, overrides).settings
+                check_listeners(settings, root=os.geteuid() == 0)
+            return document
+
+        after = await self._store.update(check)
+        plain = [to_plain(document.settings) for document in (before, after)]
+        later = [key for key in sorted(AT_START) if plain[0].get(key) != plain[1].get(key)]
+        result = {"changed": after != before, "atNextStart": later}
+        return _with_warnings(result, openings(before, after))
+
+    def free_port(self, document: Document) -> int:
+        return free_port(document, self._parts.port_is_free)
+
+    def checked(self, document: Document) -> Document:
+        """Return ``document`` after checking it for conflicts, with and without the options."""
+        if self._machines.cluster is not None:
+            for name in document.apps.keys() - self._store.document.apps.keys():
+                self._machines.cluster.check_purged(name)
+                self._machines.cluster.relocation.check_names((), document.apps[name].machines)
+        for overrides in (self._overrides, {}):
+            before, after = (
+                _overridden(one, overrides) for one in (self._store.document, document)
+            )
+            check_change(
+                before, after, root=os.geteuid() == 0, machine=frozenset(interfaces.addresses())
+            )
+        return document
+
+
+def _with_warnings(result: dict[str, Any], warnings: list[str]) -> dict[str, Any]:
+    return {**result, "warnings": warnings} if warnings else result
+
+
+def _overridden(document: Document, overrides: Mapping[str, int]) -> Document:
+    """Return the document with the ports from the service's options."""
+    settings = changed_settings(document.settings, overrides)
+    return msgspec.structs.replace(document, settings=settings)

@@ -1,0 +1,322 @@
+"""Creates apps from sources, completely or not at all."""
+
+from __future__ import annotations
+
+import os
+import shlex
+from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager, suppress
+from typing import Any, NamedTuple
+
+import msgspec
+
+from ood.common.background import to_the_end
+from ood.control.apps.configuration import Configuration
+from ood.control.apps.new_app import NewApp
+from ood.control.dependencies import Parts
+from ood.control.deploying.deployments import Deployments
+from ood.control.deploying.pipeline import Pipeline, dry_run
+from ood.control.deploying.progress import DeploymentProgress
+from ood.control.machines import Machines
+from ood.control.settings.checks import (
+    check_same,
+    check_user,
+    normalize_new,
+)
+from ood.control.settings.generated_secrets import with_renewed_secrets
+from ood.control.settings.provenance import remembered
+from ood.control.settings.users import NEW
+from ood.deploy.planning.ownapi import ApiAddress
+from ood.detect.building.facts import API, DIRECTORY
+from ood.errors import (
+    ConflictError,
+    Fault,
+    InvalidError,
+    OodError,
+    QuestionError,
+    SiteWithApi,
+)
+from ood.model.access.weak_rules import check_new_guards
+from ood.model.apps.types import PROXY
+from ood.model.deployment.release import Order
+from ood.model.document import App, to_plain
+from ood.model.logins import ASK, DATABASE, NONE
+from ood.model.plan import Plan
+from ood.model.schema import check_app, check_settable
+
+SHARED_WITH_API = (
+    *("env", "user", "node", "confine", "allowRead", "allowWrite", "installEnv"),
+    *("sourceAnalysis", "skipDetected", "snapshotRequired"),
+)
+"""Settings of a new site that also apply to its API."""
+ONLY_FOR_API = ("releaseCommand",)
+"""The API has the database."""
+
+
+class _Remains(NamedTuple):
+    """What a deleted app has left under a name.
+
+    :ivar engines: those of its databases.
+    """
+
+    exist: bool
+    engines: set[str]
+
+
+class Creation:
+    """Creates apps with their first release."""
+
+    def __init__(
+        self,
+        parts: Parts,
+        machines: Machines,
+        deployments: Deployments,
+        configuration: Configuration,
+    ) -> None:
+        self._store, self._releases, self._data = parts.store, parts.releases, parts.data
+        self._databases, self._sites = parts.databases, parts.sites
+        self._parts, self._machines = parts, machines
+        self._deployments = deployments
+        self._configuration = configuration
+
+    async def init(
+        self, name: str, order: Order, values: Mapping[str, Any], progress: DeploymentProgress
+    ) -> bool:
+        """Create an app, or two if its front end and its API are both servers.
+
+        :param values: the user's settings.
+        :return: whether it is new.
+        :raises OodError: it failed; nothing is left of the app.
+        """
+        try:
+            return await self._init(name, order, values, progress)
+        except QuestionError as question:
+            if question.site is None:
+                raise
+            return await self._init_both(name, question.site, order, values, progress)
+
+    async def _init_both(
+        self,
+        name: str,
+        site: SiteWithApi,
+        order: Order,
+        values: Mapping[str, Any],
+        progress: DeploymentProgress,
+    ) -> bool:
+        """Create an app for the API, and a front-end app that routes the API's paths to it."""
+        api = _api_of(name)
+        progress.note(f"{site.api} is its API: a separate app, {api}, for {', '.join(site.paths)}")
+        earlier = self._remains(api)
+        is_new = await self._init(
+            api, _for(order, site.api), _for_api(name, values), progress.of_part(api)
+        )
+        try:
+            pages, own = _for_pages(name, site, order, values, self._store.document.app(api).port)
+            return await self._init(name, pages, own, progress)
+        except BaseException:
+            if is_new:
+                await to_the_end(self._undo(api, earlier))
+            raise
+
+    async def _undo(self, name: str, earlier: _Remains) -> None:
+        app = self._store.document.app(name)
+        await self._store.update(lambda document: document.without_app(name))
+        if earlier.exist and self._sites is not None:
+            with suppress(OodError):  # report the first failure
+                self._sites.remember(name, app)  # its release has the data now
+        with suppress(OodError):  # report the first failure
+            await self._remove(name, app.user or "", earlier)
+
+    async def _init(
+        self, name: str, order: Order, values: Mapping[str, Any], progress: DeploymentProgress
+    ) -> bool:
+        values = _checked(values)
+        app = self._planned(name, order, values)
+        existing = self._store.document.apps.get(name)
+        if existing is not None:
+            _check_same_source(name, existing, order, values)
+            self._check_databases(name, order)
+            progress.note(f"{name} already exists, from the same source")
+            return False
+        self._configuration.checked(self._store.document.with_app(name, app))
+        async with self._set_up(name, app, values, progress, "creating its user") as app:
+            await self._data.prepare(name, app)
+            if app.user and "user" not in values:
+                progress.note(f"runs as {app.user}, its own user")
+            target = NewApp(
+                self._parts,
+                self._machines,
+                self._configuration,
+                progress,
+                name=name,
+                app=app,
+                order=remembered(app, order),
+                free_port="port" not in values,
+            )
+            await Pipeline(self._releases, target, progress).run()
+        return True
+
+    async def preview(
+        self, name: str, order: Order, values: Mapping[str, Any], progress: DeploymentProgress
+    ) -> dict[str, Plan]:
+        """Return the plans that :meth:`init` would follow, by app."""
+        try:
+            return {name: await self._preview(name, order, values, progress)}
+        except QuestionError as question:
+            site, api = question.site, _api_of(name)
+            if site is None or api in self._store.document.apps:
+                raise
+        port = self._configuration.free_port(self._store.document)
+        return {
+            name: await self._preview(name, *_for_pages(name, site, order, values, port), progress),
+            api: await self._preview(api, _for(order, site.api), _for_api(name, values), progress),
+        }
+
+    async def _preview(
+        self, name: str, order: Order, values: Mapping[str, Any], progress: DeploymentProgress
+    ) -> Plan:
+        values = _checked(values)
+        planned = self._planned(name, order, values)
+        async with self._set_up(name, planned, values, progress, "preparing a dry run") as app:
+            plan: Plan = await self._releases.with_draft(
+                name, app, remembered(app, order), progress.step, dry_run
+            )
+        return plan
+
+    @asynccontextmanager
+    async def _set_up(
+        self,
+        name: str,
+        app: App,
+        values: Mapping[str, Any],
+        progress: DeploymentProgress,
+        step: str,
+    ) -> AsyncIterator[App]:
+        """Give a future app its user and sandbox; leave nothing unless the block adds the app."""
+        async with self._deployments.locked(name):
+            user, earlier = "", self._remains(name)
+            try:
+                if app.user is None and os.geteuid() == 0:
+                    progress.step(step)
+                    user = await self._data.make_user(name)
+                    app = msgspec.structs.replace(app, user=user)
+                    if "confine" not in values:
+                        app = self._confined(name, app, progress)
+                if "snapshotRequired" not in values and not self._machines.outdated():
+                    app = msgspec.structs.replace(app, snapshot_required=True)
+                yield with_renewed_secrets(app, self._sites.former(name) if self._sites else None)
+            finally:
+                if name not in self._store.document.apps:
+                    with suppress(OodError):  # the first error is the relevant one
+                        await to_the_end(self._remove(name, user, earlier))
+
+    def _confined(self, name: str, app: App, progress: DeploymentProgress) -> App:
+        """Confine a new app; if a machine's ood can't, say so and add it as that ood would."""
+        outdated = ", ".join(self._machines.outdated())
+        if not outdated:
+            return msgspec.structs.replace(app, confine=True)
+        quoted = shlex.quote(name)
+        progress.note(
+            f"is NOT confined: the ood on {outdated} is too old for that. After its update: "
+            f"ood config -a {quoted} -s confine true && ood restart {quoted}"
+        )
+        return app
+
+    def _check_databases(self, name: str, order: Order) -> None:
+        """Check that an existing app, or one of its parts, has the requested databases.
+
+        :raises ConflictError: one is missing.
+        """
+        if self._databases is None:
+            return
+        apps = (name, *self._store.document.parts(name))
+        present = {engine for app in apps for engine in self._databases.engines(app)}
+        for engine in order.answers.get(DATABASE, "").split(","):
+            if engine not in {"", ASK, NONE, *present}:
+                reason = f"the app {name} already exists, without a database in {engine}"
+                command = shlex.join(("ood", "database", "add", name, engine))
+                raise ConflictError(reason, f"to add one: {command}")
+
+    def _planned(self, name: str, order: Order, values: Mapping[str, Any]) -> App:
+        """Return the app as far as it is known before its release.
+
+        :raises InvalidError: with all errors.
+        """
+        if order.source is None:
+            raise InvalidError([Fault("source", "is missing", "the location of the app")])
+        origin = {"source": order.source, **({} if order.ref is None else {"ref": order.ref})}
+        port = self._configuration.free_port(self._store.document)
+        app = check_app(name, {"port": port, **origin, **values})
+        check_new_guards({}, to_plain(app))
+        check_user(app)
+        if app.type == PROXY:
+            problem = "is proxy, which has no source: its servers run elsewhere"
+            raise InvalidError([Fault("type", problem, "node, static")])
+        return normalize_new(app)
+
+    def _remains(self, name: str) -> _Remains:
+        has_traces = self._sites is not None and self._sites.has_traces(name)
+        return _Remains(has_traces or bool(self._releases.listed(name, None)), self._engines(name))
+
+    def _engines(self, name: str) -> set[str]:
+        """Return the engines of an app's databases: a deleted app may have left some."""
+        return (
+            set() if self._databases is None else {one.engine for one in self._databases.of(name)}
+        )
+
+    async def _remove(self, name: str, user: str, earlier: _Remains) -> None:
+        """Remove what a failed attempt has created, but nothing that a deleted app has left."""
+        for engine in self._engines(name) - earlier.engines:
+            assert self._databases is not None
+            await self._databases.remove(name, engine)
+        if earlier.exist:
+            return
+        await self._releases.abandon(name)
+        if user:
+            await self._data.remove_user(name, user)
+
+
+def _api_of(name: str) -> str:
+    return f"{name.replace('.', '-')}-api"  # with a dot it would be a host name
+
+
+def _for_api(site: str, values: Mapping[str, Any]) -> dict[str, Any]:
+    return {key: values[key] for key in (*SHARED_WITH_API, *ONLY_FOR_API) if key in values} | {
+        "partOf": site
+    }
+
+
+def _for_pages(
+    name: str, site: SiteWithApi, order: Order, values: Mapping[str, Any], api_port: int
+) -> tuple[Order, dict[str, Any]]:
+    """Return order and settings of a front end that routes some paths to its API."""
+    answers = {API: str(ApiAddress.of(site, api_port)), DATABASE: ""}
+    route = f"{_api_of(name)} strip" if site.strip else _api_of(name)
+    own = {key: value for key, value in values.items() if key not in ONLY_FOR_API}
+    return _for(order, site.frontend, **answers), own | {"routes": dict.fromkeys(site.paths, route)}
+
+
+def _checked(values: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Check a new app's settings; return them without a user that is yet to be created."""
+    check_settable(values)
+    is_new = values.get("user") in {None, NEW} and os.geteuid() == 0
+    return {key: value for key, value in values.items() if key != "user" or not is_new}
+
+
+def _for(order: Order, directory: str, **answers: str) -> Order:
+    """Return the order for one of several programs in the sources."""
+    answers = {**order.answers, DIRECTORY: directory, **answers}
+    return msgspec.structs.replace(order, answers=answers)
+
+
+def _check_same_source(name: str, app: App, order: Order, values: Mapping[str, Any]) -> None:
+    """Check that the existing app is identical to the requested one.
+
+    :raises ConflictError: it isn't.
+    """
+    if app.source != order.source or app.ref != order.ref:
+        source = f"from {app.source}" if app.source else "without a source"
+        command = shlex.join(("ood", "deploy", name, order.source or "SOURCE"))
+        reason = f"the app {name} already exists, {source}"
+        raise ConflictError(reason, f"to deploy a new release: {command}")
+    check_same(name, app, values)

@@ -1,0 +1,196 @@
+"""The target of a first deployment. It has no data, unless a deleted app has left some."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from functools import partial
+
+import msgspec
+
+from ood.control.apps.configuration import Configuration
+from ood.control.dependencies import Parts
+from ood.control.deploying.progress import DeploymentProgress
+from ood.control.deploying.risks import Risk
+from ood.control.machines import Machines
+from ood.control.reporting import reported
+from ood.control.settings.checks import (
+    check_files,
+    single_machine_reason,
+)
+from ood.control.settings.provenance import notes, on_release, with_written
+from ood.control.verification.start_failures import naming_start_command
+from ood.data.contents.guard.watch import Watch
+from ood.data.core.losses import ANY_ROW
+from ood.data.core.snapshot_retention import before_failures
+from ood.detect.runtime.facts import RuntimeFacts
+from ood.model.apps.types import STATIC
+from ood.model.copies import FAILED, UPDATE, Occasion, rollback_command
+from ood.model.deployment.release import NO_SNAPSHOT_WANTED, Order, Release
+from ood.model.document import App, Document
+from ood.model.settings.snapshots import NEVER
+
+
+class NewApp:
+    """See :class:`~ood.control.deploying.pipeline.Target`.
+
+    :param free_port: whether ood chose the port, which another app may take during the build.
+    """
+
+    def __init__(
+        self,
+        parts: Parts,
+        machines: Machines,
+        configuration: Configuration,
+        progress: DeploymentProgress,
+        *,
+        name: str,
+        app: App,
+        order: Order,
+        free_port: bool,
+    ) -> None:
+        self.name, self.app, self.order = name, app, order
+        self._store, self._releases, self._data = parts.store, parts.releases, parts.data
+        self._databases, self._sites, self._facts = parts.databases, parts.sites, parts.facts
+        self._machines, self._configuration = machines, configuration
+        self._progress, self._free_port, self._watch = progress, free_port, parts.watch
+        self._moved: list[str] = []  # a deleted app's paths, shared for the release command
+        self._snapshot: Occasion | None = None
+
+    def building(self) -> AbstractAsyncContextManager[None]:
+        return nullcontext()
+
+    def fetched(self, _: str) -> None:
+        """Do nothing: a first deployment has no rehearsal."""
+
+    async def validate(self, release: Release) -> None:
+        final, _ = on_release(self.name, self.app, release, self.order)
+        with naming_start_command(self.name, release.plan, is_new=True):
+            check_files(self._releases.placed(self.name, final))
+        self._added(final, self._store.document)
+
+    async def copy_ahead(self, _: Risk) -> None:
+        """Do nothing: no visitors wait for a deleted app's snapshot."""
+
+    @asynccontextmanager
+    async def migrating(self, stage: str, _: Risk) -> AsyncIterator[Watch]:
+        if self.app.snapshots != NEVER and self.order.snapshot != NO_SNAPSHOT_WANTED:
+            await self._take_snapshot()
+        watch = await self._watch(self.name, self.app, True)
+        async with watch.during(stage, self._progress.note, ANY_ROW):
+            yield watch
+
+    async def _take_snapshot(self) -> None:
+        name, sites = self.name, self._sites
+        if sites is None or self._snapshot is not None:
+            return
+        deleted = await self._inherited(name, self.app) or sites.former(name)
+        if deleted is None or not self._machines.has_files(name, deleted):
+            return
+        # Like an update, it counts as failed until it ends; a retry copies the damage.
+        self._snapshot = occasion = sites.occasion("the unfinished update", kind=FAILED)
+        await sites.keep(name, occasion, deleted)
+        copies = sites.copies(name)
+        own = next(copy for copy in copies if copy.name == occasion.name)
+        undo = rollback_command(name, before_failures(copies, own).name)
+        self._progress.note(f"to undo its release command once {name} exists again: {undo}")
+
+    @asynccontextmanager
+    async def data_attached(self, release: Release) -> AsyncIterator[None]:
+        name = self.name
+        new, _ = on_release(name, self.app, release, self.order)
+        if not new.is_program:
+            yield
+            return
+        former = await self._inherited(name, self.app)
+        former = former or msgspec.structs.replace(self.app, cwd="")  # which has no data
+        self._moved += (await self._data.written(name, former)).shared
+        async with self._data.attached(name, former, former, release.name, new.directory):
+            yield
+
+    @asynccontextmanager
+    async def cleaning_up(self, _: Release) -> AsyncIterator[None]:
+        yield
+        if self._snapshot is not None and self._sites is not None:
+            done = msgspec.structs.replace(self._snapshot, kind=UPDATE, reason="the update")
+            with reported("its snapshot stays labelled as unfinished", self._progress.note):
+                await self._sites.conclude(self.name, done)
+
+    def starting(self, _: Release) -> AbstractAsyncContextManager[None]:
+        return nullcontext()  # a new app is stopped, and its first start is watched
+
+    async def switch(self, release: Release) -> None:
+        """Add the app to the document."""
+        name, app, order, progress = self.name, self.app, self.order, self._progress
+        final, overruled = on_release(name, app, release, order)
+        for note in notes(name, release, overruled):
+            progress.note(note)
+        final = msgspec.structs.replace(final, node_choice=release.node)
+        runtime = (await self._facts(name, final)).runtime if final.is_program else RuntimeFacts()
+        has_database = self._databases is not None and self._databases.of(name)
+        why = "its database is here" if has_database else single_machine_reason(final, runtime)
+        earlier = self._machines.of_deleted(name)
+        if earlier and not why:
+            why = f"the deleted {name} ran here"
+        pinned = self._machines.pinned(final) if why else final
+        if pinned != final:
+            hint = f"to run it on all: ood config -a {shlex.quote(name)} --unset machines"
+            progress.note(f"runs on this machine only: {why} ({hint})")
+            final = pinned
+        if left := [machine for machine in earlier if machine not in final.machines]:
+            progress.note(f"what the deleted {name} wrote on {', '.join(left)} stays there")
+        final = await self._with_data(name, final, progress, self._moved)
+        await self._store.update(partial(self._added, final))
+
+    def _added(self, app: App, document: Document) -> Document:
+        if self._free_port and app.port == self.app.port != 0:
+            app = msgspec.structs.replace(app, port=self._configuration.free_port(document))
+        return self._configuration.checked(document.with_app(self.name, app))
+
+    async def _inherited(self, name: str, app: App) -> App | None:
+        """Give the files of a deleted program to the user of ``app``; return its settings."""
+        former = self._former(name, app)
+        if former is None or not (former.is_program and app.is_program):
+            return None
+        await self._data.settle(name, app)
+        return msgspec.structs.replace(former, user=app.user, group=app.group)
+
+    async def _with_data(
+        self, name: str, app: App, progress: DeploymentProgress, moved: Sequence[str]
+    ) -> App:
+        """Link the app's data into its release, with all that a deleted app of its name wrote."""
+        former = await self._inherited(name, app)
+        if former is None:
+            await self._data.share(name, app, None)
+            return app
+        wrote = await self._data.written(name, former)
+        paths = dict.fromkeys((*former.shared, *moved, *wrote.shared))
+        if new := [path for path in paths if path not in app.shared]:
+            app = with_written(app, new)
+        await self._data.share(name, app, former)
+        if paths:
+            progress.note(f"has the data of the deleted {name}: {', '.join(paths)}")
+        for note in await self._data.gather(name, app, former):
+            progress.note(note)
+        return app
+
+    def _former(self, name: str, app: App) -> App | None:
+        """Return the settings of a deleted app whose release has the data for ``app``.
+
+        If the last app of that name had no release or was static, as a placeholder is, an earlier
+        one may have left some.
+        """
+        former = None if self._sites is None else self._sites.former(name)
+        is_program = former is not None and former.release is not None and former.is_program
+        if former is not None and is_program and self._machines.has_files(name, former):
+            return former
+        releases = self._releases.listed(name, None)
+        names = (release.name for release in releases if release.found.get("type") != STATIC)
+        shared = app.shared if former is None else former.shared
+        earlier = (
+            msgspec.structs.replace(app, release=release, shared=shared)
+            for release in names
+            if release != app.release
+        )
+        return next((one for one in earlier if self._machines.has_files(name, one)), None)

@@ -1,0 +1,125 @@
+"""Assembles app statuses from all parts, with advice about unprotected admin tools."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator, Mapping
+from shlex import quote
+
+import msgspec
+
+from ood.common.clock import stamp
+from ood.control.dependencies import Parts
+from ood.control.machines import Machines
+from ood.model.deployment.previews import expiry
+from ood.model.document import HTTPS_PORT, App, Document
+from ood.model.schema import changed_settings
+from ood.model.status import Advice, AppCertificate, AppStatus
+from ood.system.command import depends_on
+
+UNSAVED = (
+    "the disk is full, so ood can't save that the app is stopped, and will start "
+    "it again after a restart"
+)
+"""Message for an app that was stopped while the disk was full."""
+TOOLS: Mapping[str, str] = {
+    "node-red": "Node-RED",
+    "tiddlywiki": "TiddlyWiki",
+    "tiddlywiki5": "TiddlyWiki",
+    "mongo-express": "mongo-express",
+    "redis-commander": "Redis Commander",
+    "cloudcmd": "Cloud Commander",
+    "json-server": "JSON Server",
+}
+"""Tools without a password by default, by their package or repository."""
+
+_NAME = re.compile(rf"(?:^npm:|/)({'|'.join(TOOLS)})(?:\.git|@[^/]*)?(?:/|$)", re.IGNORECASE)
+
+
+class AppStatuses:
+    """Adds data from other parts to an app's status."""
+
+    def __init__(self, parts: Parts, machines: Machines) -> None:
+        self._parts = parts
+        self._store = parts.store
+        self._machines = machines
+
+    def all(self) -> Iterator[AppStatus]:
+        """Yield the state of all apps, each read when it is needed."""
+        for name in sorted(self._store.document.apps):
+            if name in self._store.document.apps:  # it may have been deleted meanwhile
+                yield self.of(name)
+
+    def of(self, name: str) -> AppStatus:
+        status = self._parts.apps.find(name).status()
+        app = self._store.document.app(name)
+        certificate, node = self._parts.certificate(name), app.node_choice
+        placed = self._parts.releases.placed(name, app) if app.cache else app
+        unsaved = (UNSAVED,) if self._store.unsaved and not status.running else ()
+        return msgspec.structs.replace(
+            status,
+            trouble=(
+                *unsaved,
+                *_without_site(self._store.document, name),
+                *status.trouble,
+                *self._machines.trouble(name),
+                *self._parts.trouble(name),
+                *(self._parts.sites.trouble(name) if self._parts.sites else ()),
+                *([f"it runs on {node}"] if node is not None and node.lacking else []),
+            ),
+            certificate=certificate,
+            maintenance=app.maintenance is not None,
+            cache=self._parts.caches.status(name) if self._parts.caches and app.cache else None,
+            advice=(*status.advice, *open_tool(name, app), *cached_nextjs(name, placed)),
+            urls=(*self._secure_urls(app, certificate), *status.urls),
+            parts=self._store.document.parts(name),
+            node=self._parts.nodes.number(app.node_version()) if app.is_program else "",
+            clone_of=app.clone_of or "",
+            preview_of=app.preview_of or "",
+            preview_branch=app.preview_branch,
+            preview_expires=stamp(expiry(self._store.document, app)) if app.preview_of else "",
+            findings=tuple(finding for source in self._parts.findings for finding in source(name)),
+            problems=self._parts.problems(name),
+        )
+
+    def _secure_urls(self, app: App, certificate: AppCertificate | None) -> list[str]:
+        """Return the HTTPS addresses with certificates that browsers trust."""
+        settings = changed_settings(self._store.document.settings, self._parts.overrides)
+        _, port = settings.ports(root=os.geteuid() == 0)
+        if certificate is None or not port or settings.is_behind_web_server:
+            return []
+        suffix = "" if port == HTTPS_PORT else f":{port}"
+        hosts = [host for host in certificate.names if not host.startswith("*")]
+        return [f"https://{host}{suffix}" for host in hosts if host not in app.redirects]
+
+
+def _without_site(document: Document, name: str) -> Iterator[str]:
+    site = document.missing_site(name)
+    if site and document.apps[name].is_site:
+        yield (
+            f"it is closed to visitors as a part of {site}, which doesn't exist: restore or create "
+            "that site, or remove the setting partOf"
+        )
+
+
+def open_tool(name: str, app: App) -> tuple[Advice, ...]:
+    """Return advice to protect an app if it is one of :data:`TOOLS`."""
+    if not app.running or not app.is_site or app.basic_auth or app.allow:
+        return ()
+    found = _NAME.search(app.source or "") or _NAME.search(f"/{app.script or ''}")
+    if found is None:
+        return ()
+    text = f"anyone who finds this site can use {TOOLS[found[1].lower()]}; to protect it"
+    return (Advice(text=f"{text}: ood password {quote(name)} NAME"),)
+
+
+def cached_nextjs(name: str, app: App) -> tuple[Advice, ...]:
+    """Return a warning if ood's cache keeps pages that Next.js may invalidate.
+
+    :param app: with its real working directory.
+    """
+    if not app.cache or not app.is_program or not depends_on(app.cwd, "next"):
+        return ()
+    text = "the cache keeps a page of Next.js even after revalidatePath, for up to a year"
+    return (Advice(text=f"{text}; to empty it after such a change: ood cache clear {quote(name)}"),)

@@ -1,0 +1,1 @@
+"""Gives apps their databases, and checks that they can use them."""

@@ -1,0 +1,128 @@
+"""Judges whether a site can use its database, for commands and the list of problems alike."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from msgspec import structs
+
+from ood.common.clock import stamp, wall_time
+from ood.control.databases.checks import (
+    empty_databases,
+    failed_tables,
+    suspected_databases,
+    unreadiness,
+    unusable_databases,
+)
+from ood.control.databases.log_errors import logged_faults, missed_in_log
+from ood.control.dependencies import Parts
+from ood.control.machines import Machines
+from ood.model.remarks import IN_PART, NOT_READY
+from ood.model.status import AppStatus
+
+
+class _Version(NamedTuple):
+    """:ivar since: the time from which only this version has written to the app's log."""
+
+    release: str | None
+    env: Mapping[str, str]
+    since: str
+
+
+class _Verdict(NamedTuple):
+    """:ivar causes: why an app is not ready."""
+
+    causes: list[str]
+    warnings: list[str]
+
+
+class Verdicts:
+    """:ivar unready: the cause for each running app that wasn't ready at the last look."""
+
+    def __init__(self, parts: Parts, machines: Machines) -> None:
+        self._parts, self._store, self._machines = parts, parts.store, machines
+        self._versions: dict[str, _Version] = {}
+        self.unready: dict[str, str] = {}
+
+    def note_version(self, site: str) -> None:
+        """Record that no workers of an earlier release, or with other variables, are left."""
+        apps = self._store.document.apps
+        self._versions = {name: self._versions[name] for name in self._versions if name in apps}
+        for name in self._labels(site):
+            app, known = apps[name], self._versions.get(name)
+            is_same = known is not None and (known.release, known.env) == (app.release, app.env)
+            if not is_same or app.release is None:  # its own directory may have other code now
+                self._versions[name] = _Version(app.release, app.env, stamp(wall_time()))
+
+    def recall(self, name: str, cause: str, since: str) -> None:
+        """Take over the verdict of an earlier run, which the app's log shows from ``since`` on."""
+        if app := self._store.document.apps.get(name):
+            self.unready[name] = cause
+            self._versions[name] = _Version(app.release, app.env, since)
+
+    async def after_start(self, status: AppStatus, *warnings: str) -> AppStatus:
+        """Add the verdict on a site and its parts to its status."""
+        found: list[str] = []
+        for name, label in self._labels(status.name).items():
+            causes = await self.judge(name)
+            others = [] if causes else await self._doubts(name)
+            others += await unusable_databases(self._parts, name)
+            if not (causes or others or warnings):
+                others += await empty_databases(self._parts, name)
+            found += _remarks(label, _Verdict(causes, others))
+        return structs.replace(status, trouble=(*status.trouble, *found, *warnings))
+
+    async def after_replacement(self, status: AppStatus, *warnings: str) -> AppStatus:
+        """The same after a restart or a switch, during which old workers may have logged errors."""
+        self.note_version(status.name)
+        found: list[str] = []
+        for name, label in self._labels(status.name).items():
+            if status.running:
+                found += _remarks(label, _Verdict(await self.judge(name), []))
+            else:
+                found += _remarks(label, _Verdict(await failed_tables(self._parts, name), []))
+        return structs.replace(status, trouble=(*status.trouble, *found, *warnings))
+
+    async def of_site(self, site: str) -> _Verdict:
+        """Return why a site or a part is not ready, or else the lesser signs that it can't save."""
+        found = _Verdict([], [])
+        for name, label in self._labels(site).items():
+            causes = await self.judge(name)
+            warnings = [] if causes else await self._doubts(name, with_any=True)
+            found.causes.extend(label + cause for cause in causes)
+            found.warnings.extend(label + warning for warning in warnings)
+        return found._replace(warnings=[]) if found.causes else found
+
+    async def judge(self, name: str) -> list[str]:
+        """Return and remember why an app is not ready: only what is declared or observed."""
+        causes = await unreadiness(self._parts, name) or await self.missed(name)
+        app = self._store.document.apps.get(name)
+        if causes and app is not None and app.running:
+            self.unready[name] = causes[0]
+        else:
+            self.unready.pop(name, None)
+        return causes
+
+    async def _doubts(self, name: str, *, with_any: bool = False) -> list[str]:
+        logged = await logged_faults(self._parts, name, with_any=with_any)
+        return [*logged, *await suspected_databases(self._parts, name)]
+
+    async def missed(self, name: str) -> list[str]:
+        """Return what an app's present version has missed in its database, if it still would."""
+        app, known = self._store.document.apps.get(name), self._versions.get(name)
+        since = known.since if app and known and known.release == app.release else ""
+        return await missed_in_log(self._parts, name, since)
+
+    def _labels(self, site: str) -> dict[str, str]:
+        """Return a site and its parts on this machine, with the words that introduce each."""
+        document = self._store.document
+        if site not in document.apps:
+            return {}
+        here = (p for p in document.parts(site) if self._machines.runs_here(document.apps[p]))
+        return {site: ""} | {part: IN_PART.format(part) for part in here}
+
+
+def _remarks(label: str, verdict: _Verdict) -> list[str]:
+    causes = [f"{NOT_READY}: {label}{cause}" for cause in verdict.causes]
+    return causes + [label + warning for warning in verdict.warnings]

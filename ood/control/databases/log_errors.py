@@ -1,0 +1,115 @@
+"""Reads a running app's log for errors of its database, which its home page may hide."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from shlex import quote
+
+from ood.control.databases.checks import missing_databases, row_counts
+from ood.control.dependencies import Parts
+from ood.errors import OodError
+from ood.interfaces.data import IDescribingEngine
+from ood.model.data.engines import MONGODB, PORTS, SQL
+from ood.model.data.tables import has_own_tables
+from ood.model.document import App
+from ood.model.logins import Login
+from ood.procmon.core.causes import Cause, explain_page, last_error
+from ood.procmon.core.missing import is_still_missing
+from ood.procmon.core.nodeerrors import NO_COLUMN, NO_SQLITE, NO_TABLE
+
+LOGGED = "it runs, but its log shows that"
+"""Beginning of the warning of an error that an app has survived."""
+IMPLIED = frozenset({"createdat", "updatedat", "deletedat"})
+"""Columns that an ORM uses although no model names them."""
+REFUSALS = frozenset(
+    {"database-login", "database-tls", "database-driver", "fixed-login", "no-database"}
+)
+"""Kinds of errors with which a server turns an app away."""
+
+
+async def logged_faults(parts: Parts, name: str, *, with_any: bool = False) -> list[str]:
+    """Return the error of a database that an app's present workers have logged.
+
+    :param with_any: whether to return their last error otherwise, whatever it is.
+    """
+    placed, first_start = _running(parts, name), parts.first_start
+    if placed is None or first_start is None:
+        return []
+    log = await first_start.workers_log(name, parts.apps.find(name))
+    cause = first_start.logged_cause(name, placed, log)
+    if cause is None:
+        error = last_error(log) if with_any else ""
+        return [f"its last error (see: ood log {quote(name)}): {error}"] if error else []
+    is_mended = await _is_missing(parts, name, cause, log) is False
+    return [] if is_mended else [f"{LOGGED} {cause.text}; {cause.advice}"]
+
+
+async def missed_in_log(parts: Parts, name: str, since: str) -> list[str]:
+    """Return the error of a database in an app's log, if its cause remains.
+
+    :param since: the first time to read of; if empty, the start of the app's youngest worker.
+    """
+    placed, first_start = _running(parts, name), parts.first_start
+    if placed is None or first_start is None:
+        return []
+    app = parts.apps.find(name)
+    log = await first_start.workers_log(name, app, since)
+    cause = explain_page(name, log)
+    if cause is not None and cause.kind not in (NO_TABLE, NO_COLUMN):  # a restart may have helped
+        cause = first_start.logged_cause(name, placed, await first_start.workers_log(name, app))
+    if cause is None or not await _is_missing(parts, name, cause, log):
+        return []
+    return [f"{cause.text}; {cause.advice}"]
+
+
+async def _is_missing(parts: Parts, name: str, cause: Cause, log: Sequence[str]) -> bool | None:
+    """Whether an app lacks what an error names; None if that can't be known."""
+    if cause.kind not in (NO_TABLE, NO_COLUMN):
+        return cause.kind == NO_SQLITE or await _is_locked_out(parts, name, cause) or None
+    placed, login = _running(parts, name), _sql_login(parts, name)
+    if placed is None or login is None or (columns := await _columns(parts, login)) is None:
+        return None
+    is_lacking = is_still_missing(columns, cause, log)
+    if is_lacking and cause.kind == NO_COLUMN:
+        column = cause.text.rpartition(": ")[2].rpartition(".")[2]
+        return await _is_own_column(parts, name, column) or None
+    return is_lacking
+
+
+async def _is_own_column(parts: Parts, name: str, column: str) -> bool:
+    """Whether an app's code names a column; a visitor can ask to sort by any other."""
+    facts = await parts.facts(name, parts.store.document.app(name))
+    word = column.replace("_", "").lower()
+    return word in IMPLIED or word.removesuffix("id") in facts.databases.words
+
+
+async def _is_locked_out(parts: Parts, name: str, cause: Cause) -> bool:
+    """Whether a failed connection is the one to the app's own database; saved rows disprove it."""
+    ports = tuple(f":{PORTS[need.engine]}" for need in await missing_databases(parts, name))
+    if cause.kind not in REFUSALS:
+        return cause.kind == "refused" and cause.text.endswith(ports)
+    counts = await row_counts(parts, name, (*SQL, MONGODB))
+    filled = (table for tables in counts for table, rows in tables.items() if rows)
+    return bool(ports or counts) and not has_own_tables(filled)
+
+
+def _running(parts: Parts, name: str) -> App | None:
+    app = parts.store.document.apps.get(name)
+    return parts.releases.placed(name, app) if app and app.running and app.is_program else None
+
+
+def _sql_login(parts: Parts, name: str) -> Login | None:
+    """Return that of a site's SQL database, if it has exactly one."""
+    logins = parts.databases.of(name) if parts.databases else ()
+    found = [login for login in logins if login.engine in SQL]
+    return found[0] if len(found) == 1 else None
+
+
+async def _columns(parts: Parts, login: Login) -> Collection[tuple[str, str]] | None:
+    assert parts.databases is not None, "it has a login"
+    engine = parts.databases.engine(login.engine)
+    if IDescribingEngine.providedBy(engine):
+        with suppress(OodError):
+            return await IDescribingEngine(engine).column_types(login)
+    return None

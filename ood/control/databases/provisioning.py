@@ -1,0 +1,334 @@
+"""Provides sites with databases, and with variables that hold the credentials."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterator, Mapping
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
+from pathlib import Path
+from pwd import getpwnam
+from shlex import quote
+from typing import Any
+
+import msgspec
+from twisted.internet.defer import Deferred
+from zope.interface import implementer
+
+from ood.common.clock import wall_time
+from ood.control.machines import Machines
+from ood.data.appdata.users import home_of
+from ood.data.clients import Clients, IInspectingEngine, client_user, unprivileged
+from ood.data.core.tallies import comparison
+from ood.data.databases import Databases, RemoteDatabase
+from ood.data.engines.alterations import undisturbed
+from ood.data.logins import parse_url
+from ood.data.unpacking import DumpUnpacker
+from ood.deploy.planning.databases import is_skipped
+from ood.detect.databases.advice import as_note, env_file_wins, login_suggestions, redirection
+from ood.detect.databases.diagnosis import add_command, bypasses, other_mongodb
+from ood.detect.facts import Facts
+from ood.detect.schema.facts import SETS_UP
+from ood.errors import ConflictError, Fault, InvalidError, NotFoundError, OodError, UnsafeError
+from ood.interfaces import IStore
+from ood.interfaces.data import IDatabaseAdmin, ILimitingEngine, IMeasuringEngine, ISiteCopies
+from ood.model.apps.tasks import replace_part_command
+from ood.model.apps.types import PROXY
+from ood.model.copies import Replaced, split_remarks
+from ood.model.data.engines import MONGODB, SQL
+from ood.model.document import FOUND, App, to_plain
+from ood.model.logins import ClientProgram, Connections, Database, DumpFile, Login
+from ood.model.values.placeholders import DATABASE
+
+DELETED = "No snapshot was taken, because the app is deleted."
+
+Configure = Callable[[str, Mapping[str, Any]], "Deferred[dict[str, Any]]"]
+
+
+@implementer(IDatabaseAdmin)
+class DatabaseAdmin:
+    """:param machines: the machines that run apps.
+    :param facts: returns the result of an app's source analysis.
+    :param configure: changes keys of an app.
+    :param locked: excludes deployments of an app during a block.
+    """
+
+    def __init__(
+        self,
+        store: IStore,
+        machines: Machines,
+        databases: Databases,
+        *,
+        facts: Callable[[str, App], Awaitable[Facts]],
+        configure: Configure,
+        locked: Callable[[str], AbstractAsyncContextManager[None]],
+        copies: ISiteCopies,
+        clients: Clients,
+        unpacker: DumpUnpacker,
+    ) -> None:
+        self._clients = clients
+        self._locked = locked
+        self._copies = copies
+        self._unpacker = unpacker
+        self._store = store
+        self._machines = machines
+        self._databases = databases
+        self._facts = facts
+        self._configure = configure
+
+    def databases(self) -> list[Database]:
+        """Return the databases of all sites, including deleted ones."""
+        databases = self._databases
+        return [
+            *(self._describe(app, one) for app in databases.names() for one in databases.of(app)),
+            *(
+                self._describe(app, one.login, one.machine)
+                for app in databases.remote_names()
+                for one in databases.remote(app)
+            ),
+        ]
+
+    async def connections(self) -> list[Connections]:
+        found = []
+        for app in self._store.document.apps:
+            for login in self._databases.of(app):
+                engine = self._databases.engine(login.engine)
+                if ILimitingEngine.providedBy(engine):
+                    with suppress(OodError):
+                        used, limit = await ILimitingEngine(engine).connections(login)
+                        found.append(
+                            Connections(app=app, title=engine.title, used=used, limit=limit)
+                        )
+        return [connections for connections in found if connections.limit > 0]
+
+    def _describe(self, name: str, login: Login, machine: str = "") -> Database:
+        app = self._store.document.apps.get(name)
+        return Database(
+            app=name,
+            engine=login.engine,
+            title=self._databases.engine(login.engine).title,
+            database=login.database,
+            host=login.host,
+            port=login.port,
+            user=login.user,
+            external=login.external,
+            deleted=app is None,
+            moved=app is not None and app.type == PROXY and not login.external,
+            variables=() if app is None else tuple(_login_variables(app, login.engine)),
+            machine=machine,
+        )
+
+    async def add(self, app: str, engine: str | None, url: str | None) -> Database:
+        """Give a site a database, and variables with its credentials.
+
+        Variables that a user has set are kept.
+        """
+        site = self._store.document.app(app)
+        if not site.is_program:
+            raise ConflictError(f"{app} has no program that could use a database")
+        self._machines.check_here(app)
+        if url is not None:
+            login = self._databases.for_site(app, self._login(url))
+            await self._databases.engine(login.engine).check(login)
+            await self._databases.keep(app, login)
+        elif engine is not None:
+            login = await self._databases.provide(app, engine)
+        else:
+            raise InvalidError([Fault("engine", "is missing", ", ".join(self._databases.kinds()))])
+        facts = await self._facts(app, site)
+        warnings = tuple(self._warnings(app, facts, login))
+        wanted = facts.databases.access(login.engine).env
+        names = (name for name in wanted if not is_skipped(site.skip_detected, login.engine, name))
+        if new := {f"env.{name}": wanted[name] for name in names if name not in site.env}:
+            await self._configure(app, new)
+        notes = (*self._databases.remarks(app, login), *warnings)
+        added = msgspec.structs.replace(self._describe(app, login), notes=notes)
+        return _with_tables_step(added, site, facts) if login.engine in {*SQL, MONGODB} else added
+
+    def _login(self, url: str) -> Login:
+        scheme = url.partition(":")[0].lower()
+        engines = [self._databases.engine(name) for name in self._databases.kinds()]
+        found = next((one for one in engines if scheme in one.schemes), None)
+        try:
+            if found is None:
+                raise ValueError("it begins with another scheme")
+            return parse_url(found.name, found.port, url)
+        except ValueError as error:
+            allowed = ", ".join(
+                f"{one.schemes[0]}://USER:PASSWORD@HOST/DATABASE" for one in engines
+            )
+            raise InvalidError([Fault("url", str(error), allowed)]) from None
+
+    def _warnings(self, name: str, facts: Facts, login: Login) -> Iterator[str]:
+        """Say why an app may miss a new database, and which other one it is led away from."""
+        app, databases, engine = self._store.document.app(name), facts.databases, login.engine
+        if not login.external and (command := replace_part_command(name, to_plain(app))):
+            yield f"warning: this is not the database of {app.part_of}. To use that: {command}"
+        if other := other_mongodb(databases, login):
+            yield f"warning: {'; '.join(other)}"
+        elif not login.external or bypasses(databases, login):
+            doubts = [*login_suggestions(databases, name, engine, str(login.port), app.env)]
+            yield from map(as_note, doubts)
+            for part in self._store.document.parts(name) if doubts else ():
+                yield f"if it is its part {part} that needs a database: {add_command(part, engine)}"
+        if login.external:
+            return
+        new = [one for one in databases.access(engine).variables if one.name not in app.env]
+        hidden = [one.name for one in new if facts.variables.files.get(one.name)]
+        if hidden and app.running:
+            yield (
+                f"warning: ood's variables now take the place of {', '.join(hidden)} in its "
+                "own file. The database that it has used keeps its data; to bring a dump of "
+                f"that over: ood database load {quote(name)} FILE"
+            )
+        elif not env_file_wins(facts):
+            remote = (one for one in new if one.remote_host)
+            yield from (as_note(redirection(name, one.name, one.remote_host)) for one in remote)
+
+    async def remove(self, app: str, engine: str, *, overwrite: bool = False) -> Replaced:
+        """Remove a site's database, after keeping a copy; an external one is only forgotten."""
+        login = self._find(app, engine)
+        async with self._locked(app) if app in self._store.document.apps else nullcontext():
+            result = await self._secure(app, login, overwrite=overwrite)
+            await self._databases.remove(app, engine)
+        site = self._store.document.apps.get(app)
+        if site is not None:  # a release's variables, once unset, wouldn't serve a later database
+            keys = (f"env.{name}" for name in _login_variables(site, engine))
+            if gone := [key for key in keys if site.origins.get(key) != FOUND]:
+                await self._configure(app, dict.fromkeys(gone))
+        return result
+
+    async def _secure(self, app: str, login: Login, *, overwrite: bool) -> Replaced:
+        """Provide the way back from a database's removal.
+
+        :raises UnsafeError: there is none for an existing site, or other sites use the database.
+        """
+        if login.external:
+            return Replaced(notes=(f"Its data stays on {login.host}.",))
+        others = await self._copies.sharing(app, login)
+        if others and not overwrite:
+            raise UnsafeError(f"the database of {app} is also used by {', '.join(others)}")
+        if app not in self._store.document.apps:
+            return Replaced(notes=(DELETED,))
+        try:
+            return await self._copies.keep_database(app, login.engine)
+        except OodError as error:
+            if not overwrite:
+                reason = f"ood can't take a snapshot of the database of {app}: {error.message}"
+                raise UnsafeError(reason) from None
+            return Replaced(notes=(f"No snapshot was taken: {error.message}",))
+
+    async def program(self, app: str, engine: str, *, dumps: bool) -> ClientProgram:
+        """Return the command of a database's client, or of the program that ``dumps`` it."""
+        other = self._remote(app, engine)
+        login = self._find(app, engine) if other is None else other.here
+        server = self._databases.engine(engine)
+        if other is not None and other.here != other.login:
+            self._check_user_is_here(app, other.machine)
+        login = self._databases.for_site(app, login)
+        if dumps and other is None and IInspectingEngine.providedBy(server):
+            return await server.dump_command(login)
+        program = server.dumping(login) if dumps else server.shell(login)
+        if program.user:
+            return program
+        user = client_user(login)
+        return msgspec.structs.replace(program, user="" if user is None else user.pw_name)
+
+    def _check_user_is_here(self, app: str, machine: str) -> None:
+        """Only a site's user reaches its database from another machine."""
+        site = self._store.document.apps.get(app)
+        if site is not None and site.user is not None and home_of(site.user) is None:
+            reason = f"the database of {app} is on {machine}, and {app} doesn't run here"
+            raise ConflictError(reason, f"repeat the command on {machine}")
+
+    async def dump(self, app: str, engine: str, path: Path) -> DumpFile:
+        """Write what ``ood database dump`` would into a new file."""
+        program = await self.program(app, engine, dumps=True)
+        user = getpwnam(program.user) if program.user else unprivileged()
+
+        async def layout() -> list[str]:
+            if program.layout is None:
+                return []
+            asking = msgspec.structs.replace(program, arguments=program.layout.arguments)
+            return await self._clients.query(asking, program.layout.text, user)
+
+        suffix = Path(self._databases.engine(engine).file).suffix
+        name = f"{app}-{wall_time():%Y%m%d-%H%M%S}{suffix}"
+        _, doubts = await undisturbed(
+            lambda: self._clients.dump_to(program, path, user=user), path, layout
+        )
+        return DumpFile(name=name, gaps=(*program.gaps, *doubts))
+
+    async def size(self, app: str, engine: str) -> int:
+        login, server = self._find(app, engine), self._databases.engine(engine)
+        if not IMeasuringEngine.providedBy(server):
+            raise ConflictError(f"ood can't measure databases in {server.title}")
+        return await IMeasuringEngine(server).size(login)
+
+    async def load(self, app: str, engine: str, path: str, *, overwrite: bool = False) -> Replaced:
+        """Replace the content of a database with a dump."""
+        login, server = self._find(app, engine), self._databases.engine(engine)
+        is_deleted = app not in self._store.document.apps
+        if is_deleted and not overwrite:
+            raise UnsafeError(
+                f"ood can't take a snapshot of the database, because {app} is deleted"
+            )
+        async with (
+            self._unpacker.unpacked(path, login, server.file) as directory,
+            nullcontext() if is_deleted else self._locked(app),
+        ):
+            before = await self._counts(login)
+            if is_deleted:
+                notes, gaps = split_remarks(app, await server.load(login, directory) or ())
+                done = Replaced(notes=(*notes, DELETED), gaps=tuple(gaps))
+            else:
+                done = await self._copies.load_dump(app, engine, directory, overwrite=overwrite)
+            after = await self._counts(login)
+        tally = () if after is None else comparison(engine, before, after)
+        return msgspec.structs.replace(done, notes=(*tally, *done.notes))
+
+    async def _counts(self, login: Login) -> Mapping[str, int] | None:
+        """Return None if the database can't be read, which mustn't keep a load from mending it."""
+        try:
+            return await self._databases.engine(login.engine).counts(login)
+        except OodError:
+            return None
+
+    def _remote(self, app: str, engine: str) -> RemoteDatabase | None:
+        """Return a site's database if it is on another machine."""
+        others = self._databases.remote(app)
+        return next((one for one in others if one.login.engine == engine), None)
+
+    def _find(self, app: str, engine: str) -> Login:
+        found = next((one for one in self._databases.of(app) if one.engine == engine), None)
+        if found is None:
+            self._databases.engine(engine)
+            hint = f"to create one: ood database add {quote(app)} {quote(engine)}"
+            raise NotFoundError(f"{app} has no database in {engine}", hint)
+        return found
+
+
+def _with_tables_step(added: Database, app: App, facts: Facts) -> Database:
+    """Say how a new database gets its tables."""
+    schema, quoted = facts.schema, quote(added.app)
+    step = next(iter(schema.release), None) or schema.step_for(added.engine)
+    if facts.startup.migrates and not schema.release:
+        return added
+    if step and app.release is not None:
+        return msgspec.structs.replace(added, needs_release=True)
+    if step and not step.title and step.kind != SETS_UP:
+        command = step.command
+        note = f"to create its tables: ood run {quoted} -- {command}"
+    elif not step and schema.needs_tables and added.engine in SQL and not added.external:
+        note = (
+            "it seems to need tables, and ood found nothing in its sources that creates them. Get "
+            f"their SQL from its developer, and apply it: ood database shell {quoted} < FILE"
+        )
+    else:
+        return added
+    return msgspec.structs.replace(added, notes=(*added.notes, note))
+
+
+def _login_variables(app: App, engine: str) -> Iterator[str]:
+    """Yield the variables that contain the login."""
+    for name, value in app.env.items():
+        if any(one[0].startswith(f"{{{engine}.") for one in DATABASE.finditer(value)):
+            yield name

@@ -1,0 +1,110 @@
+"""The parts that commands use."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
+from dataclasses import dataclass, field
+from typing import Any
+
+import msgspec
+from twisted.internet.defer import Deferred, maybeDeferred, succeed
+from twisted.internet.interfaces import IReactorTime
+
+from ood.common.background import InThread
+from ood.control.records.builds import Builds
+from ood.control.records.interruptions import Interruptions
+from ood.control.verification.first_start import FirstStart
+from ood.data.contents.guard.watch import Watch
+from ood.detect.facts import Facts
+from ood.events import EventBus
+from ood.interfaces import (
+    IAppData,
+    IApps,
+    IAudits,
+    ICaches,
+    ICommands,
+    ILogs,
+    INodeVersions,
+    INotifier,
+    IReleases,
+    IStore,
+)
+from ood.interfaces.data import IDatabases, ISiteCopies
+from ood.model.deployment.pushes import PushSecret, derived_secret
+from ood.model.document import App, Document
+from ood.model.monitoring.problems import Problem
+from ood.model.security.findings import Finding
+from ood.model.security.sandbox import ConfinementStatus
+from ood.model.status import AppCertificate
+
+
+@dataclass(frozen=True, kw_only=True)
+class Parts:
+    """The parts of an ood that commands use.
+
+    :ivar access: the access logs; None if ``logs`` contains them.
+    :ivar nodes: provides versions of Node.
+    :ivar clock: measures the duration of deployments.
+    :ivar overrides: the service's options, which replace stored settings.
+    :ivar port_is_free: whether a port of this machine is free.
+    :ivar trouble: returns why the proxy can't reach an app.
+    :ivar obstacle: returns why no visitor can be served now.
+    :ivar events: receives the results of deployments.
+    :ivar first_start: watches apps that were started.
+    :ivar certificate: returns an app's HTTPS state.
+    :ivar caches: apps' stored responses.
+    :ivar push_secret: returns the secrets of an app's webhook.
+    :ivar renew: replaces the service by the installed version of ood.
+    :ivar confinement: returns what of confinement is in force.
+    :ivar isolation_fault: returns why this machine can't refuse outgoing connections.
+    :ivar sites: copies sites' data.
+    :ivar findings: each returns security findings about an app, from memory.
+    :ivar problems: returns the problems that affect an app.
+    :ivar facts: returns the result of an app's source analysis.
+    :ivar watch: begins to watch an app's tables; with exact counts if its flag is set.
+    :ivar interruptions: records deployments while they run.
+    :ivar building: surrounds an app's build, and notes the executables that stay among its data.
+    """
+
+    store: IStore
+    apps: IApps
+    logs: ILogs
+    access: ILogs | None = None
+    releases: IReleases
+    nodes: INodeVersions
+    data: IAppData
+    clock: IReactorTime
+    in_thread: InThread = field(default_factory=lambda: maybeDeferred)
+    overrides: Mapping[str, int] = field(default_factory=dict)
+    port_is_free: Callable[[int], bool] = lambda _: True
+    trouble: Callable[[str], tuple[str, ...]] = lambda _: ()
+    obstacle: Callable[[], str] = str
+    events: EventBus = field(default_factory=EventBus)
+    notifier: INotifier | None = None
+    first_start: FirstStart | None = None
+    builds: Builds | None = None
+    databases: IDatabases | None = None
+    certificate: Callable[[str], AppCertificate | None] = lambda _: None
+    caches: ICaches | None = None
+    push_secret: Callable[[str], PushSecret] = lambda name: derived_secret(b"", name)
+    renew: Callable[[], Deferred[None]] = lambda: succeed(None)
+    confinement: Callable[[], ConfinementStatus] = ConfinementStatus
+    isolation_fault: Callable[[], str] = str
+    sites: ISiteCopies | None = None
+    commands: ICommands | None = None
+    run_job: Callable[[str, str], Awaitable[None]] = lambda *_: succeed(None)
+    audits: IAudits | None = None
+    findings: Sequence[Callable[[str], Iterable[Finding]]] = ()
+    problems: Callable[[str], tuple[Problem, ...]] = lambda _: ()
+    facts: Callable[[str, App], Awaitable[Facts]] = lambda *_: succeed(Facts())
+    watch: Callable[[str, App, bool], Awaitable[Watch]] = lambda *_: succeed(Watch())
+    interruptions: Interruptions | None = None
+    building: Callable[[str, Callable[[str], None]], AbstractAsyncContextManager[None]] = (
+        lambda *_: nullcontext()
+    )
+
+
+def changed(document: Document, name: str, **values: Any) -> Document:
+    """Return ``document`` with new values for attributes of an app."""
+    return document.with_app(name, msgspec.structs.replace(document.app(name), **values))

@@ -1,0 +1,1 @@
+"""Runs deployments and rollbacks; :mod:`.pipeline` has their stages."""

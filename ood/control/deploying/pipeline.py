@@ -1,0 +1,124 @@
+"""The stages of every deployment, in their order: for ``init``, ``deploy`` and ``update`` alike.
+
+A draft (:mod:`ood.deploy.draft`) works on the new release's files. A target works on the
+app and its data: :mod:`ood.control.apps.new_app` for the first deployment, :mod:`.existing_app` for
+later ones.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from typing import Protocol
+
+from ood.common.background import to_the_end
+from ood.control.deploying.progress import DeploymentProgress, PlanReport
+from ood.control.deploying.risks import BUILD, MIGRATION, Risk
+from ood.data.contents.guard.watch import Watch
+from ood.interfaces import IDraft, IReleases
+from ood.model.deployment.release import Order, Release
+from ood.model.document import App
+from ood.model.plan import Plan
+
+
+class Target(Protocol):
+    """The app that gets a release.
+
+    :ivar app: with only the administrator's settings.
+    """
+
+    name: str
+    app: App
+    order: Order
+
+    def building(self) -> AbstractAsyncContextManager[None]:
+        """Surround all commands of the project."""
+
+    def fetched(self, digest: str, /) -> None:
+        """Note which sources the release has, so that a rehearsal vouches only for these."""
+
+    async def validate(self, release: Release) -> None:
+        """Refuse a release that the app couldn't switch to."""
+
+    async def copy_ahead(self, risk: Risk, /) -> None:
+        """Begin to copy the app's files in the background, if a snapshot will need them."""
+
+    def migrating(self, stage: str, risk: Risk, /) -> AbstractAsyncContextManager[Watch]:
+        """Take the deployment's snapshot if it is due, and report what the block loses."""
+
+    def data_attached(self, release: Release) -> AbstractAsyncContextManager[None]:
+        """Give a release the app's files, so that it doesn't migrate an empty copy."""
+
+    def cleaning_up(self, release: Release, /) -> AbstractAsyncContextManager[None]:
+        """Remove what the block's success or failure leaves unused."""
+
+    def starting(self, release: Release, /) -> AbstractAsyncContextManager[None]:
+        """Like :meth:`migrating`, for the first workers of a release."""
+
+    async def switch(self, release: Release) -> None:
+        """Make a release the app's; old workers stay until the new ones have proved healthy."""
+
+
+class Pipeline:
+    """One deployment of one app."""
+
+    def __init__(self, releases: IReleases, target: Target, progress: DeploymentProgress) -> None:
+        self._releases, self._target, self._progress = releases, target, progress
+        self._report = PlanReport(progress, releases.plan(target.name, target.app))
+
+    async def run(self) -> None:
+        """:raises NothingNewError: the app already has this version."""
+        target = self._target
+        async with target.building():
+            release = await self._releases.with_draft(
+                target.name, target.app, target.order, self._progress.step, self._prepare
+            )
+        await to_the_end(self._go_live(release), final=True)
+
+    async def _prepare(self, draft: IDraft) -> Release:
+        """The stages that can be cancelled. Visitors still get the old release."""
+        target = self._target
+
+        await draft.fetch()
+        target.fetched(draft.digest)
+        self._report.intended(await draft.plan())
+        await target.copy_ahead(_risk(draft.is_pending))
+        await draft.provision()
+
+        # The project's own build script may migrate, as on Vercel.
+        build = self._migrating(draft, BUILD, _risk(draft.is_pending_in_build))
+        async with build if draft.build_migrates else nullcontext():
+            release = await draft.build()
+
+        await target.validate(release)
+        await draft.validate()
+
+        if draft.migrates:
+            risk = _risk(draft.is_pending)
+            async with self._migrating(draft, MIGRATION, risk), target.data_attached(release):
+                await draft.migrate()
+        return await draft.finish()
+
+    @asynccontextmanager
+    async def _migrating(self, draft: IDraft, stage: str, risk: Risk) -> AsyncIterator[None]:
+        async with self._target.migrating(stage, risk) as watch:
+            yield
+        if watch.losses:
+            draft.record_losses()
+
+    async def _go_live(self, release: Release) -> None:
+        """The stages that go on even if the client disconnects."""
+        target = self._target
+        async with target.cleaning_up(release), target.starting(release):
+            self._report.carried_out(release.plan)
+            await target.switch(release)
+
+
+def _risk(is_pending: bool) -> Risk:
+    return Risk.MIGRATION if is_pending else Risk.NONE
+
+
+async def dry_run(draft: IDraft) -> Plan:
+    """The first two stages, which change nothing."""
+    await draft.fetch()
+    return await draft.plan()

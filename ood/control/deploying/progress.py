@@ -1,0 +1,91 @@
+"""Reports the steps of a deployment."""
+
+from __future__ import annotations
+
+import msgspec
+from twisted.internet.interfaces import IReactorTime
+
+from ood.errors import (
+    without_logins,
+)
+from ood.model.deployment.plan_masking import masked
+from ood.model.deployment.release import (
+    OnStep,
+    Step,
+)
+from ood.model.plan import Plan, PlanChanges, changes, merged
+
+
+def of_part(name: str, report: OnStep) -> OnStep:
+    """Return a function that reports steps as those of a site's part."""
+
+    def prefixed(step: Step) -> None:
+        note = f"{name}: {step.note}" if step.note else ""
+        plan = step.plan
+        if isinstance(plan, PlanChanges):
+            plan = msgspec.structs.replace(plan, part=name)
+        report(msgspec.structs.replace(step, step=f"{name}: {step.step}", note=note, plan=plan))
+
+    return prefixed
+
+
+class DeploymentProgress:
+    """Reports the progress of a deployment, with the time since it began."""
+
+    def __init__(self, report: OnStep, clock: IReactorTime) -> None:
+        self._report = report
+        self._clock = clock
+        self._began = clock.seconds()
+        self._step = ""
+
+    def of_part(self, name: str) -> DeploymentProgress:
+        """Return a progress reporter for another app, whose steps appear here under its name."""
+        return DeploymentProgress(of_part(name, self._report), self._clock)
+
+    def continued(self, step: Step) -> None:
+        """Report a step of an operation that is a part of this one."""
+        self._step = step.step
+        self._send(step.plan, line=step.line, note=step.note)
+
+    def step(self, step: str, line: str = "") -> None:
+        """Report the current step, or a line of a command's output."""
+        self._step = step
+        self._send(line=line)
+
+    def note(self, text: str) -> None:
+        """Report something that was detected or done."""
+        self._send(note=text)
+
+    def plan(self, new: PlanChanges) -> None:
+        if new != PlanChanges():
+            self._send(masked(new))
+
+    def _send(
+        self,
+        plan: PlanChanges | msgspec.UnsetType = msgspec.UNSET,
+        *,
+        line: str = "",
+        note: str = "",
+    ) -> None:
+        elapsed_ms = round((self._clock.seconds() - self._began) * 1000)
+        step, line, note = map(without_logins, (self._step, line, note))
+        self._report(Step(step=step, elapsed_ms=elapsed_ms, line=line, note=note, plan=plan))
+
+
+class PlanReport:
+    """Reports each change of an app's plan once.
+
+    :param known: the plan of its current release.
+    """
+
+    def __init__(self, progress: DeploymentProgress, known: Plan) -> None:
+        self._progress, self._known = progress, known
+
+    def intended(self, plan: Plan) -> None:
+        """Report new entries. The build may add others, so none counts as removed yet."""
+        new = PlanChanges(entries=changes(self._known, plan).entries)
+        self._known = merged(self._known, new)
+        self._progress.plan(new)
+
+    def carried_out(self, plan: Plan) -> None:
+        self._progress.plan(changes(self._known, plan))

@@ -1,0 +1,85 @@
+"""Chooses the release for a rollback."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from shlex import quote
+
+from ood.errors import (
+    ConflictError,
+    NoReleaseError,
+    NotFoundError,
+)
+from ood.model.deployment.release import (
+    OWN_DIRECTORY,
+    Release,
+)
+from ood.model.document import App
+
+
+def earlier_release(name: str, app: App, names: list[str], wanted: str | None) -> str | None:
+    """Return the release for a rollback.
+
+    :param names: the app's releases, newest first.
+    :raises OodError: there is none, or it is already active.
+    """
+    current = app.release
+    if wanted is None:
+        return _before(name, current, names, has_directory=bool(app.cwd))
+    target = None if wanted == OWN_DIRECTORY else wanted
+    if target is None and not app.cwd:
+        raise NotFoundError(
+            f"{name} has only releases, and no directory of its own", release_hint(name, names)
+        )
+    if target is not None and target not in names:
+        raise NotFoundError(f"{name} has no release {wanted}", release_hint(name, names))
+    if target == current:
+        raise ConflictError(f"{name} already runs {wanted}", release_hint(name, names))
+    return target
+
+
+def _before(name: str, current: str | None, names: list[str], *, has_directory: bool) -> str:
+    """Return the newest release that is older than ``current``.
+
+    :param has_directory: whether the app can run without a release.
+    """
+    if current is None:
+        raise NoReleaseError(
+            f"{name} runs in its own directory, without a release", release_hint(name, names)
+        )
+    found = next((release for release in names if release < current), None)
+    if found is None:
+        own_directory = ""
+        if has_directory:
+            own_directory = f"; for the app's own directory: ood rollback {quote(name)} cwd"
+        hint = f"{release_hint(name, names)}{own_directory}"
+        raise NoReleaseError(f"{name} has no release before {current}", hint)
+    return found
+
+
+def release_hint(name: str, names: list[str]) -> str:
+    if not names:
+        return f"create one with: ood deploy {quote(name)}"
+    return f"releases: {', '.join(names)}; to choose one: ood rollback {quote(name)} RELEASE"
+
+
+def matching_release(site: Sequence[Release], part: Sequence[Release]) -> str | None:
+    """Return the last release that a part had beside its site's current one.
+
+    Each update deploys the parts first. Between updates, a part may have been built again by
+    itself, as for a security fix. Both lists begin with the newest release.
+    """
+    current = next((release for release in site if release.current), None)
+    first = next((release for release in part if current and release.time <= current.time), None)
+    if current is None or first is None:
+        return None
+    following = next((release for release in reversed(site) if release.time > current.time), None)
+    since = [
+        release
+        for release in part
+        if release.time > current.time and (following is None or release.time <= following.time)
+    ]
+    if following is not None and following.digest == current.digest:
+        since = since[1:]  # the newest came with the site's next release
+    rebuilt = (release for release in since if first.digest and release.digest == first.digest)
+    return next(rebuilt, first).name

@@ -1,0 +1,180 @@
+"""Protects the data of sites whose servers may change their tables as they start.
+
+An ORM that makes the tables match its models drops each column that the models lack, so even a
+return to earlier code can destroy data. A seed may empty tables at each start.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from shlex import join, quote
+
+from ood.control.dependencies import Parts, changed
+from ood.control.deploying.risks import START, Risk
+from ood.control.deploying.snapshots import NO_SNAPSHOT, DataCopies
+from ood.control.records.interruptions import BEFORE_START
+from ood.control.reporting import reported
+from ood.data.contents.guard.restored import erasing_start, may_erase, recovery
+from ood.data.contents.guard.watch import Watch
+from ood.data.core.losses import A_TENTH, HALF
+from ood.detect.facts import Facts
+from ood.detect.schema.facts import StartupFacts
+from ood.errors import OodError, UnsafeError, WorkerError
+from ood.model.copies import Occasion, rollback_command
+from ood.model.data.tables import listed
+from ood.model.deployment.release import OWN_DIRECTORY
+from ood.model.document import App
+from ood.model.settings.snapshots import NEVER
+
+
+class Starts:
+    def __init__(self, parts: Parts, copies: DataCopies) -> None:
+        self._copies, self._store = copies, parts.store
+        self._watch, self._facts = parts.watch, parts.facts
+
+    async def may_lose_data(self, name: str, app: App) -> bool:
+        """Whether an app's start may do so with these settings, which name its release."""
+        startup = await self._startup(name, app)
+        return startup.may_reshape or may_erase(app, startup)
+
+    async def risk(self, name: str, old: App, new: App) -> Risk:
+        """Return that of a new release's first start, which may apply its new migrations."""
+        if await self._later_migrations(name, new, old):
+            return Risk.MIGRATION
+        return Risk.START if await self.may_lose_data(name, new) else Risk.NONE
+
+    async def _startup(self, name: str, app: App) -> StartupFacts:
+        if not app.is_program:
+            return StartupFacts(may_erase=False, may_reshape=False)
+        return (await self._facts(name, app)).startup
+
+    async def _later_migrations(self, name: str, later: App, earlier: App) -> list[str]:
+        if not (later.is_program and earlier.is_program):
+            return []
+        now, then = await self._facts(name, later), await self._facts(name, earlier)
+        return sorted({*now.schema.migrations} - {*then.schema.migrations})
+
+    async def kept_migrations(self, name: str, current: App, earlier: App) -> list[str]:
+        """Warn of the migrations that an earlier release doesn't know, and that stay applied."""
+        later = await self._later_migrations(name, current, earlier)
+        if not later:
+            return []
+        back = ("rollback", name, current.release or OWN_DIRECTORY)
+        ways = [
+            f"return: {join(('ood', *(('update', current.part_of) if current.part_of else back)))}"
+        ]
+        copies = self._copies.listed(name)
+        if any(copy.release == (earlier.release or "") and not copy.partial for copy in copies):
+            command = join(("ood", "rollback", name, earlier.release or OWN_DIRECTORY, "--data"))
+            ways.append(f"go back to its data of that time, too: {command}")
+        return [
+            f"warning: the database of {name} keeps the changes of later migrations: "
+            f"{listed(later)}. If this release fails with them, {'; or '.join(ways)}"
+        ]
+
+    async def roll_back(
+        self, name: str, activate: Callable[[], Awaitable[list[str]]], *, overwrite: bool
+    ) -> list[str]:
+        """Activate an earlier release whose server may drop the columns that it doesn't know."""
+        remarks: list[str] = []
+        risk = f"the earlier release of {name} may drop data as it starts"
+        try:
+            copy = await self._snapshot("the rollback", name, remarks.append)
+        except OodError as error:
+            if not overwrite:
+                raise UnsafeError(f"{risk}, and its snapshot failed: {error.message}") from None
+            copy = None
+        way_back = "it has no snapshot"
+        if copy is not None:
+            await self._copies.conclude(name, copy, remarks.append)
+            way_back = f"for the data from before the rollback: {rollback_command(name, copy.name)}"
+        watch = await self._watch(name, self._store.document.app(name), copy is not None)
+        try:
+            async with watch.during(START, remarks.append, A_TENTH):
+                remarks += await activate()
+        except WorkerError as error:
+            raise _with_remarks(error, *remarks, f"{risk}; {way_back}") from None
+        return [*remarks, f"{risk}; {way_back}"]
+
+    @asynccontextmanager
+    async def explaining(self, name: str, old: App, new: App) -> AsyncIterator[None]:
+        """If a new release fails to start, warn that the old one may not start again either."""
+        later = await self._later_migrations(name, new, old)
+        try:
+            yield
+        except WorkerError as error:
+            if not later or not (await self._startup(name, old)).refuses_newer_journal:
+                raise
+            raise _with_remarks(
+                error,
+                f"warning: if its new migrations have run ({listed(later)}), the previous release "
+                "will refuse to start again, as after a reboot. Complete the update soon, or "
+                "restore the previous data",
+            ) from None
+
+    @asynccontextmanager
+    async def restarting(
+        self, name: str, app: App, warn: Callable[[str], None]
+    ) -> AsyncIterator[None]:
+        """Watch a start. If it may empty tables, take a snapshot, and keep that if it does."""
+        # Crash reports use these facts, too.
+        facts = await self._facts(name, app) if app.is_program else Facts()
+        startup = facts.startup
+        if not app.is_program or app.snapshot_at_start is False:
+            yield
+            return
+        expected = may_erase(app, startup) if app.release else bool(app.snapshot_at_start)
+        # A seed may put back as many rows as it has removed.
+        erasing = [f"warning: {erasing_start(startup)}"] if expected and startup.erases else []
+        watch = await self._watch(name, app, False)
+        if watch.before and not (watch.has_rows or watch.faults):  # there is nothing to lose yet
+            for text in erasing:
+                warn(f"{text}; correct its sources before it has visitors")
+            yield
+            return
+        # The search for SQLite files is bounded, and may have missed this app's.
+        is_unseen = app.running and not watch.before and facts.databases.uses_sqlite
+        copy, gaps = None, list[str]()
+        if expected and app.snapshots != NEVER:
+            with reported("the snapshot before its start failed", warn):  # it must not stay down
+                copy = await self._snapshot(BEFORE_START, name, gaps.append)
+            watch = await self._watch(name, app, copy is not None)  # the snapshot took time
+        try:
+            async with watch.during(START, warn, A_TENTH if expected else HALF):
+                yield
+        finally:
+            if copy is not None:
+                is_needed = bool(erasing) or is_unseen or not watch.is_intact
+                await self._copies.conclude(name, copy, warn, is_needed=is_needed)
+            if erasing or watch.losses:
+                advice = recovery(name, rollback_command(name, copy.name)) if copy else NO_SNAPSHOT
+                for text in (*erasing, *gaps, advice):
+                    warn(text)
+            await self.remember(name, watch, warn)
+
+    async def remember(self, name: str, watch: Watch, warn: Callable[[str], None]) -> None:
+        """Give an app that has lost rows as it started a snapshot before its later starts."""
+        app = self._store.document.apps.get(name)
+        if not watch.found.rows or app is None or app.snapshot_at_start is not None:
+            return
+        with reported("can't set snapshotAtStart", warn):
+            await self._store.update(lambda now: changed(now, name, snapshot_at_start=True))
+            if app.snapshots != NEVER:
+                warn(
+                    "from now on, ood takes a snapshot before it starts this app. If the deletion "
+                    f"was intended: ood config -a {quote(name)} -s snapshotAtStart false"
+                )
+
+    async def _snapshot(
+        self, reason: str, name: str, note: Callable[[str], None]
+    ) -> Occasion | None:
+        if self._copies.copies is None:
+            return None
+        occasion = self._copies.copies.occasion(reason, apps=(name,))
+        await self._copies.keep(name, occasion, note)
+        return occasion
+
+
+def _with_remarks(error: WorkerError, *remarks: str) -> WorkerError:
+    return WorkerError(error.message, "; ".join(filter(None, (error.hint, *remarks))), error.log)

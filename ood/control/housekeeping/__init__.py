@@ -1,0 +1,1 @@
+"""Security updates, Node.js versions, snapshots and disk space."""

@@ -1,0 +1,71 @@
+"""Lists, updates and removes versions of Node."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from ood.control.dependencies import Parts
+from ood.control.deploying.deployments import Deployments
+from ood.control.machines import Machines, RemoteRequest
+from ood.model.values.node_versions import SYSTEM, NodeUpdate, NodeUse
+
+
+class NodejsVersions:
+    """Implements ``ood node``."""
+
+    def __init__(self, parts: Parts, machines: Machines, deployments: Deployments) -> None:
+        self._store, self._releases, self._versions = parts.store, parts.releases, parts.nodes
+        self._machines = machines
+        self._deployments = deployments
+
+    async def update(self, only: str | None) -> list[NodeUpdate]:
+        """Update apps to the newest version of their major.
+
+        :param only: the app to update; None means all.
+        """
+        names = [only] if only else sorted(self._store.document.apps)
+        done: list[NodeUpdate] = []
+        for name in names:
+            ask = RemoteRequest("POST", "/node/update", {"app": name})
+            here = partial(self._update_one, name)
+            kind = dict[str, list[NodeUpdate]]
+            answer = await (here() if only else self._machines.execute(name, here, ask, kind))
+            done += answer["updates"]
+        await self.prune()
+        return done
+
+    async def _update_one(self, name: str) -> dict[str, list[NodeUpdate]]:
+        """Update one app; return the results for the API."""
+        self._machines.check_here(name)
+        before = self._store.document.app(name).node_version()
+        if before != SYSTEM:
+            async with self._deployments.locked(name):
+                app = self._store.document.app(name)
+                node = await self._versions.newest(self._releases.placed(name, app))
+                if node != app.node_choice:
+                    await self._machines.switch_node(name, node, restart=app.running)
+        after = self._store.document.app(name).node_version()
+        return {"updates": [NodeUpdate(app=name, before=before, after=after)]}
+
+    def listed(self) -> list[NodeUse]:
+        """Return the installed versions, the machine's own first, and the apps that use them."""
+        apps = self._store.document.apps
+        users: dict[str, list[str]] = {one: [] for one in (SYSTEM, *self._versions.present())}
+        for name, app in sorted(apps.items()):
+            if app.is_program:
+                users.setdefault(app.node_version(), []).append(name)
+        return [
+            NodeUse(version=one, apps=tuple(names), shortcoming=self._versions.shortcoming(one))
+            for one, names in users.items()
+        ]
+
+    async def prune(self) -> None:
+        """Remove the versions that no app and no release uses."""
+        if self._deployments.busy:
+            return  # its requirements aren't known yet
+        apps = self._store.document.apps
+        used = {app.node_version() for app in apps.values()}
+        for name in apps:
+            made = (one.node for one in self._releases.listed(name, None))
+            used |= {node.version for node in made if node is not None}
+        await self._versions.prune(used)

@@ -1,0 +1,202 @@
+"""Closes known holes with a new release, on request or automatically."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from contextlib import suppress
+from shlex import quote
+
+from msgspec import structs
+
+from ood.control.dependencies import Parts
+from ood.control.deploying.access_rules import of_same_source
+from ood.control.deploying.deployments import Deployments
+from ood.control.deploying.progress import DeploymentProgress
+from ood.control.housekeeping.nodejs_versions import NodejsVersions
+from ood.control.machines import Machines
+from ood.errors import ConflictError, NotFoundError, OodError, ReleaseError, UnavailableError
+from ood.interfaces import IAudits
+from ood.model.deployment.release import FixOrder, OnStep, Order
+from ood.model.security.vulnerabilities import AuditReport, Fix, Hole, after_malware, fixed_version
+
+ATTEMPTS_MAX = 3
+"""Automatic attempts at one update, a check apart: the network may fail, but not that often."""
+UPDATES_KEPT = 50
+"""Updates whose attempts are remembered for each app."""
+
+
+class SecurityUpdates:
+    """Implements ``ood audit``, ``ood update --security`` and the setting ``securityUpdates``.
+
+    :param deploy: deploys an app as a recorded build.
+    """
+
+    def __init__(
+        self,
+        parts: Parts,
+        machines: Machines,
+        deployments: Deployments,
+        nodes: NodejsVersions,
+        deploy: Callable[[str, Order, OnStep], Awaitable[object]],
+    ) -> None:
+        self._parts, self._machines, self._deployments = parts, machines, deployments
+        self._nodes, self._deploy = nodes, deploy
+
+    @property
+    def _audits(self) -> IAudits:
+        if self._parts.audits is None:
+            raise UnavailableError("this ood doesn't check for known holes")
+        return self._parts.audits
+
+    async def audit(self, name: str, *, now: bool) -> AuditReport:
+        """Return an app's known holes."""
+        self._parts.store.document.app(name)
+        self._machines.check_here(name)
+        return await self._audits.check(name) if now else self._audits.report(name)
+
+    async def update(self, name: str, order: Order, report: OnStep) -> None:
+        """Close the holes of a site and its parts. If one fails, the others are still fixed.
+
+        :raises OodError: a hole that had to be closed is still open, or may be.
+        """
+        progress = DeploymentProgress(report, self._parts.clock)
+        document = self._parts.store.document
+        parts = () if isinstance(order, FixOrder) else of_same_source(document, name)
+        failures: list[OodError] = []
+        for app in (*parts, name):
+            own = progress if app == name else progress.of_part(app)
+            try:
+                await self._update(app, order, own, alone=not parts)
+            except OodError as error:
+                failures.append(error)
+                if parts:
+                    own.note(error.message)
+        if failures:
+            raise failures[0]
+
+    async def _update(
+        self, name: str, order: Order, progress: DeploymentProgress, *, alone: bool
+    ) -> None:
+        """Deploy the same sources with fixed packages, and check the result.
+
+        :param alone: whether the command has no other app, so that it fails if it closes no hole.
+        """
+        before = await self._checked(name, progress, "nothing was changed")
+        fixes = order.fixes if isinstance(order, FixOrder) else before.fixes
+        wanted = [hole for hole in before.holes if _is_closed_by(hole, fixes)]
+        after, has_malware = before, any(hole.malware for hole in wanted)
+        if wanted:
+            fresh = order.fresh or has_malware  # it may have changed packages and caches
+            changes = {"if_new": False, "fixes": fixes, "fresh": fresh}
+            order = FixOrder(**{**structs.asdict(order), **changes})
+            await self._deployments.deploy(name, order, progress.continued)
+            for update in self._updates(name, fixes):  # a roll-back must not be undone
+                self._count(name, update, ATTEMPTS_MAX)
+            after = await self._checked(name, progress, "it is not confirmed that the fix works")
+        keys = {hole.key for hole in wanted}
+        for hole in wanted:
+            if all(other.key != hole.key for other in after.holes if other.is_open):
+                progress.note(f"closed: {hole.advisory} in {hole.package} ({hole.title})")
+        if has_malware:
+            progress.note(f"warning: malware was installed, so {after_malware(name)}")
+        remaining = [hole for hole in after.holes if hole.is_open]
+        for hole in remaining:
+            if hole.is_urgent or hole.key in keys or (alone and not wanted):
+                raise _still_open(name, hole)
+        if remaining:
+            progress.note(f"lesser holes remain; to see them: ood audit {quote(name)}")
+        elif not wanted:
+            progress.note(f"there is nothing to update: {name} has no open holes")
+
+    async def _checked(self, name: str, progress: DeploymentProgress, outcome: str) -> AuditReport:
+        progress.step("checking for known holes")
+        found = await self.audit(name, now=True)
+        if found.fault:
+            reason = f"{name} can't be checked for known holes, so {outcome}: {found.fault}"
+            raise UnavailableError(reason, f"to check again: ood audit {quote(name)}")
+        return found
+
+    # -- without a command
+
+    async def follow_check(self, name: str) -> None:
+        """Close an app's critical holes and update its Node, if its settings ask for that."""
+        with suppress(NotFoundError, ConflictError):  # it was deleted, or checks were turned off
+            for step in (self._close_critical, self._patch_node):
+                # A new release is checked before its deployment has ended.
+                await self._deployments.wait_until_unlocked(name)
+                app = self._parts.store.document.app(name)
+                if app.security_updates and app.running:
+                    await step(name)
+
+    async def _close_critical(self, name: str) -> None:
+        found = self._audits.report(name)
+        holes = [hole for hole in found.holes if hole.is_urgent and hole.fixed_in]
+        # An app in its own directory would stop following the files that its admin edits.
+        if holes and not found.fault and self._parts.store.document.app(name).release:
+            what = ", ".join(sorted({hole.package for hole in holes}))
+            order = FixOrder(security=True, fixes=found.fixes)
+            await self._attempt(
+                name,
+                list(self._updates(name, found.fixes)),
+                f"the security update of {what}",
+                lambda: self._deploy(name, order, lambda _: None),
+                f". Now {after_malware(name)}" if any(hole.malware for hole in holes) else "",
+            )
+
+    async def _patch_node(self, name: str) -> None:
+        app = self._parts.releases.placed(name, self._parts.store.document.app(name))
+        with suppress(UnavailableError):  # the next check asks again
+            if app.is_program and (version := await self._parts.nodes.patch_for(app)):
+                what = f"the update to Node {version}"
+                await self._attempt(name, [what], what, lambda: self._nodes.update(name))
+
+    async def _attempt(
+        self,
+        name: str,
+        updates: Sequence[str],
+        what: str,
+        work: Callable[[], Awaitable[object]],
+        advice: str = "",
+    ) -> None:
+        """Make an update unless it was made, or has failed too often; publish the result."""
+        made = min(self._audits.attempts(name).get(update, 0) for update in updates)
+        if made >= ATTEMPTS_MAX or self._deployments.is_locked(name):
+            return
+        for update in updates:
+            self._count(name, update, made + 1)
+        try:
+            await work()
+        except OodError as error:
+            text = f"{name}: {what} has failed: {error}"
+            self._parts.events.publish("security", text, name, outcome="failed")
+        else:
+            self._parts.events.publish(
+                "security", f"{name}: {what} is done{advice}", name, outcome="done"
+            )
+
+    def _updates(self, name: str, fixes: Sequence[Fix]) -> Iterator[str]:
+        """Yield the names under which attempts are counted; new sources get new attempts."""
+        current = (release.digest for release in self._deployments.listed(name) if release.current)
+        digest = next(current, "")
+        for fix in fixes:
+            yield f"{fix.package} {fix.version} {digest}"
+
+    def _count(self, name: str, update: str, number: int) -> None:
+        others = [item for item in self._audits.attempts(name).items() if item[0] != update]
+        self._audits.set_attempts(name, dict([*others, (update, number)][-UPDATES_KEPT:]))
+
+
+def _is_closed_by(hole: Hole, fixes: Sequence[Fix]) -> bool:
+    own = [fix for fix in fixes if hole.advisory in fix.advisories]
+    return hole.is_open and fixed_version(own, hole.package, hole.version) != hole.version
+
+
+def _still_open(name: str, hole: Hole) -> ReleaseError:
+    quoted = quote(name)
+    why = hole.remedy or f"A developer has to bring it to {hole.fixed_in}"
+    return ReleaseError(
+        f"{hole.package} {hole.version} still has a {hole.severity} hole: {hole.title}. {why}",
+        f"until then you can close the site (ood maintenance {quoted} on) or protect it (ood "
+        f"password {quoted} NAME); if the hole doesn't concern it: ood audit {quoted} "
+        f"--acknowledge {quote(hole.advisory)}",
+    )

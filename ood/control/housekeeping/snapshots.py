@@ -1,0 +1,87 @@
+"""Takes and removes snapshots at the administrator's request."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterable, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
+from shlex import quote
+
+from msgspec.structs import replace
+from zope.interface import implementer
+
+from ood.common.background import deferred
+from ood.control.deploying.deployments import Deployments
+from ood.control.deploying.snapshots import DataCopies
+from ood.control.machines import Machines
+from ood.errors import ConflictError, OodError, UnavailableError
+from ood.interfaces import IStore
+from ood.interfaces.data import ISiteCopies
+from ood.interfaces.storage import ISnapshotAdmin
+from ood.model.apps.types import PROXY
+from ood.model.copies import MANUAL, Gap, KeptCopy, Occasion
+
+REASON = "the changes since this manual snapshot"
+"""Follows "before" in older clients; a snapshot without a reason counts as a very old one."""
+
+
+@implementer(ISnapshotAdmin)
+class SnapshotAdmin:
+    def __init__(
+        self, store: IStore, machines: Machines, deployments: Deployments, copies: DataCopies
+    ) -> None:
+        self._store, self._machines = store, machines
+        self._deployments, self._copies = deployments, copies
+
+    @property
+    def _sites(self) -> ISiteCopies:
+        if self._copies.copies is None:
+            raise UnavailableError("this service takes no snapshots")
+        return self._copies.copies
+
+    @deferred
+    async def take(self, name: str) -> KeptCopy:
+        document = self._store.document
+        if document.app(name).type == PROXY:
+            raise ConflictError(f"{name} is of type {PROXY}: it has no data on this machine")
+        self._machines.check_here(name)
+        parts = [part for part in document.parts(name) if document.apps[part].type != PROXY]
+        apps = [name, *(part for part in parts if self._machines.runs_here(document.apps[part]))]
+        gaps = [
+            Gap(app=part, text="it runs elsewhere", hint=f"ood snapshots take {quote(part)}")
+            for part in parts
+            if part not in apps
+        ]
+        async with self._locked(apps):
+            occasion = self._sites.occasion(REASON, apps=apps, kind=MANUAL)
+            gaps += await self._take_all(apps, occasion)
+            (taken,) = (copy for copy in self._copies.listed(name) if copy.name == occasion.name)
+        return replace(taken, gaps=tuple(gaps))
+
+    async def _take_all(self, apps: Sequence[str], occasion: Occasion) -> list[Gap]:
+        """Save all apps or none; return what the snapshot lacks."""
+        gaps: list[Gap] = []
+        try:
+            for app in apps:
+                gaps += await self._machines.files_elsewhere(app)
+                gaps += (await self._sites.keep(app, occasion, whole=False)).gaps
+        except OodError:
+            for app in apps:
+                with suppress(OodError):
+                    await self._sites.forget(app, occasion.name)
+            raise
+        return gaps
+
+    @deferred
+    async def remove(self, name: str, snapshot: str) -> None:
+        async with self._locked(app for app, _ in self._copies.contents(name, snapshot)):
+            # The app's own goes last, so that an interrupted removal can be repeated by its name.
+            for app, copy in reversed(self._copies.contents(name, snapshot)):
+                await self._sites.forget(app, copy)
+
+    @asynccontextmanager
+    async def _locked(self, apps: Iterable[str]) -> AsyncIterator[None]:
+        """Refuse to begin during a deployment or restore; one that begins later waits."""
+        async with AsyncExitStack() as stack:
+            for app in apps:
+                await stack.enter_async_context(self._deployments.tidying(app))
+            yield

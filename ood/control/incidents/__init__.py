@@ -1,0 +1,1 @@
+"""Incident response: dismissing intrusion alerts and rotating secrets."""

@@ -1,0 +1,234 @@
+"""Replaces the secrets that ood has made for a site.
+
+No step needs the previous secret, and each is complete or undone when it fails, so that repeating
+the command is the cure for any failure.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from shlex import quote
+
+import msgspec
+
+from ood.control.controller import Controller
+from ood.control.settings.generated_secrets import generated_variables, new_value
+from ood.control.settings.provenance import with_user_changes
+from ood.data.databases import Databases
+from ood.data.inventory import has_login
+from ood.data.secrets import SiteSecrets
+from ood.errors import Fault, InvalidError, OodError
+from ood.interfaces import IStore
+from ood.model.deployment.build_variables import ACTIONS_KEY
+from ood.model.document import Document
+from ood.model.logins import Login
+from ood.model.security.findings import INTRUSION, Finding
+from ood.model.security.incidents import Renewal
+
+
+def _with_variables(document: Document, name: str, values: Mapping[str, str]) -> Document:
+    """Set variables as a user would, so that no release, not even an earlier one, changes them."""
+    app = document.app(name)
+    app = msgspec.structs.replace(app, env={**app.env, **values})
+    changes = {f"env.{variable}": value for variable, value in values.items()}
+    return document.with_app(name, with_user_changes(app, changes))
+
+
+@dataclass
+class _Progress:
+    """:ivar stale: the apps whose workers have a secret that was replaced.
+    :ivar replaced: the logins whose passwords no longer work, each with its app.
+    """
+
+    renewed: list[str] = field(default_factory=list)
+    failed: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+    stale: list[str] = field(default_factory=list)
+    replaced: list[tuple[str, Login]] = field(default_factory=list)
+
+    @contextmanager
+    def step(self, failure: str) -> Iterator[None]:
+        """Record a block's failure, and go on: the other secrets are as urgent."""
+        try:
+            yield
+        except OodError as error:
+            self.failed.append(f"{failure}: {error}")
+        except OSError as error:
+            self.failed.append(f"{failure}: {error.strerror}")
+
+
+class SecretRenewal:
+    """:param variables: returns each program's variables, with those in its ``.env`` files.
+    :param push_renewed: tells other machines of a webhook's new secret.
+    """
+
+    def __init__(
+        self,
+        store: IStore,
+        controller: Controller,
+        databases: Databases,
+        files: SiteSecrets,
+        variables: Callable[[], Awaitable[Mapping[str, Mapping[str, str]]]],
+        *,
+        push_renewed: Callable[[str], Awaitable[None]],
+    ) -> None:
+        self._push_renewed = push_renewed
+        self._store = store
+        self._controller = controller
+        self._databases = databases
+        self._files = files
+        self._variables = variables
+
+    async def renew(self, name: str, keep: Collection[str]) -> Renewal:
+        """Renew the secrets of a site and its parts, and restart those that run.
+
+        :param keep: variables to leave as they are.
+        :raises OodError: nothing was changed.
+        """
+        document, progress = self._store.document, _Progress()
+        names = (name, *document.parts(name))
+        generated = {app: generated_variables(document.app(app)) for app in names}
+        known = sorted({variable for variables in generated.values() for variable in variables})
+        for variable in (variable for variable in keep if variable not in known):
+            problem = f"{variable} is not a variable that ood has generated for {name}"
+            raise InvalidError([Fault("keep", problem, ", ".join(known))])
+        async with self._controller.locked(*names):
+            self._files.begin_renewal(name)
+            for app in names:
+                variables = [variable for variable in generated[app] if variable not in keep]
+                await self._renew(app, variables, progress)
+            for app in dict.fromkeys(progress.stale):
+                await self._restart(app, progress)
+            self._files.end_renewal(name)
+            with progress.step("copies of passwords can't be looked for"):
+                variables_by_app = await self._variables()
+                progress.notes += self._locked_out(progress.replaced, variables_by_app)
+                progress.notes += self._borrowed(names, variables_by_app)
+        return Renewal(
+            renewed=tuple(progress.renewed),
+            failed=tuple(progress.failed),
+            notes=tuple(progress.notes),
+        )
+
+    async def _renew(self, name: str, variables: Collection[str], progress: _Progress) -> None:
+        with progress.step(f"{name} keeps its webhook's secret"):
+            self._files.renew_push(name)
+            await self._push_renewed(name)
+            if self._store.document.app(name).has_webhook:
+                progress.renewed.append(f"{name}: the secret of its webhook")
+                progress.notes.append(
+                    "Pushes are refused until the repository's webhook has the new secret. To "
+                    f"show it: ood deploy {quote(name)} --on-push"
+                )
+        for login in self._databases.of(name):
+            await self._renew_password(name, login, progress)
+        for remote in self._databases.remote(name):
+            progress.failed.append(
+                f"the database of {name} is on {remote.machine}: repeat the command there"
+            )
+        if variables:
+            with progress.step(f"{name} keeps its variables"):
+                await self._renew_variables(name, variables, progress)
+
+    async def _renew_variables(
+        self, name: str, variables: Collection[str], progress: _Progress
+    ) -> None:
+        env = self._store.document.app(name).env
+        file = self._files.keep_previous(name, {variable: env[variable] for variable in variables})
+        values = {variable: new_value(variable) for variable in variables}
+        await self._store.update(lambda document: _with_variables(document, name, values))
+        progress.stale.append(name)
+        progress.renewed += (f"{name}: {variable}" for variable in variables)
+        progress.notes.append(
+            f"If {name} has encrypted data with one of these variables, its previous value is in "
+            f"{file}."
+        )
+        if ACTIONS_KEY in variables:
+            progress.notes.append(
+                f"Next.js builds {ACTIONS_KEY} into the site, so forms may fail until: "
+                f"ood deploy {quote(name)}"
+            )
+
+    async def _renew_password(self, name: str, login: Login, progress: _Progress) -> None:
+        with progress.step(f"{name} keeps its password for {login.engine}"):
+            title = self._databases.engine(login.engine).title
+            if login.external:
+                if all(login.password != made.password for _, made in self._made()):
+                    progress.notes.append(
+                        f"ood didn't make the password of {name} for {title} on {login.host}: "
+                        "change that yourself."
+                    )
+                return
+            others = self._databases.sharing(name, login)
+            progress.stale += (name, *others)
+            password = await self._databases.renew_password(name, login.engine)
+            progress.renewed.append(f"{name}: its password for {title}")
+            progress.replaced.append((name, login))
+            with progress.step(f"variables still have the previous password for {title}"):
+                await self._store.update(
+                    lambda document: _with_password(document, login.password, password)
+                )
+
+    def _made(self) -> Iterator[tuple[str, Login]]:
+        """Yield the logins whose passwords ood has made, each with its app."""
+        for app in self._store.document.apps:
+            yield from ((app, login) for login in self._databases.of(app) if not login.external)
+
+    def _locked_out(
+        self, replaced: Iterable[tuple[str, Login]], variables: Mapping[str, Mapping[str, str]]
+    ) -> Iterator[str]:
+        """Name the apps that still have a previous password: ood doesn't edit their files."""
+        for owner, login in replaced:
+            title = self._databases.engine(login.engine).title
+            for app in (app for app, env in variables.items() if has_login(env, login)):
+                yield (
+                    f"{app} still has the previous password for {title} in its .env, where it no "
+                    f"longer works. Give it the new one, which this shows: ood run {quote(owner)} "
+                    "-- env"
+                )
+
+    def _borrowed(
+        self, names: Collection[str], variables: Mapping[str, Mapping[str, str]]
+    ) -> Iterator[str]:
+        """Name the other apps' passwords that ``names`` have, and so an intruder too."""
+        for name in names:
+            stored = {login.password for login in self._databases.of(name)}
+            for owner, login in self._made():
+                if owner not in names and (
+                    login.password in stored or has_login(variables.get(name, {}), login)
+                ):
+                    title = self._databases.engine(login.engine).title
+                    yield (
+                        f"{name} also has the password of {owner} for {title}, which is unchanged. "
+                        f"To renew it: ood renew-secrets {quote(owner)}"
+                    )
+
+    async def _restart(self, name: str, progress: _Progress) -> None:
+        app = self._store.document.apps.get(name)
+        if app is not None and app.running and app.has_workers:
+            with progress.step(f"{name} still runs with the previous secrets"):
+                await self._controller.machines.restart(name)
+
+
+def _with_password(document: Document, previous: str, password: str) -> Document:
+    """Replace a database's password where a user has copied it into a variable."""
+    for name, app in document.apps.items():
+        found = {key: value for key, value in app.env.items() if previous in value}
+        if found:
+            values = {key: value.replace(previous, password) for key, value in found.items()}
+            document = _with_variables(document, name, values)
+    return document
+
+
+def interrupted_renewal(files: SiteSecrets, name: str) -> Iterable[Finding]:
+    if name in files.interrupted:
+        yield Finding(
+            kind=INTRUSION,
+            subject="secrets",
+            since=files.interrupted[name],
+            cause="the renewal of its secrets was interrupted, so it may be unable to reach its "
+            "databases.",
+            command=f"ood renew-secrets {quote(name)}",
+        )

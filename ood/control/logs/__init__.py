@@ -1,0 +1,1 @@
+"""Searches the apps' log files."""

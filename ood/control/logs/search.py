@@ -1,0 +1,114 @@
+"""Searches an app's log files by time, worker and pattern."""
+
+from __future__ import annotations
+
+import os
+import re
+import signal
+import sys
+from datetime import datetime
+from pathlib import Path
+from typing import Annotated, Any
+from urllib.parse import parse_qsl
+
+import msgspec
+from twisted.internet.defer import DeferredSemaphore
+
+from ood.api.problems import WebRequest, answer
+from ood.api.types import LOG_LINES_MAX, SEARCH_SECONDS_MAX
+from ood.common.clock import MonotonicClock, stamp
+from ood.common.descriptors import content_of, file_with
+from ood.control.logs.search_process import INVALID_PATTERN, Search
+from ood.errors import Fault, InvalidError, OodError
+from ood.interfaces import IController
+from ood.system import accounts
+from ood.system.command import ResolvedCommand
+from ood.system.runner import Runner
+
+PROGRAM = "ood.control.logs.search_process"
+START_SECONDS = 60
+"""Time allowed for the process to start on a busy machine; it then enforces its own timeout."""
+PROCESSES_MAX = 2
+"""Maximum number of concurrent searches: each uses a whole processor."""
+_TIME_PREFIX = re.compile(r"(?:[0-9]{4}[0-9T:.Z-]*)?")
+
+
+class SearchError(OodError):
+    """The search failed, for example by timing out."""
+
+    code = "search"
+
+
+class LogSearch:
+    """Searches the log files of this machine, in a separate process.
+
+    :param reactor: an IReactorProcess.
+    :param home: ``$OOD_HOME``.
+    """
+
+    def __init__(self, controller: IController, home: Path, reactor: Any) -> None:
+        self._controller = controller
+        self._home = home
+        self._runner = Runner(reactor, MonotonicClock(reactor))
+        self._slots = DeferredSemaphore(PROCESSES_MAX)
+
+    async def here(self, request: WebRequest, app: str) -> bytes:
+        """Respond with the matching lines from this machine."""
+        return answer(request, 200, {"lines": await self.search(app, parse_search(request))})
+
+    async def search(self, app: str, wanted: Search) -> Any:
+        """Return the last matching lines."""
+        self._controller.status(app)  # raises if there is no such app
+        argv = (sys.executable, "-m", PROGRAM, str(self._home), app)
+        async with self._slots:
+            with open(file_with(b""), "rb") as output:
+                done = await self._runner.run(
+                    ResolvedCommand(argv, ".", accounts.find(None, None)),
+                    os.environ,
+                    seconds=wanted.seconds + START_SECONDS,
+                    stdin=msgspec.json.encode(wanted),
+                    stdout=output.fileno(),
+                )
+                lines = content_of(output.fileno())
+        if done.fault.endswith(signal.SIGALRM.name):
+            raise SearchError(
+                f"the search took more than {wanted.seconds} s",
+                "search a shorter period with --since",
+            )
+        if done.fault.endswith(f"status {INVALID_PATTERN}") and done.lines:
+            raise InvalidError([Fault("query", done.lines[-1])])
+        if done.fault:
+            reason = done.lines[-1] if done.lines else f"the search {done.fault}"
+            raise SearchError(f"the log of {app} can't be searched: {reason}")
+        return msgspec.json.decode(lines)  # noqa: TID251 - of ood
+
+
+def parse_search(request: WebRequest) -> Search:
+    """Parse a request's parameters, except the pattern: compiling one can take seconds.
+
+    :raises InvalidError: they are invalid.
+    """
+    _, _, query = request.uri.partition(b"?")
+    try:
+        wanted = msgspec.convert(dict(parse_qsl(query.decode())), Search, strict=False)
+    except (msgspec.ValidationError, UnicodeDecodeError) as error:
+        raise InvalidError([Fault("query", str(error))]) from None
+    for name, value, most in (
+        ("lines", wanted.lines, LOG_LINES_MAX),
+        ("seconds", wanted.seconds, SEARCH_SECONDS_MAX),
+    ):
+        if not 0 < value <= most:
+            raise InvalidError([Fault(name, "is not valid", f"a whole number from 1 to {most}")])
+    return msgspec.structs.replace(
+        wanted, since=_as_logged("since", wanted.since), until=_as_logged("until", wanted.until)
+    )
+
+
+def _as_logged(name: str, moment: str) -> str:
+    """Convert an RFC 3339 time to the format of log lines, which are compared as text."""
+    try:
+        return stamp(msgspec.convert(moment, Annotated[datetime, msgspec.Meta(tz=True)]))
+    except (msgspec.ValidationError, OverflowError):
+        if _TIME_PREFIX.fullmatch(moment):
+            return moment  # it compares correctly as it is
+        raise InvalidError([Fault(name, "is not a time", "such as 2026-01-31T12:00:00Z")]) from None

@@ -1,0 +1,1 @@
+"""Records builds, running deployments and configuration changes."""

@@ -1,0 +1,246 @@
+"""Records every build with its output.
+
+Below the directory of an app, ``NAME.json`` is a :class:`~ood.model.deployment.release.Build`, and
+``NAME.log`` has its steps, one JSON object a line.
+"""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import suppress
+from pathlib import Path
+from typing import BinaryIO
+
+import msgspec
+from twisted.internet.defer import CancelledError, Deferred
+from zope.interface import implementer
+
+from ood.common.clock import name_after, stamp, wall_time
+from ood.errors import (
+    NotFoundError,
+    OodError,
+    QuestionError,
+    ReleaseError,
+    WorkerError,
+    without_logins,
+)
+from ood.interfaces import IBuilds
+from ood.model.deployment.release import (
+    CANCELLED,
+    FAILED,
+    QUESTION,
+    RUNNING,
+    SUCCEEDED,
+    Build,
+    OnStep,
+    Order,
+    Step,
+)
+from ood.model.status import AppStatus
+from ood.model.values.names import parse_app_name
+
+BUILDS_KEPT = 20
+"""Builds to keep for each app: more than its releases, since some fail."""
+LOG_BYTES_MAX = 4 << 20
+"""Size at which a build's output is truncated, so that a loop can't fill the disk."""
+
+Work = Callable[[OnStep], Awaitable[AppStatus]]
+
+_encode = msgspec.json.Encoder().encode
+
+
+class _Recording:
+    """Writes a running build to disk, and notifies its followers.
+
+    :param directory: the directory of the app's builds.
+    """
+
+    def __init__(self, build: Build, directory: Path) -> None:
+        self.build = build
+        self.followers: list[Callable[[bytes], None]] = []
+        self._directory = directory
+        self._log: BinaryIO | None = None
+        self._size = 0
+        with suppress(OSError):  # a full disk must not stop the build
+            directory.mkdir(parents=True, exist_ok=True, mode=0o700)
+            self._log = open(directory / f"{build.name}.log", "wb", buffering=0)  # noqa: SIM115
+        self._save()
+
+    def take(self, step: Step) -> None:
+        self.build = msgspec.structs.replace(self.build, step=step.step, elapsed_ms=step.elapsed_ms)
+        line = _encode(step) + b"\n"
+        if step.tasks is msgspec.UNSET:  # these figures are out of date a second later
+            self._size += len(line)
+            if self._log is not None and self._size <= LOG_BYTES_MAX:
+                with suppress(OSError):
+                    self._log.write(line)
+        self._notify(line)
+
+    def end(self, state: str, release: str = "", error: OodError | None = None) -> None:
+        # Command output was reported as it arrived; output from the app's workers wasn't.
+        if isinstance(error, WorkerError) and not isinstance(error, ReleaseError):
+            for text in error.log:
+                self.take(Step(step=self.build.step, elapsed_ms=self.build.elapsed_ms, line=text))
+        reason, hint = ("", "") if error is None else (error.message, error.hint)
+        self.build = msgspec.structs.replace(
+            self.build, state=state, release=release, reason=reason, hint=hint
+        )
+        if self._log is not None:
+            self._log.close()
+        self._save()
+        self._notify(_encode(self.build) + b"\n")
+        self._notify(b"")
+
+    def _save(self) -> None:
+        with suppress(OSError):
+            (self._directory / f"{self.build.name}.json").write_bytes(_encode(self.build))
+
+    def _notify(self, line: bytes) -> None:
+        for follower in tuple(self.followers):
+            follower(line)
+
+
+@implementer(IBuilds)
+class Builds:
+    """:param directory: where the builds of all apps are recorded.
+    :param is_app: whether there is an app of this name.
+    """
+
+    def __init__(self, directory: Path, is_app: Callable[[str], bool]) -> None:
+        self._directory = directory
+        self._is_app = is_app
+        # By app and build: a security update goes on while the next build may begin.
+        self._running: dict[tuple[str, str], tuple[_Recording, Deferred[AppStatus]]] = {}
+        self._without_app: dict[str, Build] = {}
+
+    def record(self, app: str, order: Order, report: OnStep, work: Work) -> Deferred[AppStatus]:
+        """Call ``work``, which builds an app, and record the steps that it reports.
+
+        Work that fails before its first step isn't recorded.
+        """
+        recordings: list[_Recording] = []
+        started: Deferred[None] = Deferred()
+
+        def take(step: Step) -> None:
+            if not recordings and step.step:
+                recordings.append(self._begin(app, order))
+                self._running[app, recordings[0].build.name] = (recordings[0], command)
+            for recording in recordings:
+                recording.take(step)
+            report(step)
+
+        async def recorded() -> AppStatus:
+            await started
+            state, release, reason = FAILED, "", None
+            try:
+                status = await work(take)
+                state, release = SUCCEEDED, status.release
+            except CancelledError:
+                state = CANCELLED
+                raise
+            except OodError as error:
+                error.name_app(app)
+                state, reason = QUESTION if isinstance(error, QuestionError) else FAILED, error
+                raise
+            finally:
+                for recording in recordings:
+                    del self._running[app, recording.build.name]
+                    recording.end(state, release, reason)
+                    self._ended(recording.build)
+            return status
+
+        command = Deferred.fromCoroutine(recorded())
+        started.callback(None)
+        return command
+
+    def _begin(self, app: str, order: Order) -> _Recording:
+        self._without_app.pop(app, None)
+        began = wall_time()
+        earlier = self.listed(app)
+        for old in earlier[BUILDS_KEPT - 1 :]:
+            self._forget(old)
+        build = Build(
+            name=name_after((old.name for old in earlier), began, "%Y%m%d-%H%M%S-%f"),
+            app=app,
+            time=stamp(began),
+            source=without_logins(order.source or ""),
+            ref=order.ref or "",
+        )
+        return _Recording(build, self._directory / app)
+
+    def _ended(self, build: Build) -> None:
+        if build.state != CANCELLED and not self._is_app(build.app):
+            self._without_app[build.app] = build
+
+    def _forget(self, build: Build) -> None:
+        for suffix in ("json", "log"):
+            with suppress(OSError):
+                (self._directory / build.app / f"{build.name}.{suffix}").unlink()
+
+    # -- IBuilds
+
+    def present(self) -> list[Build]:
+        """Return running builds, and the last failed builds of apps that don't exist yet."""
+        without_app = (one for name, one in self._without_app.items() if not self._is_app(name))
+        return [*(recording.build for recording, _ in self._running.values()), *without_app]
+
+    def listed(self, app: str) -> list[Build]:
+        """Return an app's builds, newest first."""
+        try:
+            parse_app_name(app)  # the name becomes part of a path
+        except ValueError:
+            return []
+        return sorted(self._read(app), key=lambda build: build.name, reverse=True)
+
+    def _read(self, app: str) -> Iterator[Build]:
+        for path in (self._directory / app).glob("*.json"):
+            with suppress(OSError, msgspec.DecodeError):
+                build = msgspec.json.decode(path.read_bytes(), type=Build)  # noqa: TID251 - ours
+                if self.is_running(app, build.name):
+                    build = self._running[app, build.name][0].build
+                elif build.state == RUNNING:
+                    build = msgspec.structs.replace(
+                        build, state=FAILED, reason="ood exited during the build"
+                    )
+                yield build
+
+    def follow(self, app: str, name: str, report: Callable[[bytes], None]) -> bytes:
+        """Return a build's output so far, and call ``report`` with each new line."""
+        build = self._find(app, name)
+        try:
+            text = (self._directory / app / f"{build.name}.log").read_bytes()
+        except OSError:
+            text = b""
+        if not self.is_running(app, name):
+            return text + _encode(build) + b"\n"
+        self._running[app, name][0].followers.append(report)
+        return text
+
+    def leave(self, app: str, report: Callable[[bytes], None]) -> None:
+        """Stop calling ``report``."""
+        for recording, _ in self._running.values():
+            if recording.build.app == app and report in recording.followers:
+                recording.followers.remove(report)
+
+    def is_running(self, app: str, name: str) -> bool:
+        return (app, name) in self._running
+
+    def dismiss(self, app: str, name: str) -> None:
+        """Cancel a build, or forget one that has ended."""
+        build = self._find(app, name)
+        if self.is_running(app, name):
+            self._running[app, name][1].cancel()
+            return
+        self._forget(build)
+        if self._without_app.get(app) == build:
+            del self._without_app[app]
+
+    def purge(self, app: str) -> None:
+        shutil.rmtree(self._directory / app, ignore_errors=True)
+
+    def _find(self, app: str, name: str) -> Build:
+        found = next((build for build in self.listed(app) if build.name == name), None)
+        if found is None:
+            raise NotFoundError(f"{app} has no build {name}")
+        return found

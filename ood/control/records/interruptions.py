@@ -1,0 +1,214 @@
+"""Records deployments while they run, so that the next ood knows of an interrupted one."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from shlex import join, quote
+
+import msgspec
+from msgspec.structs import replace
+from twisted.application.service import Service
+
+from ood.common.clock import stamp, wall_time
+from ood.common.paths import UPLOADS_DIRECTORY
+from ood.common.recordfile import LIST_BYTES_MAX, RecordFile
+from ood.common.rights import RightLostError
+from ood.data.core.snapshot_retention import before_failures
+from ood.errors import OodError, without_logins
+from ood.interfaces import IStore
+from ood.model.copies import FAILED, REPLACED, KeptCopy, rollback_command
+from ood.model.deployment.release import Order
+from ood.model.document import App
+from ood.model.monitoring.problems import Relation, Trouble
+
+BEFORE_START = "the start"
+"""The reason of a snapshot from before a start, which replaces no data."""
+
+
+class Unfinished(msgspec.Struct, frozen=True):
+    """A deployment of a site with its parts.
+
+    :ivar command: repeats it.
+    :ivar release: the release with the code from before it; empty for the site's own directory.
+    :ivar security: whether it keeps the sources of the current release.
+    :ivar copied: whether there is a copy of the data from before it.
+    :ivar migrated: whether a release command has begun.
+    :ivar started: whether a new release has been started.
+    :ivar gone: the tables and columns that it had removed when it failed.
+    """
+
+    time: str
+    command: str
+    release: str
+    security: bool = False
+    copied: bool = False
+    migrated: bool = False
+    started: bool = False
+    gone: str = ""
+
+
+class _Record(msgspec.Struct, frozen=True):
+    sites: Mapping[str, Unfinished] = {}
+
+
+Note = Callable[..., None]
+"""Records new values for attributes of :class:`Unfinished`, before they become true."""
+
+
+class Interruptions(Service):
+    """A source of problems: deployments that were interrupted, or left old code on a new schema.
+
+    :param copies: returns a site's copies, newest first.
+    :param changed: called when a deployment has caused or solved a problem.
+    """
+
+    def __init__(
+        self,
+        path: Path,
+        store: IStore,
+        copies: Callable[[str], Sequence[KeptCopy]],
+        changed: Callable[[], object] = lambda: None,
+    ) -> None:
+        self._file = RecordFile(path, _Record, LIST_BYTES_MAX)
+        self._store, self._copies, self._changed = store, copies, changed
+        self._interrupted = dict(self._file.record.sites)
+        self._active: dict[str, Unfinished] = {}
+        self._is_stopping = False
+
+    def stopService(self) -> None:
+        """From now on, a deployment fails because ood ends, and nobody hears of it."""
+        self._is_stopping = True
+        super().stopService()  # type: ignore[no-untyped-call]
+
+    def has_migrated(self, name: str) -> bool:
+        """Whether a site's data may be newer than its code."""
+        return name in self._interrupted and self._interrupted[name].migrated
+
+    @contextmanager
+    def recording(self, name: str, order: Order) -> Iterator[Note]:
+        """Record a deployment during a block."""
+        earlier = self._interrupted.get(name)
+        if earlier is not None and order.security and not earlier.security:
+            self._active[name] = earlier
+            try:
+                yield lambda **_: None  # the old code stays, and so does its problem
+            finally:
+                self._interrupted[name] = replace(
+                    self._active.pop(name), release=self._release(name)
+                )
+                self._save()
+            return
+
+        def note(**values: object) -> None:
+            self._active[name] = replace(self._active[name], **values)
+            self._save()
+
+        command = _command(name, self._store.document.app(name), order)
+        begun = Unfinished(stamp(wall_time()), command, self._release(name), order.security)
+        self._active[name] = earlier if earlier and earlier.migrated else begun
+        self._save()
+        try:
+            yield note
+        except BaseException as error:
+            has_failed = isinstance(error, OodError) and not isinstance(error, RightLostError)
+            is_cut = self._active[name].migrated and not has_failed
+            if is_cut or self._active[name].gone or self._is_stopping:
+                self._interrupted[name] = self._active[name]
+            elif not self.has_migrated(name):
+                self._interrupted.pop(name, None)
+            raise
+        else:
+            self._interrupted.pop(name, None)
+        finally:
+            del self._active[name]
+            self._save()
+            if self._interrupted.get(name) != earlier:
+                self._changed()
+
+    def forget(self, name: str) -> None:
+        """Call this when a site's code and data match again."""
+        if self._interrupted.pop(name, None):
+            self._save()
+            self._changed()
+
+    def _release(self, name: str) -> str:
+        return self._store.document.app(name).release or ""
+
+    def _save(self) -> None:
+        self._file.change(sites={**self._interrupted, **self._active})
+
+    def __call__(self) -> list[Trouble]:
+        idle = [name for name in self._interrupted if name not in self._active]
+        for name in filter(self._is_settled, idle):
+            del self._interrupted[name]
+            self._save()
+        return [
+            _trouble(name, unfinished, self._way_back(name, unfinished))
+            for name, unfinished in self._interrupted.items()
+        ]
+
+    def _way_back(self, name: str, unfinished: Unfinished) -> str:
+        """Return the command that restores the data from before a deployment; may be empty.
+
+        It names the copy: after a security update or a part's, the default is a later one.
+        """
+        copies = self._copies(name) if unfinished.copied else ()
+        own = [copy for copy in copies if copy.kind == FAILED and copy.time >= unfinished.time]
+        first = before_failures(copies, own[-1]) if own else None
+        if first is None or first.doubtful or first.failures:
+            return ""
+        return rollback_command(name, first.name)
+
+    def _is_settled(self, name: str) -> bool:
+        """Whether the site is gone, or has got a new release or other data since."""
+        app, unfinished = self._store.document.apps.get(name), self._interrupted[name]
+        if app is None:
+            return True
+        release, since = app.release or "", re.sub("[-:]", "", unfinished.time[:19])
+        if release > unfinished.release and release >= since.replace("T", "-"):
+            return True
+        replaced = (copy for copy in self._copies(name) if copy.kind == REPLACED)
+        return app.running and any(
+            copy.time > unfinished.time and not copy.partial and copy.reason != BEFORE_START
+            for copy in replaced
+        )
+
+
+def _command(name: str, app: App, order: Order) -> str:
+    if order.security:
+        return f"ood update {quote(name)} --security"
+    source = order.source or ""
+    if source == app.source or source != without_logins(source) or UPLOADS_DIRECTORY in source:
+        source = ""
+    ref = ("--ref", order.ref) if order.ref and order.ref != app.ref else ()
+    words = (*filter(None, (source,)), *ref)
+    return join(("ood", "deploy", name, *words)) if words else f"ood update {quote(name)}"
+
+
+def _trouble(name: str, unfinished: Unfinished, back: str) -> Trouble:
+    cause = f"A deployment of {name} was interrupted"
+    if unfinished.gone:
+        cause = (
+            f"An update of {name} failed after it had removed {unfinished.gone} from the database, "
+            "so the release that stays in use may be broken."
+        )
+    elif unfinished.migrated:
+        cause += " after its migration had begun, so the old code may run on the new data."
+    elif unfinished.started:
+        cause += " while the new release started, which may have changed its data."
+    else:
+        cause += " before it changed anything; the old release stays in use."
+    if back and (unfinished.migrated or unfinished.started):
+        again = "Correct and repeat it" if unfinished.gone else "Repeat it"
+        cause += f" {again}, or return to the data from before it ({back})."
+    return Trouble(
+        kind="deployment",
+        subject=name,
+        cause=cause,
+        command=unfinished.command,
+        apps=(name,),
+        relation=Relation.CAUSE if unfinished.migrated else Relation.NONE,
+    )

@@ -1,0 +1,1 @@
+"""Checks an app's settings, and tracks where their values come from."""

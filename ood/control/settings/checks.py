@@ -1,0 +1,213 @@
+"""Checks that commands run on apps, their files and their number of workers."""
+
+from __future__ import annotations
+
+import grp
+import json
+import os
+import pwd
+import shlex
+from collections.abc import Mapping
+from shlex import quote
+from typing import Any
+
+import msgspec
+
+from ood.common import userfiles
+from ood.detect.runtime.facts import RuntimeFacts
+from ood.detect.runtime.scaling import nextjs_fault, sharing
+from ood.errors import ConflictError, Fault, InvalidError, NotFoundError
+from ood.model.apps.types import JOB, PROXY, STATIC
+from ood.model.document import App, Document
+from ood.model.http.rules import index_names
+from ood.model.schema import APP_KEYS, changed_app
+from ood.model.status import Advice
+
+FILES_NAMED_MAX = 5
+"""Maximum number of files to name in an error, which is enough to recognize a wrong deployment."""
+SCRIPT_INTERPRETERS = ("node",)
+"""Interpreters whose ``script`` is a file, relative to ``cwd``."""
+
+
+def normalize_new(app: App) -> App:
+    """Normalize a new app: drop an unnecessary port and enable its schedule."""
+    port = app.port if app.is_site else 0
+    return msgspec.structs.replace(app, port=port, running=app.schedule is not None)
+
+
+def check_unused(document: Document, name: str) -> None:
+    """Check that no other app routes to this one, or clones its previews from it.
+
+    :raises ConflictError: another app does.
+    """
+    for other, app in document.apps.items():
+        if app.preview_branches and app.preview_from == name != other:
+            raise ConflictError(
+                f"the previews of {other} are cloned from {name}",
+                f"first choose another app (ood preview enable {quote(other)} --from APP), or "
+                f"remove them (ood preview disable {quote(other)})",
+            )
+        for path, route in app.routes.items():
+            if route.app == name and other != name:
+                reason = f"{other} routes {path} to {name}"
+                quoted = shlex.quote(f"routes.{path}")
+                hint = f"first run: ood config -a {shlex.quote(other)} --unset {quoted}"
+                raise ConflictError(reason, hint)
+
+
+def check_job_can_run(name: str, app: App, job: str) -> None:
+    quoted = quote(name)
+    if job not in app.cron_jobs:
+        raise NotFoundError(f"{name} has no cron job {job}", f"to list them: ood cron {quoted}")
+    if not app.run_tasks:
+        hint = f"to turn them on: ood config -a {quoted} -s runTasks true"
+        raise ConflictError(f"the cron jobs and background workers of {name} are off", hint)
+    if not app.running:
+        raise ConflictError(f"{name} is stopped", f"to start it: ood start {quoted}")
+
+
+def check_has_workers(name: str, app: App) -> None:
+    """Check that ood itself runs the app.
+
+    :raises ConflictError: it is static, or its servers are elsewhere.
+    """
+    if not app.has_workers:
+        reason = f"{name} is of type {app.type} and has no workers"
+        raise ConflictError(reason, "only apps of type node and worker do")
+
+
+def check_has_files(name: str, app: App) -> None:
+    """Check that the app has files on this machine.
+
+    :raises ConflictError: its servers are elsewhere.
+    """
+    if app.type == PROXY:
+        reason = f"{name} is of type {app.type}: ood doesn't run its servers"
+        raise ConflictError(reason, "deploy it on those servers")
+
+
+def check_user(app: App) -> None:
+    """Check that the app's user and group exist.
+
+    :raises InvalidError: with all errors.
+    """
+    faults = []
+    for key, name, by_name, by_number in (
+        ("user", app.user, pwd.getpwnam, pwd.getpwuid),
+        ("group", app.group, grp.getgrnam, grp.getgrgid),
+    ):
+        try:
+            _ = name and (by_number(int(name)) if name.isdecimal() else by_name(name))
+        except (KeyError, OverflowError):
+            allowed = f"one that exists{'; new creates one for this app' if key == 'user' else ''}"
+            faults.append(Fault(key, f"there is no {key} {name}", allowed))
+    if faults:
+        raise InvalidError(faults)
+
+
+def check_same(name: str, app: App, values: Mapping[str, Any]) -> None:
+    """Check that an existing app has the settings requested for a new one.
+
+    :raises ConflictError: they differ.
+    """
+    wanted = changed_app(name, app, values)
+    fields = {field.name: field.encode_name for field in msgspec.structs.fields(App)}
+    other = [key for one, key in fields.items() if getattr(wanted, one) != getattr(app, one)]
+    if other:
+        reason = f"the app {name} already exists, with different settings: {', '.join(other)}"
+        quoted = " ".join(
+            f"-s {quote(part)} {_shell_quoted(new)}"
+            for key, value in values.items()
+            if key in other
+            for part, new in _settings_for(key, value)
+        )
+        raise ConflictError(reason, f"change it with: ood config -a {shlex.quote(name)} {quoted}")
+
+
+def _settings_for(key: str, value: Any) -> list[tuple[str, Any]]:
+    """Set an object by its entries: as a whole it would delete the others, such as variables."""
+    if APP_KEYS[key].kind.entries and isinstance(value, dict) and value:
+        return [(f"{key}.{name}", entry) for name, entry in value.items()]
+    return [(key, value)]
+
+
+def _shell_quoted(value: Any) -> str:
+    """Quote a value for a shell."""
+    return shlex.quote(value if isinstance(value, str) else json.dumps(value))
+
+
+def check_index(before: App, after: App) -> None:
+    """Check that a new release has a front page if the previous one has.
+
+    :param before: with its real working directory, as is ``after``.
+    :raises InvalidError: it has none, so visitors would get an error.
+    """
+    if before.type == after.type == STATIC and _has_index(before) and not _has_index(after):
+        names = sorted(userfiles.names_in(after.cwd))[:FILES_NAMED_MAX]
+        problem = f"there is no {after.index} in the new release, only {', '.join(names)}"
+        allowed = "the site's own directory, or its archive"
+        raise InvalidError([Fault("source", problem, allowed)], "the previous release stays in use")
+
+
+def _has_index(app: App) -> bool:
+    return any(userfiles.is_file(f"{app.cwd}/{name}") for name in index_names(app.index))
+
+
+def check_files(app: App) -> None:
+    """Check that the app's files exist.
+
+    :param app: with its real working directory.
+    :raises InvalidError: with all errors.
+    """
+    if app.type == PROXY:
+        return
+    faults = []
+    if not app.cwd:
+        faults.append(Fault("cwd", "is missing", "an existing directory"))
+    elif not userfiles.is_directory(app.cwd):
+        faults.append(Fault("cwd", f"{app.cwd} is not a directory", "an existing directory"))
+    elif app.type == STATIC:
+        pass
+    elif app.script is None:
+        faults.append(Fault("script", "is missing", "a file, relative to cwd, such as server.js"))
+    elif app.interpreter in SCRIPT_INTERPRETERS:
+        where = os.path.join(app.cwd, app.script)
+        if not userfiles.is_file(where):
+            can_move = app.release is not None and not app.start_command
+            moved = "; if it moved, deploy with --script FILE" if can_move else ""
+            allowed = f"an existing file, relative to cwd{moved}"
+            faults.append(Fault("script", f"the file {where} doesn't exist", allowed))
+    if faults:
+        raise InvalidError(faults)
+
+
+def scaling_advice(
+    name: str, after: App, facts: RuntimeFacts, *, several_machines: bool = False
+) -> tuple[Advice, ...]:
+    """Return advice for an app that goes from one worker to several.
+
+    :raises ConflictError: it declares a dependency whose data several workers would corrupt.
+    """
+    if reason := sharing(facts.dependencies).single_worker:
+        command = f"ood config -a {quote(name)} -s instances {quote(str(after.instances))}"
+        hint = f"to start more anyway: {command}"
+        raise ConflictError(f"{name} stays at one worker: {reason}", hint)
+    found = sharing(facts.packages)
+    losses = [f"it may lose data: {found.single_worker}"] if found.single_worker else []
+    advice = [Advice(text=found.remark)] if found.remark else []
+    advice += (
+        Advice(text=f"{fault}; one worker avoids that: ood scale {quote(name)} 1")
+        for fault in (*losses, *found.faults)
+    )
+    if fault := nextjs_fault(facts.nextjs, several_machines=several_machines):
+        advice.append(Advice(text=fault))
+    if found.sticky and after.is_site and after.sticky == "off":
+        advice.append(Advice(text=found.sticky, key="sticky", value="cookie"))
+    return tuple(advice)
+
+
+def single_machine_reason(app: App, facts: RuntimeFacts) -> str:
+    """Return why an app can run on one machine only; empty if it can run on several."""
+    if app.type == JOB:
+        return "a job would run on each of them"
+    return sharing(facts.packages).local if app.is_program else ""

@@ -1,0 +1,341 @@
+"""Distinguishes an app's user-defined settings from those supplied by its release.
+
+A release supplies detected values and those in the site's own file. Only these disappear with the
+release; everything else was set by a user and takes precedence.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from functools import partial
+from shlex import quote
+from typing import Any
+
+import msgspec
+
+from ood.common.paths import UPLOADS_DIRECTORY
+from ood.errors import Fault, InvalidError
+from ood.model.access.tightening import GUARD_KEYS, tightened
+from ood.model.access.weak_rules import guard_warnings
+from ood.model.apps.variables import QUANTITY, is_plain_value
+from ood.model.data.engines import DIALECTS
+from ood.model.deployment.release import Order, Release
+from ood.model.document import BY_HAND, FOUND, App, Document, to_plain
+from ood.model.logins import DATABASE
+from ood.model.schema import APP_KEYS, check_app, parse_value
+from ood.model.schema.key import stored_key
+from ood.model.settings.cloning import may_supply
+from ood.model.values import placeholders
+
+SHARED = "shared"
+"""Paths that releases share; the app's own files are added to them."""
+SCRIPT = "script"
+"""The answer that selects the start script; with a source it is detected again in each release."""
+ACCESS_KEYS = frozenset({"basicAuth", "basicAuthPaths", "allow", "deny", "rules"})
+"""The keys whose guards apply as soon as, and as long as, a release may answer."""
+_UPLOAD = re.compile(rf"/{UPLOADS_DIRECTORY}/[0-9a-f]+/[^/]+\Z")
+_OWN_WORDS = {"x-forwarded-proto"}.union(*(words.values() for words in DIALECTS.values()))
+"""Values that describe ood's proxy and databases."""
+
+
+class Loosening(str):
+    """An overruled key whose value would have loosened another of the user's settings."""
+
+    __slots__ = ()
+
+
+def with_written(app: App, paths: Iterable[str]) -> App:
+    """Add shared paths, independently of the release."""
+    origins = {key: origin for key, origin in app.origins.items() if key != SHARED}
+    return msgspec.structs.replace(app, shared=(*app.shared, *paths), origins=origins)
+
+
+def without_release(app: App) -> App:
+    """Return ``app`` without its release's settings."""
+    if not app.origins:
+        return app
+    plain = _without(to_plain(app), app.origins)
+    return _checked("", plain, {key: BY_HAND for key in app.origins if _is_kept(app, key)})
+
+
+def _is_kept(app: App, key: str) -> bool:
+    return app.origins[key] == BY_HAND
+
+
+def with_release(name: str, app: App, release: Release) -> tuple[App, tuple[str, ...]]:
+    """Return ``app`` with the settings of ``release``, and the keys that a user overrides.
+
+    :raises InvalidError: the values conflict.
+    """
+    base = without_release(app)
+    plain, origins = to_plain(base), dict(base.origins)
+    supplied = {
+        stored_key(APP_KEYS, plain, key): (value, origin)
+        for values, origin in ((release.found, FOUND), (release.config, release.config_file))
+        for key, value in _entries(values, origin)
+        if not base.clone_of or may_supply(key)
+        if not base.is_removed(key)
+    }
+    overruled: list[str] = []
+    app_paths = plain.get(SHARED, [])
+    if app_paths and SHARED in supplied:  # the app's data is in both, and neither may be lost
+        value, _ = supplied.pop(SHARED)
+        plain[SHARED] = list(dict.fromkeys((*app_paths, *value)))
+    for key, (value, origin) in supplied.items():
+        if key in origins or _has(plain, key):
+            if _get(plain, key) != value and not _may_be_switch(key, value, origin):
+                overruled.append(key)
+            continue
+        kept = tightened(base, key, value)
+        if kept != value:
+            overruled.append(Loosening(key))
+        if kept is not None:
+            _set(plain, key, kept)
+            origins[key] = origin
+    return _checked(name, plain, origins), tuple(overruled)
+
+
+def with_tight_guards(document: Document) -> Document:
+    """Return a document in which no release loosens a user's guards.
+
+    An earlier ood allowed that, and a user may add guards by editing the document's file.
+    """
+    for name, app in document.apps.items():
+        supplied = (key for key, origin in app.origins.items() if origin != BY_HAND)
+        keys = [key for key in supplied if _split(key)[0] in GUARD_KEYS]
+        if keys and (tight := _tightened(app, keys)) != app:
+            document = document.with_app(name, tight)
+    return document
+
+
+def _tightened(app: App, keys: Iterable[str]) -> App:
+    plain, origins = to_plain(app), dict(app.origins)
+    base = msgspec.convert(_without(dict(plain), origins), App)
+    for key in filter(partial(_has, plain), keys):
+        kept = tightened(base, key, _get(plain, key))
+        if kept is None:
+            _without(plain, {key: origins.pop(key)})
+        else:
+            _set(plain, key, kept)
+    return msgspec.convert({**plain, "origins": origins}, App)
+
+
+def with_guards_of(name: str, app: App, release: Release) -> App:
+    """Return ``app`` with the passwords and address rules that another release would add.
+
+    :raises InvalidError: they conflict with the settings of the present release.
+    """
+    config = {key: value for key, value in release.config.items() if key in ACCESS_KEYS}
+    guards = msgspec.structs.replace(release, found={}, config=config)
+    return with_coming_guards(name, app, with_release(name, app, guards)[0]) if config else app
+
+
+def with_coming_guards(name: str, app: App, coming: App) -> App:
+    """Return ``app`` with the passwords and address rules that its next release adds.
+
+    The workers of both releases answer during a switch. The additions count as the release's
+    settings, so that they end with it.
+
+    :raises InvalidError: they conflict with the settings of the present release.
+    """
+    plain, wanted, origins = to_plain(app), to_plain(coming), dict(app.origins)
+    for key, origin in coming.origins.items():
+        old, new = _get(plain, key), _get(wanted, key)
+        added = None if origin == BY_HAND or old == new else _added_guard(app, key, old, new)
+        if added:
+            _set(plain, key, added)
+            origins[key] = origin
+    if coming.basic_auth and app.basic_auth_paths and not coming.basic_auth_paths:
+        _without(plain, {"basicAuthPaths": origins.pop("basicAuthPaths", BY_HAND)})
+    return app if plain == to_plain(app) else _checked(name, plain, origins)
+
+
+def _added_guard(app: App, key: str, old: Any, new: Any) -> Any:
+    """Return a value that admits no client whom ``app`` refuses; None to keep the old one."""
+    head, _ = _split(key)
+    if head == "deny" or (head == "basicAuthPaths" and old):
+        return list(dict.fromkeys((*(old or ()), *new)))
+    if head == "rules":
+        rule = tightened(app, key, new) or {}
+        access = {field: rule[field] for field in ("allow", "deny", "basicAuth") if field in rule}
+        return {**(old or {}), **access}
+    if head in {"basicAuth", "basicAuthPaths", "allow"} and not old:
+        return tightened(app, key, new)
+    return None
+
+
+def with_user_changes(app: App, changes: Mapping[str, Any]) -> App:
+    """Return ``app`` after a user's ``changes``, with their origin."""
+    if app.release is None:
+        return app
+    plain = to_plain(app)
+    changes = {stored_key(APP_KEYS, plain, key): value for key, value in changes.items()}
+    named = {key for change in changes for key in app.origins if _covers(change, key)}
+    origins = {
+        key: origin
+        for key, origin in app.origins.items()
+        if key not in named or app.is_removed(key)
+    }
+    for key, value in changes.items():
+        if value is not None and not _has(plain, key):
+            origins[key] = BY_HAND  # a default, which releases must not change
+    return msgspec.structs.replace(app, origins=origins)
+
+
+def without_unset_variables(before: App, app: App, changes: Mapping[str, Any]) -> App:
+    """Remove for good the detected variables that ``changes`` unset.
+
+    Unsetting all of ``env``, or a user's own value, restores a detected one unless it may be a
+    switch.
+
+    :param app: the result of the changes, with the settings of its release.
+    """
+    removed = {}
+    for name, value in app.env.items():
+        key = f"env.{name}"
+        if app.origins.get(key) == FOUND and changes.keys() & {key, "env"}:
+            # Releases record a user's values, too, and ``ood database`` sets logins as a user.
+            is_same = before.env.get(name) == value and not placeholders.DATABASE.search(value)
+            was_used = is_same or before.origins.get(key) == FOUND
+            if (was_used and key in changes) or _may_be_switch(key, value, FOUND):
+                removed[key] = BY_HAND
+    env = {name: value for name, value in app.env.items() if f"env.{name}" not in removed}
+    return msgspec.structs.replace(app, env=env, origins={**app.origins, **removed})
+
+
+def _may_be_switch(key: str, value: Any, origin: str) -> bool:
+    """Whether a setting may be a switch from an example, which must never return unasked."""
+    head, name = _split(key)
+    if (head, origin) != ("env", FOUND) or value in _OWN_WORDS:
+        return False
+    return is_plain_value(name, value) and (value == "1" or not QUANTITY.fullmatch(value))
+
+
+def _entries(values: Mapping[str, Any], origin: str) -> Iterator[tuple[str, Any]]:
+    """Yield each value as it is stored; entries of objects are separate, as ``KEY.ENTRY``."""
+    for key, value in values.items():
+        try:
+            plain = msgspec.to_builtins(parse_value(APP_KEYS, key, value))
+        except InvalidError as error:
+            faults = [_attributed(fault, {key: origin}) for fault in error.faults]
+            raise InvalidError(faults) from None
+        if APP_KEYS[key].kind.entries:
+            yield from ((f"{key}.{entry}", inner) for entry, inner in plain.items())
+        else:
+            yield key, plain
+
+
+def _covers(change: str, key: str) -> bool:
+    return key == change or key.startswith(f"{change}.")
+
+
+def _split(key: str) -> tuple[str, str]:
+    """Return key and entry; the entry is empty if the key has none."""
+    head, _, entry = key.partition(".")
+    return (
+        (head, entry) if entry and head in APP_KEYS and APP_KEYS[head].kind.entries else (key, "")
+    )
+
+
+def _has(plain: Mapping[str, Any], key: str) -> bool:
+    head, entry = _split(key)
+    return head in plain and (not entry or entry in plain[head])
+
+
+def _get(plain: Mapping[str, Any], key: str) -> Any:
+    head, entry = _split(key)
+    value = plain.get(head)
+    return value.get(entry) if entry and isinstance(value, Mapping) else value
+
+
+def _set(plain: dict[str, Any], key: str, value: Any) -> None:
+    head, entry = _split(key)
+    plain[head] = {**plain.get(head, {}), entry: value} if entry else value
+
+
+def _without(plain: dict[str, Any], origins: Mapping[str, str]) -> dict[str, Any]:
+    for key, origin in origins.items():
+        head, entry = _split(key)
+        if origin == BY_HAND or not _has(plain, key):
+            continue
+        if entry:
+            plain[head] = {one: value for one, value in plain[head].items() if one != entry}
+        if not entry or not plain[head]:
+            del plain[head]
+    return plain
+
+
+def _checked(name: str, plain: dict[str, Any], origins: Mapping[str, str]) -> App:
+    """Return the app that ``plain`` describes.
+
+    :raises InvalidError: it is invalid; names the values that come from a release.
+    """
+    plain["origins"] = dict(origins)
+    try:
+        return check_app(name or "app", plain)
+    except InvalidError as error:
+        raise InvalidError([_attributed(fault, origins) for fault in error.faults]) from None
+
+
+def _attributed(fault: Fault, origins: Mapping[str, str]) -> Fault:
+    origin = origins.get(fault.key, BY_HAND)
+    if origin == BY_HAND:
+        return fault
+    where = "was found in the release, and" if origin == FOUND else f"comes from {origin}, and"
+    return Fault(fault.key, f"{where} {fault.problem}", fault.allowed)
+
+
+def remembered(app: App, order: Order) -> Order:
+    """Fill in ``order`` from the app's settings and earlier answers."""
+    if app.source is None:
+        return order
+    answers = {**app.answers, **order.answers}
+    if order.script is not None:
+        answers[SCRIPT] = order.script
+    ref = order.ref if order.source or order.ref else app.ref
+    source = order.source or app.source
+    return msgspec.structs.replace(order, source=source, ref=ref, answers=answers, script=None)
+
+
+def on_release(
+    name: str, app: App, release: Release | None, order: Order | None = None
+) -> tuple[App, tuple[str, ...]]:
+    """Return ``app`` configured for ``release``, and the keys that a user overrides.
+
+    :param release: None means the app's own directory.
+    :param order: the release's order, which an app with a source stores.
+    :raises InvalidError: the release's settings conflict.
+    """
+    changes: dict[str, object] = {"release": None if release is None else release.name}
+    if order is not None and app.source is not None:
+        answers = {key: value for key, value in order.answers.items() if key != DATABASE}
+        changes.update(answers=answers)
+        if not (app.access_id and _UPLOAD.search(order.source or "")):  # developers set no source
+            changes.update(source=order.source, ref=order.ref)
+    elif order is not None and order.script is not None:
+        changes.update(script=order.script)
+    changed = msgspec.structs.replace(app, **changes)
+    return (
+        (without_release(changed), ()) if release is None else with_release(name, changed, release)
+    )
+
+
+def notes(name: str, release: Release, overruled: tuple[str, ...]) -> Iterator[str]:
+    """Describe a release, and the settings that a user has changed."""
+    yield from release.notes
+    if release.config:
+        yield f"settings from {release.config_file}: {', '.join(release.config)}"
+        yield from guard_warnings(release.config)
+    for key in overruled:
+        where = release.config_file if key.partition(".")[0] in release.config else "the release"
+        if isinstance(key, Loosening):
+            yield (
+                f"{key} from {where} is not used where it could loosen your own settings (to "
+                f"change them: ood config -a {quote(name)} -s {quote(key)} VALUE)"
+            )
+            continue
+        yield (
+            f"{key} stays as you set it; {where} has another value (to use that: ood config "
+            f"-a {quote(name)} --unset {quote(key)})"
+        )

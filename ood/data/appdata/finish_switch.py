@@ -1,0 +1,241 @@
+"""Completes a switch of releases, for as long as workers still run in the other one.
+
+A restart returns while old workers finish long requests, such as a slow upload.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from twisted.internet.interfaces import IReactorTime
+from twisted.logger import Logger
+
+from ood.common.background import Background, to_the_end
+from ood.common.clock import Condition
+from ood.common.userfiles import acting_as
+from ood.data.appdata import move_written_files, offloading, owndirectory, sharing
+from ood.data.appdata.release import ReleaseTree, SiteFiles, in_use
+from ood.deploy.core.releases import began_ns
+from ood.errors import ReleaseError, WorkerError
+from ood.model.document import App
+from ood.system import processes
+from ood.system.accounts import find
+from ood.system.processes import Process
+from ood.system.processtree import KILLED_SECONDS
+
+PASS_SECONDS = 3.0
+"""Interval between passes while workers linger: each reads the names of a whole release."""
+POLL_SECONDS = 0.1
+"""Interval between checks whether they have ended."""
+SLOW = 20
+"""Factor for both intervals once the workers must have ended: a job's run may go on for hours."""
+
+
+@dataclass(frozen=True)
+class _Pass:
+    """:ivar lingering: the processes that may write more.
+    :ivar failed: whether some are in a release that never became current.
+    :ivar commanded: the earlier releases whose commands may write more, from any directory.
+    """
+
+    notes: Sequence[str] = ()
+    lingering: Sequence[Process] = ()
+    failed: bool = False
+    commanded: frozenset[str] = frozenset()
+
+    @property
+    def is_final(self) -> bool:
+        return not self.lingering and not self.commanded
+
+
+class Gatherer:
+    """:param in_thread: runs a blocking function, and raises its disk errors as ReleaseError.
+    :param commanded: returns an app's releases in which an administrator's commands run.
+    """
+
+    log = Logger()
+
+    def __init__(
+        self,
+        apps: Path,
+        clock: IReactorTime,
+        in_thread: Callable[[Callable[[], Any]], Awaitable[Any]],
+        commanded: Callable[[str], Sequence[str]],
+    ) -> None:
+        self._apps = apps
+        self._clock = clock
+        self._in_thread = in_thread
+        self._commanded = commanded
+        self._followers: dict[str, Background] = {}
+
+    async def stop(self) -> None:
+        for name in list(self._followers):
+            await self.pause(name)
+
+    async def pause(self, name: str) -> None:
+        """Leave an app's files alone until :meth:`gather` is called again."""
+        await self._followers.setdefault(name, Background()).stop()
+
+    async def gather(self, name: str, app: App, before: App | None) -> Sequence[str]:
+        await self.pause(name)
+        deadline = self._deadline(app)
+        last = await self._pass(name, app, before, tell=True)
+        notes = [*last.notes]
+        while last.failed and self._clock.seconds() < deadline:  # its release is removed next
+            await self._wait(name, last)
+            last = await self._pass(name, app, before, tell=True)
+            notes += last.notes
+        if not last.is_final:
+            self._follow(name, app, before, last)
+        return list(dict.fromkeys(notes))
+
+    async def catch_up(self, name: str, app: App) -> None:
+        await self.pause(name)
+        last = await self._pass(name, app, None, tell=False)
+        if not last.is_final:
+            self._follow(name, app, None, last)
+
+    def _follow(self, name: str, app: App, before: App | None, last: _Pass) -> None:
+        async def follow(last: _Pass, deadline: float) -> None:
+            while not last.is_final:
+                await self._wait(name, last, 1 if self._clock.seconds() < deadline else SLOW)
+                last = await to_the_end(self._pass(name, app, before, tell=False))
+
+        follower = self._followers.setdefault(name, Background())
+        follower.run(f"keeping the files of {name}", follow(last, self._deadline(app)))
+
+    def _deadline(self, app: App) -> float:
+        """Return the time by which all workers have drained and stopped."""
+        return self._clock.seconds() + 2 * app.kill_timeout / 1000 + KILLED_SECONDS
+
+    async def _wait(self, name: str, last: _Pass, factor: int = 1) -> None:
+        def ended() -> bool:
+            is_commanded = not last.commanded.isdisjoint(self._commanded(name))
+            return not is_commanded and not any(map(processes.is_alive, last.lingering))
+
+        deadline = self._clock.seconds() + factor * PASS_SECONDS
+        await Condition(self._clock).until(ended, deadline, factor * POLL_SECONDS)
+
+    async def _pass(self, name: str, app: App, before: App | None, *, tell: bool) -> _Pass:
+        """:param tell: whether the admin gets the notes; otherwise they wait for a later pass."""
+        done: _Pass
+        home, commanded = self._apps / name, frozenset(self._commanded(name)) - {app.release}
+        work = partial(_gather, home, app, before, commanded, tell=tell)
+        trees = in_use(home, [before] if before and before.release != app.release else [])
+        try:
+            done = await self._in_thread(lambda: offloading.run(work, trees))
+        except (ReleaseError, WorkerError) as error:
+            done = _Pass([f"{error.message}; the files stay there until the next deployment"])
+        for note in done.notes:
+            self.log.warn("{app}: {note}", app=name, note=note)
+        return done
+
+
+def _gather(
+    home: Path, app: App, before: App | None, commanded: Collection[str], *, tell: bool
+) -> _Pass:
+    if not home.is_dir():
+        return _Pass()
+    with SiteFiles.opened(home, find(app.user, app.group), confined=app.confine) as site:
+        pending, earlier = site.pending, set(site.pending.notes)
+        if before is not None and before.release not in {None, app.release}:
+            site.note_replaced(before)
+        changed = bool(pending.releases or (tell and earlier))
+        copied: list[str] = []
+        if app.release is not None or (before is not None and before.release is not None):
+            copied = owndirectory.forget_copied(site, app.shared)
+        lingering: list[Process] = []
+        if app.release is not None and site.has(app.release):
+            current = site.current(app)
+            if before is not None and before.release != app.release and before.cwd:
+                lingering += _leave_directory(before, current, copied)
+            if pending.releases:
+                lingering += _gather_into(current, app, commanded)
+        elif app.release is None and app.is_program and before is not None and before.release:
+            lingering += _leave_releases(site)
+        others = pending.releases.keys() - {pending.replaced}
+        stayed = before is not None and before.release == app.release
+        failed = bool(lingering and others and app.release is not None and stayed)
+        notes = site.take_notes()
+        if not tell:
+            pending.notes, notes = notes, [note for note in notes if note not in earlier]
+        if changed or (notes and not tell):
+            site.save()
+        return _Pass(notes, lingering, failed, frozenset(commanded).intersection(pending.releases))
+
+
+def _gather_into(current: ReleaseTree, app: App, commanded: Collection[str]) -> list[Process]:
+    site, pending, static = current.site, current.site.pending, not app.is_program
+    lingering: list[Process] = []
+    for name, directory in list(pending.releases.items()):
+        ended = True
+        if name != current.name and site.has(name):
+            replaced = name == pending.replaced
+            if not static:
+                move_written_files.follow_renames(
+                    site.release(name, directory), has_failed=not replaced
+                )
+            source = site.release(name, directory)
+            running = _processes_in(site, source.tree.path)  # first: they may end during the scan
+            lingering += running
+            ended = not running and name not in commanded
+            source.adopt(current)
+            move_written_files.gather(
+                source, current, replaced=replaced, static=static, ended=ended
+            )
+            if not static:
+                sharing.link_entries(source, current)
+            if replaced and not static:
+                owndirectory.keep_lacking(source, current, app.cwd)
+        if ended:
+            del pending.releases[name]
+    if pending.replaced not in pending.releases:
+        pending.replaced = None
+    current.handover.carried = {}  # it has the copies that count
+    current.save()
+    site.forget_removed()
+    return lingering
+
+
+def _leave_releases(site: SiteFiles) -> list[Process]:
+    """Keep what the last release has written, if the site has returned to its own directory."""
+    name = site.pending.replaced
+    if name is None or not site.has(name):
+        return []
+    directory = site.pending.releases[name]
+    running = _processes_in(site, site.home / "releases" / name)
+    move_written_files.follow_renames(site.release(name, directory))
+    sharing.leave(site.release(name, directory))
+    return running
+
+
+def _leave_directory(before: App, current: ReleaseTree, copied: Collection[str]) -> list[Process]:
+    """Look for files that stay behind in ``cwd``, if the site ran there, or a copy of it."""
+    site = current.site
+    if before.release is None:
+        running = _processes_in(site, Path(before.cwd))
+        owndirectory.catch_up(current, before.cwd, began_ns(current.name), copied)
+        return running
+    if site.has(before.release):
+        old, new = site.release(before.release).record, current.record
+        if old is not None and new is not None and old.source == before.cwd != new.source:
+            owndirectory.catch_up(current, before.cwd, None)
+    return []
+
+
+def _processes_in(site: SiteFiles, directory: Path) -> list[Process]:
+    """Return the processes of the site's user whose working directory is in ``directory``."""
+    found = []
+    with acting_as(site.account.identity):  # the service may not inspect other users' processes
+        top = os.path.realpath(directory)
+        for process in processes.table().values():
+            with suppress(OSError):
+                if Path(f"/proc/{process.pid}/cwd").readlink().is_relative_to(top):
+                    found.append(process)
+    return found

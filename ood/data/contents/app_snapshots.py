@@ -1,0 +1,186 @@
+"""Keeps copies of sites on their machine, goes back to them, and pauses sites meanwhile."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
+from pathlib import Path
+
+from msgspec.structs import replace
+from zope.interface import implementer
+
+from ood.common.atomic import remedy
+from ood.common.background import to_the_end
+from ood.data.contents.journal import COMMITTED, PREPARING, Replacement
+from ood.data.contents.loads import Load, Loads
+from ood.data.contents.operations import operation
+from ood.data.contents.replacing import settings_of
+from ood.data.contents.saved import SavedDirectory
+from ood.data.contents.snapshots import Snapshots
+from ood.data.contents.targets import Target
+from ood.data.inventory import Inventory
+from ood.errors import ConflictError, OodError, UnavailableError
+from ood.interfaces.data import ISiteCopies
+from ood.model.apps.types import PROXY
+from ood.model.copies import KeptCopy, Occasion, Replaced, rollback_command
+from ood.model.document import App, to_plain
+from ood.model.logins import Login
+
+
+@implementer(ISiteCopies)
+class SiteCopies(Snapshots):
+    @operation
+    async def keep_database(self, name: str, engine: str) -> Replaced:
+        async with self._locked(name):
+            self._recovery.require_complete(name)
+            login = Loads(self._databases, name).require(engine)
+            sharers = tuple(await self.sharing(name, login))
+            inventory = Inventory(trees={}, databases=[login], sharers=sharers)
+            app = self._store.document.app(name)
+            copy = await self._keep(name, app, inventory, self.occasion("the database's removal"))
+            self._copies.prune(name)
+            (database,) = SavedDirectory(self._copies.find(name, copy.name)).site().databases
+            undo = rollback_command(name, copy.name)
+            return Replaced(copy=copy.name, undo=undo, notes=tuple(database.remarks()))
+
+    @operation
+    async def take_back(
+        self, site: str, copies: Sequence[tuple[str, str]], *, overwrite: bool = False
+    ) -> Replaced:
+        return await self._replace(
+            lambda: [self._target(app, self._copies.find(app, copy)) for app, copy in copies],
+            self.occasion("the rollback", apps=(site,)),
+            overwrite=overwrite,
+        )
+
+    @operation
+    async def load_dump(
+        self, name: str, engine: str, directory: Path, *, overwrite: bool = False
+    ) -> Replaced:
+        def targets() -> list[Target]:
+            loads = Loads(self._databases, name)
+            loads.loads.append(Load(engine, directory, loads.require(engine)))
+            return [Target(name, loads)]
+
+        occasion = self.occasion("the load of a dump", apps=(name,))
+        return await self._replace(targets, occasion, overwrite=overwrite)
+
+    @operation
+    async def hold(self, name: str, occasion: Occasion) -> KeptCopy:
+        app = await self._pause(name)
+        try:
+            return await self._keep(name, app, await self._saver.inventory(name, app), occasion)
+        except BaseException:
+            await to_the_end(self._release(name, None))
+            raise
+
+    @operation
+    async def pause(self, name: str) -> None:
+        await self._pause(name)
+
+    async def _pause(self, name: str) -> App:
+        """Lock and stop a site until :meth:`release`; return its previous settings."""
+        self._interrupt_backup(name)
+        await self._locks[name].acquire()
+        try:
+            await self._copies.dumped(name)
+            await self._recovery.settle(name)
+            app = self._store.document.app(name)
+            work = Replacement(state=PREPARING, before=to_plain(app), after=to_plain(app))
+            self._replacer.journals.write(name, work)
+        except BaseException:
+            self._locks[name].release()
+            raise
+        try:
+            await self._replacer.pause(name)
+        except BaseException:
+            await to_the_end(self._release(name, None))
+            raise
+        return app
+
+    @operation
+    async def release(self, name: str, after: App | None) -> None:
+        await self._release(name, after)
+
+    async def _release(self, name: str, after: App | None) -> None:
+        work = self._replacer.journals.read(name)
+        if work is None or work.before is None:
+            self._locks[name].release()
+            raise ConflictError(f"the record of why {name} is paused can't be read")
+        try:
+            if after is not None:
+                if after.type == PROXY:
+                    self._copies.remember(name, settings_of(name, work.before))
+                committed = replace(work, state=COMMITTED, after=to_plain(after))
+                self._replacer.journals.write(name, committed)
+                work = committed
+            await self._replacer.resume(name, work)
+        except (OodError, OSError) as error:
+            self._recovery.retry_later(name, error)
+            if work.state == PREPARING:
+                raise
+        finally:
+            self._locks[name].release()
+
+    @asynccontextmanager
+    async def untouched(self, name: str) -> AsyncIterator[None]:
+        """Finish all work on a site's data, and begin none during the block."""
+        async with self._locked(name):
+            self._recovery.require_complete(name)
+            if self._replacer.journals.read(name) is not None:
+                raise ConflictError(f"a restore of {name} is unfinished", "see: ood problems")
+            yield
+
+    async def suspend(self, name: str) -> None:
+        """Stop a site and hold its requests; unlike after :meth:`pause`, the caller resumes it."""
+        await self._replacer.pause(name)
+
+    async def resumed(self, app: str) -> None:
+        if self._recovery.is_pending(app):
+            async with self._locked(app):
+                self._recovery.dismiss(app)
+
+    def remember(self, name: str, app: App) -> None:
+        try:
+            if app.type != PROXY:
+                self._copies.remember(name, app)
+        except OSError as error:
+            reason = f"can't record where the data of {name} stays: {error.strerror}"
+            hint = remedy(error, f"check the owner of {self._copies.directory}")
+            raise UnavailableError(reason, hint, 0) from None
+
+    def releases_in_use(self, name: str) -> Sequence[str]:
+        return self._undos.releases(name)
+
+    def is_switching(self, name: str) -> bool:
+        work = self._replacer.journals.read(name)
+        return work is not None and work.state == COMMITTED
+
+    def former(self, name: str) -> App | None:
+        return self._copies.former(name)
+
+    def tenants(self, name: str) -> list[str]:
+        return self._tools.claims.tenants(name)
+
+    def mounts(self, name: str) -> list[str]:
+        return self._tools.claims.mounts(name)
+
+    async def users(self, name: str) -> Mapping[str, str]:
+        found: Mapping[str, str] = await self._in_thread(self._tools.claims.users, name)
+        return found
+
+    async def sharing(self, app: str, login: Login) -> Sequence[str]:
+        return await self._saver.sharing(app, login)
+
+    async def purge(self, app: str) -> None:
+        self._interrupt_backup(app)
+        async with self._locks[app]:
+            await self._copies.stop_jobs(app)
+            for journals in (self._replacer.journals, self._tools.loaded):
+                journals.remove(app)
+            self._recovery.dismiss(app)
+            await self._in_thread(self._copies.purge, app)
+            await self._recovery.complete(app)  # removes what is set aside
+            # After a move, its settings don't contain the user.
+            await self._planner.remove_user(app)
+            self._saver.secrets.forget(app)

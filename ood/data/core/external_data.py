@@ -1,0 +1,192 @@
+"""Finds the data that a site's variables point to."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from typing import NamedTuple
+from urllib.parse import unquote
+
+from ood.model.data.engines import PORTS
+from ood.model.logins import Login
+
+SCHEMES: Mapping[str, str] = {
+    **dict.fromkeys(("postgres", "postgresql", "pg"), "postgres"),
+    **dict.fromkeys(("mysql", "mysql2", "mariadb"), "mariadb"),
+    **dict.fromkeys(("redis", "rediss", "valkey"), "redis"),
+    **dict.fromkeys(("mongodb", "mongodb+srv"), "mongodb"),
+    **{name: name for name in ("mssql", "sqlserver", "libsql", "couchdb", "neo4j", "clickhouse")},
+}
+"""Database engines by URL scheme."""
+WORDS: Mapping[str, str] = {
+    **dict.fromkeys(("PG", "PSQL", "POSTGRES", "POSTGRESQL", "POSTGRESDB"), "postgres"),
+    **dict.fromkeys(("MYSQL", "MYSQLDB", "MARIADB"), "mariadb"),
+    **dict.fromkeys(("REDIS", "VALKEY"), "redis"),
+    **dict.fromkeys(("MONGO", "MONGODB"), "mongodb"),
+    **dict.fromkeys(("DB", "DATABASE", "SQL", "TYPEORM"), ""),
+}
+"""Database engines by the word in a variable's name; empty for any."""
+LOCAL_HOSTS = frozenset({"", "localhost", "127.0.0.1", "::1"})
+SYSTEM_DIRECTORIES = (
+    *("/bin", "/sbin", "/lib", "/lib64", "/usr/bin", "/usr/sbin", "/usr/lib", "/usr/share"),
+    *("/etc/ssl/certs", "/dev", "/proc", "/sys", "/run", "/var/run", "/tmp", "/var/tmp"),  # noqa: S108
+    *("/var/log", "/var/cache"),
+)
+"""Directories whose content belongs to packages, or isn't meant to last."""
+CONTENT_OPTIONS = frozenset(
+    {"schema", "currentSchema", "search_path", "charset", "timezone", "multipleStatements"}
+)
+"""Options of a URL that say how a driver reads a database, and not how it reaches the server."""
+
+_URL = re.compile(
+    r"(?:jdbc:)?([a-z0-9+]+)://(?:.*@)?(\[[^]]*\]|[^:/?;]*)(?::(\d{0,5}))?[^/?]*/?([^?]*)", re.I
+)
+_HOST = re.compile(
+    rf"((?:.*_)?({'|'.join(WORDS)})_?(?:_CONNECTION__)?)(?:HOST|HOSTNAME|SERVER)", re.I
+)
+_NAME_IN_OPTIONS = re.compile(r"(?:^|[?&; ])(?:db|dbname|database) ?= ?'?([^&;' ]+)", re.I)
+"""The database in a URL's query, or in a list of keywords such as ``host=db dbname=shop``."""
+_PATH = re.compile(
+    r"(?:--[\w-]+=)?(?:(?:file|sqlite3?):(?://)?)?"
+    r"(/[^?\0\n]*|(?:\./)?\.\./(?=[./]*[^./?])[^?\0\n]*)(?:\?.*)?"
+)
+
+
+class Reference(NamedTuple):
+    """A variable that leads to a database.
+
+    :ivar engine: empty if unknown; so is ``database``.
+    :ivar port: 0 if unknown.
+    :ivar name: the database that another variable names, if this one has only the host.
+    """
+
+    variable: str
+    engine: str
+    host: str
+    database: str
+    port: int = 0
+    name: str = ""
+
+    def leads_to(self, engine: str, host: str, database: str) -> bool:
+        if "," in host:  # of a list of servers, a reference has all up to the first port
+            host = host.partition(":")[0]
+        same_host = self.host == host or {self.host, host} <= LOCAL_HOSTS
+        same_engine = self.engine == engine or (not self.engine and engine != "redis")
+        return same_host and same_engine and self.database in {"", database}
+
+    def may_be(self, login: Login) -> bool:
+        """Whether nothing that is known, including port and name, tells it apart from a login's."""
+        is_whole = self.is_server_of(login)
+        database = self.database if is_whole else login.database
+        return (
+            self.leads_to(login.engine, login.host.lower(), database)
+            and (self.port == login.port or 0 in {self.port, login.port})
+            and (is_whole or self.name in {"", database})
+        )
+
+    def identifies(self, login: Login) -> bool:
+        """Whether it leads to a login's database, and not just to its host."""
+        is_whole = login.engine == "redis" or self.is_server_of(login)
+        return self.may_be(login) and bool(self.port if is_whole else self.database or self.name)
+
+    def is_server_of(self, login: Login) -> bool:
+        """Whether only the server counts, because a dump has all of its databases."""
+        is_own = login.engine == "mongodb" and not login.external and self.port == login.port
+        return is_own or self.engine == "redis"
+
+
+def uses(env: Mapping[str, str], login: Login) -> bool:
+    """Whether variables lead to a database, and not just to its host."""
+    return any(found.identifies(login) for found in references(env))
+
+
+def urls_of(env: Mapping[str, str], login: Login) -> list[str]:
+    """Return the variables with the URL of exactly this database; Redis's default one is 0."""
+    default = "0" if login.engine == "redis" else ""
+    return [
+        found.variable
+        for found in references(env)
+        if _URL.match(env[found.variable]) and found.may_be(login)
+        if (found.database or default) == (login.database or default)
+    ]
+
+
+def content_options(url: str) -> str:
+    """Return the part of a URL's query that holds on any server, with its question mark."""
+    options = url.partition("?")[2].split("&")
+    kept = "&".join(option for option in options if option.partition("=")[0] in CONTENT_OPTIONS)
+    return kept and f"?{kept}"
+
+
+def with_addresses(env: Mapping[str, str], logins: Sequence[Login]) -> dict[str, str]:
+    """Return variables with hosts and ports filled in, from the first login of each engine."""
+    found = dict(env)
+    for login in logins:
+        for key, text in (("host", login.host), ("port", str(login.port))):
+            placeholder = f"{{{login.engine}.{key}}}"
+            found = {name: value.replace(placeholder, text) for name, value in found.items()}
+    return found
+
+
+def diverted(
+    env: Mapping[str, str], given: Mapping[str, str], login: Login, saved: Collection[str]
+) -> Iterator[Reference]:
+    """Yield the variables from which a site takes its database, unless they name a saved one.
+
+    :param given: what ood would set them to, with placeholders.
+    :param saved: names of databases.
+    """
+    if login.engine == "redis" or (login.engine == "mongodb" and not login.external):
+        return  # a dump has all databases of the server
+    for variable, placeholder in given.items():
+        value = env.get(variable, "")
+        name = value if placeholder.endswith(".database}") else ""
+        if placeholder.endswith(".url}") and (found := _NAME_IN_OPTIONS.search(value)):
+            name = unquote(found[1])
+        if name and name not in saved and {"{", "$"}.isdisjoint(name):
+            yield Reference(variable, login.engine, login.host, "", login.port, name)
+
+
+def references(env: Mapping[str, str]) -> Iterator[Reference]:
+    """Yield the variables that name a database themselves, instead of by a placeholder."""
+    for variable, value in env.items():
+        url, named = _URL.match(value), _HOST.fullmatch(variable)
+        if url is not None and url[1].lower() in SCHEMES and "{" not in url[2]:
+            engine, host = SCHEMES[url[1].lower()], url[2].strip("[]").lower()
+            port = PORTS.get(engine, 0) if url[3] is None else int(url[3] or 0)
+            yield Reference(variable, engine, host, "" if "{" in url[4] else unquote(url[4]), port)
+        elif named is not None and value and "{" not in value:
+            host = "" if value.startswith("/") else value.lower()  # a socket
+            name = _beside(env, named[1], "DATABASE", "NAME", "DB")
+            number = _beside(env, named[1], "PORT")
+            port = int(number) if re.fullmatch("[0-9]{1,5}", number) else 0
+            yield Reference(variable, WORDS[named[2].upper()], host, "", port, name)
+
+
+def _beside(env: Mapping[str, str], prefix: str, *endings: str) -> str:
+    """Return the value of a variable that begins like a host's; empty if it is unknown."""
+    names = (prefix + (ending if prefix.isupper() else ending.lower()) for ending in endings)
+    value = next(filter(None, map(env.get, names)), "")
+    return "" if {"{", "$"} & {*value} else value
+
+
+def path_in(value: str, cwd: str = "") -> str:
+    """Return the absolute path that a variable or an argument names; empty if there is none.
+
+    :param cwd: a real path; with it, relative paths that lead out of it count, too.
+    """
+    found = _PATH.fullmatch(value)
+    path = "" if found is None else found[1].rstrip("/")
+    if path.startswith("."):
+        return cwd and posixpath.normpath(f"{cwd}/{path}")
+    return path
+
+
+def is_within(path: str, directory: str) -> bool:
+    """Whether a normalized path is the directory, or below it."""
+    return path == directory or path.startswith(f"{directory.rstrip('/')}/")
+
+
+def is_system_path(path: str) -> bool:
+    return any(is_within(path, directory) for directory in SYSTEM_DIRECTORIES)

@@ -1,0 +1,241 @@
+"""Follows the structure of a PostgreSQL dump: its databases, and whether it is whole."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from itertools import pairwise
+
+import msgspec
+
+from ood.data.core.postgres_lexer import (
+    Command,
+    Comment,
+    DumpError,
+    Item,
+    Rows,
+    Statement,
+    incomplete,
+)
+from ood.data.core.postgres_properties import Locale
+from ood.data.core.postgres_statements import Kind, kind_of, name_after, owner_of
+
+SYSTEM_DATABASES = frozenset({"", "postgres", "template1"})
+"""Those that every dump of pg_dumpall has; the empty name stands for the part before the first."""
+
+_HARMLESS = re.compile(r"\\(restrict|unrestrict|echo|set ON_ERROR_STOP)(\s[^\\`]*)?")
+_ENCODING = re.compile(r"\\encoding\s+(\w+)\s*")
+_CONNECT = re.compile(
+    r"""\\c(?:onnect)?\s+(?:-reuse-previous=on\s+)?("(?:[^"]|"")*"|[^\s;\\`]+)[^\\`]*"""
+)
+_PG_DUMP = re.compile(rb"-- PostgreSQL database (cluster )?dump( complete)?\s*")
+_VERSION = re.compile(rb"-- Dumped from database version (\d+)")
+_ADMINER = re.compile(rb"-- Adminer \S+ PostgreSQL .*dump")
+_ADMINER_END = re.compile(rb"-- \d{4}-\d\d-\d\d \d\d:\d\d")
+_MYSQL = re.compile(rb"-- (MySQL dump|MariaDB dump|phpMyAdmin SQL|Adminer \S+ (MySQL|MariaDB))")
+_CLEANING = re.compile(r"ALTER (FOREIGN )?TABLE |ALTER PUBLICATION |CREATE OR REPLACE VIEW ")
+"""What ``pg_dump --clean`` writes among its DROP statements."""
+_NEW_TABLE = re.compile(r"CREATE (?:UNLOGGED )?TABLE (\S+ \. \S+) ")
+_ACTING = re.compile(r"SET SESSION AUTHORIZATION '|ALTER DEFAULT PRIVILEGES FOR ROLE ")
+_BEFORE_ROLE = ("AUTHORIZATION", "ROLE")
+"""Other ways than OWNER TO in which a dump names an owner."""
+_OF_THE_SERVER = frozenset({Kind.IGNORED, Kind.SETTING, Kind.CREATE_DATABASE, Kind.PROPERTY})
+
+
+class Summary(msgspec.Struct, frozen=True, kw_only=True):
+    """What has to be known of a dump before it is loaded.
+
+    :ivar database: the name that the dump connects to for its content; empty if it has none.
+    :ivar locale: that of its CREATE DATABASE.
+    :ivar owners: the roles that own its objects, the one with the most first.
+    :ivar version: major version of its server; 0 if unknown.
+    """
+
+    database: str
+    locale: Locale | None
+    owners: tuple[str, ...]
+    extensions: tuple[str, ...]
+    version: int
+
+
+@dataclass
+class _Database:
+    locale: Locale | None = None
+    owners: Counter[str] = field(default_factory=Counter)
+    extensions: list[str] = field(default_factory=list)
+    tables: dict[str, int] = field(default_factory=dict)
+    """The number of the pg_dump within the file that creates each."""
+    has_definitions: bool = False
+    has_rows: bool = False
+
+
+class Outline:
+    """:ivar database: the one that the current statement is for."""
+
+    def __init__(self) -> None:
+        self.database = ""
+        self._databases: defaultdict[str, _Database] = defaultdict(_Database)
+        self._version = 0
+        self._pg_dumps = self._unfinished = 0
+        self._of_cluster = self._of_adminer = self._lacks_date = False
+        self._in_transaction = self._restricted = False
+        self._cleaning = True
+
+    def follow(self, items: Iterable[Item]) -> Iterator[tuple[Statement, Kind] | Rows]:
+        """Yield statements and rows, except for those that remove what an empty database lacks.
+
+        :raises DumpError: the dump has something that ood doesn't run.
+        """
+        for item in items:
+            if isinstance(item, Rows):
+                yield item
+            elif isinstance(item, Comment):
+                self._comment(item.text)
+            elif statement := self._command(item) if isinstance(item, Command) else item:
+                kind = kind_of(statement)
+                self._lacks_date = self._of_adminer
+                if not self._cleans(statement, kind):
+                    self._note(statement, kind)
+                    yield statement, kind
+
+    def _comment(self, text: bytes) -> None:
+        if mark := _PG_DUMP.fullmatch(text):
+            self._of_cluster |= bool(mark[1])
+            if mark[2]:
+                self._unfinished = max(self._unfinished - 1, 0)
+            else:
+                self._pg_dumps += 1
+                self._unfinished += 1
+                self._cleaning = True
+        elif version := _VERSION.match(text):
+            self._version = int(version[1])
+        elif _ADMINER.match(text):
+            self._of_adminer = True
+        elif _ADMINER_END.match(text):
+            self._lacks_date = False
+        elif _MYSQL.match(text) and not self._databases:
+            raise DumpError("this is a dump of MySQL or MariaDB, which PostgreSQL can't load")
+
+    def _command(self, command: Command) -> Statement | None:
+        if encoding := _ENCODING.fullmatch(command.text):
+            return Statement(f"SET client_encoding = '{encoding[1]}'".encode(), command.line)
+        if command.text.startswith(("\\restrict", "\\unrestrict")):
+            self._restricted = command.text.startswith("\\restrict")
+        if connect := _CONNECT.fullmatch(command.text):
+            self.database = _connected(connect[1])
+        elif not _HARMLESS.fullmatch(command.text):
+            name = command.text.split()[0][:20]
+            raise DumpError(
+                f"line {command.line} of the dump has psql's command {name}",
+                "ood runs no commands from a dump: remove that line",
+            )
+        return None
+
+    def _cleans(self, statement: Statement, kind: Kind) -> bool:
+        if not self._cleaning or kind in _OF_THE_SERVER or kind is Kind.BEGIN:
+            return False
+        if kind is Kind.DROP:
+            return True
+        first = self._pg_dumps and not self._databases[self.database].has_definitions
+        if first and _CLEANING.match(statement.head):
+            return True
+        self._cleaning = False
+        return False
+
+    def _note(self, statement: Statement, kind: Kind) -> None:
+        database = self._databases[self.database]
+        if kind is Kind.ROWS or statement.head.startswith("SELECT PG_CATALOG . SETVAL "):
+            database.has_rows = True
+        elif kind is Kind.DEFINITION:
+            database.has_definitions = True
+            new = _NEW_TABLE.match(statement.head)
+            if new and database.tables.setdefault(new[1], self._pg_dumps) != self._pg_dumps:
+                raise DumpError(
+                    f"the file has several dumps, and line {statement.line} would replace a table "
+                    "of an earlier one",
+                    "load a file with only one",
+                )
+        elif kind is Kind.OWNER:
+            database.owners[owner_of(statement)[1]] += 1
+        elif _ACTING.match(statement.head) and (name := name_after(statement, *_BEFORE_ROLE)):
+            database.owners[name.name] += 1
+        elif kind is Kind.EXTENSION and (name := name_after(statement, "EXTENSION")):
+            database.extensions.append(name.name)
+        elif kind is Kind.CREATE_DATABASE and (name := name_after(statement, "DATABASE")):
+            self._databases[name.name].locale = _locale(statement)
+        elif kind in {Kind.BEGIN, Kind.COMMIT}:
+            self._in_transaction = kind is Kind.BEGIN
+        elif kind is Kind.ROLLBACK:
+            raise DumpError(
+                f"line {statement.line} of the dump ends a transaction without committing it"
+            )
+
+    def summary(self) -> Summary:
+        """Judge the dump after its last statement.
+
+        :raises DumpError: it isn't the whole dump of one database.
+        """
+        if self._unfinished or self._lacks_date:
+            raise incomplete("its last line is missing")
+        if self._restricted and not self._pg_dumps:
+            raise incomplete("it begins with \\restrict, but doesn't end with \\unrestrict")
+        if self._in_transaction:
+            raise incomplete("it begins a transaction, but has no COMMIT")
+        name = self._choose()
+        database = self._databases[name]
+        if not database.has_definitions and not database.extensions:
+            if database.has_rows:
+                raise DumpError(
+                    "the dump has rows but no tables, as with pg_dump --data-only",
+                    "a load replaces everything; to add rows, pipe SQL into ood database shell",
+                )
+            if not self._pg_dumps:
+                raise DumpError("the dump is empty: it has no statement that creates anything")
+        return Summary(
+            database=name,
+            locale=database.locale,
+            owners=tuple(owner for owner, _ in database.owners.most_common()),
+            extensions=tuple(database.extensions),
+            version=self._version,
+        )
+
+    def _choose(self) -> str:
+        names = [
+            name
+            for name, found in self._databases.items()
+            if found.has_definitions or found.has_rows
+        ]
+        names = names or [name for name in self._databases if name not in SYSTEM_DATABASES]
+        if len(names) > 1:
+            listed = ", ".join(name or "one without a name" for name in names)
+            raise DumpError(
+                f"the dump has several databases: {listed}", "dump only the site's: pg_dump NAME"
+            )
+        if not names and self._of_cluster:
+            raise DumpError("this dump of pg_dumpall has no database", "use pg_dump NAME")
+        return names[0] if names else self.database
+
+
+def _connected(argument: str) -> str:
+    if argument.startswith('"'):
+        argument = argument[1:-1].replace('""', '"')
+    if argument.startswith("dbname="):
+        return re.sub(r"\\(.)", r"\1", argument.removeprefix("dbname=").removeprefix("'")[:-1])
+    return argument
+
+
+def _locale(statement: Statement) -> Locale | None:
+    names = [token.name for token in statement.tokens() if token.text != "="][3:]
+    options = dict(pairwise(names))
+    collate = options.get("lc_collate", options.get("locale"))
+    if collate is None:
+        return None
+    return Locale(
+        encoding=options.get("encoding", "UTF8").upper(),
+        collate=collate,
+        ctype=options.get("lc_ctype", options.get("locale", collate)),
+        provider=options.get("locale_provider", "libc")[:1].replace("l", "c"),
+        name=options.get("icu_locale", options.get("builtin_locale", "")),
+    )

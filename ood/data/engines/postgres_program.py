@@ -1,0 +1,180 @@
+"""The program that reads PostgreSQL's dumps, outside the service and as the site's user.
+
+It gets a dump as its standard input, and a :class:`Job` as its secret. It prints an
+:class:`Answer`.
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import suppress
+from threading import Thread
+from typing import IO
+
+import msgspec
+
+from ood.common.bootstrap import become
+from ood.data.core.postgres_digest import digest
+from ood.data.core.postgres_lexer import DumpError, Item, Lexer
+from ood.data.core.postgres_outline import Outline, Summary
+from ood.data.decompression import standard_input
+from ood.data.engines.lifetime import end_with
+from ood.data.engines.postgres_libpq import ServerError
+from ood.data.engines.postgres_loader import Load, Loader
+from ood.data.relayprogram import PIECE_BYTES
+from ood.model.logins import SECRET_FILE
+
+HEADER_BYTES = 512
+"""Size of a header of tar, which also covers that of pg_dump's own format."""
+ERROR_BYTES_MAX = 1000
+ARCHIVE, CUSTOM, FORMAT_OFFSET = b"PGDMP", b"\1", 10
+TAR, TAR_OFFSET, TAR_FIRST_MEMBER = b"ustar", 257, b"toc.dat\0"
+WRITERS = {15: 16, 16: 17}
+"""The first version of pg_dump that writes each minor version of the archive format."""
+
+
+class Job(msgspec.Struct, frozen=True, kw_only=True):
+    """Without ``load`` or ``digest``, the dump is only summarised.
+
+    :ivar restore: path of pg_restore.
+    :ivar zoned: see :func:`~ood.data.core.postgres_digest.digest`.
+    """
+
+    restore: str
+    load: Load | None = None
+    digest: bool = False
+    zoned: bool = True
+
+
+class Answer(msgspec.Struct, frozen=True, kw_only=True):
+    """:ivar error: message and hint."""
+
+    error: tuple[str, str] | None = None
+    summary: Summary | None = None
+    adaptations: list[str] = []
+    omissions: list[str] = []
+    digest: dict[str, str] = {}
+
+
+def main(user: str) -> int:
+    with open(SECRET_FILE, "rb") as secret:
+        job = msgspec.json.decode(secret.read(), type=Job)  # noqa: TID251 - written by the service
+    if user:
+        parent = os.getppid()
+        become(user)
+        end_with(parent)
+    try:
+        answer = _do(job)
+    except DumpError as error:
+        answer = Answer(error=(error.message, error.hint))
+    except ServerError as error:
+        answer = Answer(error=(f"PostgreSQL: {error}", ""))
+    sys.stdout.buffer.write(msgspec.json.encode(answer))
+    return 0
+
+
+def _do(job: Job) -> Answer:
+    items = _items(job.restore, standard_input(DumpError))
+    if job.load is not None:
+        adaptations, omissions = Loader(job.load).run(items)
+        return Answer(adaptations=adaptations, omissions=omissions)
+    outline = Outline()
+    statements = outline.follow(items)
+    sums = digest(statements, zoned=job.zoned) if job.digest else {}
+    for _ in statements:
+        pass
+    return Answer(summary=outline.summary(), digest=sums)
+
+
+def _items(restore: str, dump: IO[bytes]) -> Iterator[Item]:
+    if dump is not sys.stdin.buffer:  # a snapshot's compressed archive
+        header = dump.read(HEADER_BYTES)
+        dump.seek(0)
+        return _restored(restore, "custom", header, _Feeder(dump))
+    header = b""
+    if stat.S_ISREG(os.fstat(0).st_mode):
+        os.lseek(0, 0, os.SEEK_SET)
+        header = os.pread(0, HEADER_BYTES, 0)
+    is_tar = header.startswith(TAR, TAR_OFFSET)
+    if not is_tar and not header.startswith(ARCHIVE):
+        return iter(Lexer(dump.read))
+    if header.startswith(TAR_FIRST_MEMBER):
+        return _restored(restore, "tar", os.pread(0, HEADER_BYTES, HEADER_BYTES))
+    if not is_tar and header[FORMAT_OFFSET : FORMAT_OFFSET + 1] in {CUSTOM, b""}:
+        return _restored(restore, "custom", header)
+    raise DumpError(
+        "this is an archive of files, or part of a dump in pg_dump's directory format",
+        "unpack it, convert the directory, and load the result: pg_restore -f dump.sql DIRECTORY",
+    )
+
+
+class _Feeder(Thread):
+    """Writes a dump into a pipe.
+
+    :ivar pipe: the reading end.
+    """
+
+    def __init__(self, dump: IO[bytes]) -> None:
+        super().__init__(daemon=True)
+        self._dump = dump
+        self._error: Exception | None = None
+        self.pipe, self._inlet = os.pipe()
+        self.start()
+
+    def run(self) -> None:
+        try:
+            while piece := self._dump.read(PIECE_BYTES):
+                with suppress(BrokenPipeError):  # read on, because the checksum comes last
+                    while piece:
+                        piece = piece[os.write(self._inlet, piece) :]
+        except (DumpError, OSError) as error:
+            self._error = error
+        finally:
+            os.close(self._inlet)
+
+    def check(self) -> None:
+        """:raises DumpError: the dump is damaged."""
+        self.join()
+        if self._error is not None:
+            raise self._error
+
+
+def _restored(
+    restore: str, kind: str, header: bytes, feeder: _Feeder | None = None
+) -> Iterator[Item]:
+    """Yield an archive's SQL. pg_restore only converts it, and has no connection."""
+    with open(os.memfd_create("errors"), "rb") as errors:
+        command = (restore, f"--format={kind}", "--create", "--file=-")
+        stdin = feeder.pipe if feeder else None
+        process = subprocess.Popen(command, stdin=stdin, stdout=subprocess.PIPE, stderr=errors)  # noqa: S603 - PostgreSQL's program
+        if stdin is not None:
+            os.close(stdin)
+        output = process.stdout
+        assert output is not None
+
+        def read(size: int) -> bytes:
+            data = output.read(size)
+            if not data and feeder:
+                feeder.check()
+            if not data and process.wait() != 0:
+                said = os.pread(errors.fileno(), ERROR_BYTES_MAX, 0).decode("utf-8", "replace")
+                raise _unreadable(" ".join(said.split()), header)
+            return data
+
+        yield from Lexer(read)
+
+
+def _unreadable(said: str, header: bytes) -> DumpError:
+    if "unsupported version" in said:
+        minor = header[len(ARCHIVE) + 1]
+        version = WRITERS.get(minor, max(WRITERS.values()) + 1)
+        return DumpError(
+            f"the dump is an archive of pg_dump {version} or newer, which this machine's "
+            "pg_restore can't read",
+            f"install postgresql-client-{version} or newer, or dump as SQL: pg_dump --format=plain",
+        )
+    return DumpError(f"the dump is incomplete or damaged: {said}", "create or copy it again")

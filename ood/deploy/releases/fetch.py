@@ -1,0 +1,273 @@
+"""Finds, fetches and stores the sources of a release, as the app's user."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryFile
+
+import msgspec
+
+from ood.common import userfiles
+from ood.common.paths import UPLOADS_DIRECTORY
+from ood.deploy.archives.unpack import Archive, unpack
+from ood.deploy.core import releases as core
+from ood.deploy.releases.deploykeys import DeployKey
+from ood.deploy.releases.files import RELEASE_MODE
+from ood.deploy.releases.steps import Steps
+from ood.errors import Fault, InvalidError, ReleaseError, without_logins
+from ood.model.deployment.release import Commit
+from ood.system.accounts import SystemUser, describe, find, obstacle
+
+FETCH_SECONDS_MAX = 900.0
+"""Timeout for fetching sources: a large repository over a slow line."""
+SYNC_SECONDS_MAX = 300.0
+"""Timeout for flushing the files to the disk."""
+
+COMMIT_SECONDS_MAX = 30.0
+"""Timeout for git's report of the checked out commit."""
+_BETWEEN = " | "
+"""Separates parts of a message, which also appears in the build's output."""
+_LARGE = "it uses Git LFS"
+
+
+def source_of(text: str, ref: str | None, account: SystemUser) -> core.Source:
+    """Parse a source, and check that ``account`` can access it.
+
+    :raises InvalidError: there is none.
+    :raises ReleaseError: the account may not read it.
+    """
+    allowed = "the path of a directory or an archive, or a git URL"
+    try:
+        source = core.parse_source(text, ref)
+    except core.RefError as error:
+        raise InvalidError([Fault("ref", str(error), "a branch, tag or commit")]) from None
+    except ValueError as error:
+        raise InvalidError([Fault("source", str(error), allowed)]) from None
+    if isinstance(source, core.GitSource) and userfiles.is_file(source.url):
+        problem = "a ref requires a git repository, not an archive"
+        raise InvalidError([Fault("ref", problem, "none")])
+    if isinstance(source, core.DirectorySource):
+        if userfiles.is_file(source.path):
+            return core.ArchiveSource(source.path)
+        if f"/{UPLOADS_DIRECTORY}/" in source.path and not userfiles.exists(source.path):
+            raise ReleaseError(
+                f"{os.path.basename(source.path)} was uploaded in the browser or from another "
+                "machine, and isn't kept",
+                "upload the next version there, or specify a source: ood deploy APP SOURCE",
+            )
+        if not userfiles.is_directory(source.path):
+            problem = "is no file" if userfiles.exists(source.path) else "does not exist"
+            raise InvalidError([Fault("source", f"{source.path} {problem}", allowed)])
+        _reader(account, Path(source.path))
+        if _is_bare_repository(source.path):
+            return core.GitSource(source.path, None)
+    return source
+
+
+def _is_bare_repository(path: str) -> bool:
+    """Whether a directory is a bare git repository, whatever its name."""
+    parts = [userfiles.is_directory(f"{path}/{name}") for name in ("objects", "refs")]
+    return all(parts) and userfiles.is_file(f"{path}/HEAD")
+
+
+def _blocker(account: SystemUser, path: Path) -> Path | None:
+    """Return the path that keeps ``account`` from reading a directory; None if it can read it.
+
+    :raises ReleaseError: nobody can read it.
+    """
+    try:
+        return obstacle(account, path, os.R_OK) or obstacle(account, path, os.X_OK)
+    except (OSError, RuntimeError) as error:
+        raise ReleaseError(f"{path} can't be read: {error}", "use another source") from None
+
+
+def _reader(account: SystemUser, path: Path) -> SystemUser:
+    """Return the user who reads a directory for an app: the app's, or else one who can change it.
+
+    :raises ReleaseError: the app's user can't read it, and no other may do so.
+    """
+    blocker = _blocker(account, path)
+    if blocker is None:
+        return account
+    if os.geteuid() == 0:
+        with suppress(OSError):  # that user can't access it either
+            reader = find(str(userfiles.owner_of(path)), None)
+            if reader.uid != account.uid and _blocker(reader, path) is None:
+                return reader
+    reason = f"user {account.name} can't read {blocker} ({describe(blocker)})"
+    hint = f"give {account.name} permission, or deploy an archive, which ood opens itself"
+    raise ReleaseError(reason, hint)
+
+
+def _locked_repository(account: SystemUser, url: str) -> Path | None:
+    """Return the directory of a local repository that an app's user can't read."""
+    path = Path(url.removeprefix("file://"))
+    if not path.is_absolute() or not userfiles.exists(path) or _blocker(account, path) is None:
+        return None
+    own = path / ".git"
+    return own if userfiles.is_directory(own) else path
+
+
+def _where_large_files_are(line: str) -> tuple[str, ...]:
+    """Return a command that runs a shell line in each repository or submodule that uses LFS."""
+    script = f"""if [ -n "$(git ls-files ':(attr:filter=lfs)')" ]; then {line}; fi"""
+    return ("sh", "-c", f'{script} && git submodule -q foreach --recursive "$1"', "sh", script)
+
+
+class SourceFetch:
+    """Fetches the sources of one release into its directory.
+
+    :param keep: a path that must exist in the sources; see
+        :meth:`~ood.deploy.archives.tree.Tree.finish`.
+    :param keys: directory of the keys for private repositories.
+    """
+
+    def __init__(self, steps: Steps, keep: str, keys: Path) -> None:
+        self._steps = steps
+        self._keys = keys
+        self._keep = keep
+        self._target = steps.context.target
+
+    async def fetch(self, source: core.Source) -> None:
+        await self._fetch(source)
+        if not isinstance(source, core.GitSource):  # a read-only copy can't be built
+            await self._steps.run(("chmod", "-R", "u+rwX", self._target), FETCH_SECONDS_MAX)
+        # cp and tar copy the mode of the original directory.
+        os.chmod(self._target, RELEASE_MODE)
+
+    async def _fetch(self, source: core.Source) -> None:
+        if isinstance(source, core.ArchiveSource):
+            if await self._unpack(source):
+                return
+            source = core.GitSource(source.path, None)
+        match source:
+            case core.GitSource():
+                shown = f"{without_logins(source.url)} {source.ref or ''}".rstrip()
+                self._steps.begin(f"fetching {shown}")
+                await self._clone(source)
+            case core.NpmSource():
+                package = msgspec.json.format(msgspec.json.encode(core.package_of(source)))
+                self._steps.write("package.json", package.decode())
+            case core.DirectorySource():
+                self._steps.begin(f"copying {source.path}")
+                await self._copy(source)
+
+    async def _copy(self, source: core.DirectorySource) -> None:
+        """Copy a directory; if the app's user can't read it, its owner packs it for that user."""
+        reader = _reader(self._steps.context.account, Path(source.path))
+        if reader is self._steps.context.account:
+            for command in core.fetch_commands(source, self._target):
+                await self._steps.run(command, FETCH_SECONDS_MAX)
+            return
+        await self._hand_over(source.path, reader, self._target)
+
+    async def _hand_over(self, path: str, reader: SystemUser, target: str) -> None:
+        """Let ``reader`` pack a directory, and the app's user unpack it into ``target``."""
+        with TemporaryFile(dir=Path(self._target).parent) as packed:
+            os.fchmod(packed.fileno(), 0o666)  # it has no name, so nobody else can open it
+            pack = ("tar", "-c", "-f", "/proc/self/fd/0", "-C", path, ".")
+            await self._steps.run(
+                pack, FETCH_SECONDS_MAX, directory="/", stdin=packed.fileno(), account=reader
+            )
+            packed.seek(0)
+            take = ("tar", "-x", "--no-same-owner", "-f", "-", "-C", target)
+            await self._steps.run(take, FETCH_SECONDS_MAX, stdin=packed.fileno())
+
+    async def _clone(self, source: core.GitSource) -> None:
+        locked = _locked_repository(self._steps.context.account, source.url)
+        if locked is not None:
+            await self._clone_locked(source, locked)
+            return
+        key = DeployKey(self._keys, source.url, self._steps)
+        with key.lent() as ssh:
+            try:
+                await self._fetch_git(source, {**core.git_environment(source.url), **ssh})
+            except ReleaseError as error:
+                raise await key.explained(error) from None
+
+    async def _clone_locked(self, source: core.GitSource, path: Path) -> None:
+        """Clone a repository that only its owner can read, such as one in root's home."""
+        reader = _reader(self._steps.context.account, path)
+        copy = os.path.join(self._steps.context.cache, "repository")
+        # The branches of a copy that a crash has left would hide newer, packed ones.
+        await self._steps.run(("rm", "-rf", copy), FETCH_SECONDS_MAX)
+        await self._steps.run(("mkdir", "-p", copy), FETCH_SECONDS_MAX)
+        try:
+            await self._hand_over(str(path), reader, copy)
+            local = core.GitSource(f"file://{copy}", source.ref)
+            await self._fetch_git(local, core.git_environment(local.url))
+        finally:
+            await self._steps.run(("rm", "-rf", copy), FETCH_SECONDS_MAX)
+
+    async def _fetch_git(self, source: core.GitSource, env: dict[str, str]) -> None:
+        home, own = self._steps.context.cache, self._steps.context.env.get("HOME", "")
+        for command in core.local_git_settings(source.url, home, own):
+            await self._steps.run(command, FETCH_SECONDS_MAX)
+            env["HOME"] = home
+        if source.ref is not None and core.may_be_short_commit(source.ref):
+            source = core.GitSource(source.url, await self._in_full(source.url, source.ref, env))
+        for command in core.fetch_commands(source, self._target):
+            await self._steps.run(command, FETCH_SECONDS_MAX, env=env)
+        await self._fetch_large_files(env)
+
+    async def _in_full(self, url: str, ref: str, env: dict[str, str]) -> str:
+        """Return the full ID of a commit, without which servers don't send it.
+
+        A branch or tag of that name comes first, as in git.
+        """
+        run = partial(self._steps.run, seconds=FETCH_SECONDS_MAX, env=env)
+        url, names = core.remote_url(url), (f"refs/heads/{ref}", f"refs/tags/{ref}")
+        if any(line.endswith(names) for line in await run(("git", "ls-remote", "--", url, *names))):
+            return ref
+        history = os.path.join(self._steps.context.cache, "history")
+        await run(("rm", "-rf", history))
+        try:
+            options = ("-q", "--bare", "--no-local", "--filter=tree:0")  # commits without files
+            await run(("git", "clone", *options, "--", url, history))
+            *_, commit = await run(
+                ("git", f"--git-dir={history}", "rev-parse", "--verify", f"{ref}^{{commit}}")
+            )
+        finally:
+            await run(("rm", "-rf", history))
+        return commit.strip()
+
+    async def _fetch_large_files(self, env: dict[str, str]) -> None:
+        """Replace the pointers of Git LFS in the repository and its submodules."""
+        ask = _where_large_files_are(f"echo {_LARGE}")
+        if _LARGE not in await self._steps.run(ask, FETCH_SECONDS_MAX, env=env):
+            return
+        self._steps.begin("fetching large files (Git LFS)")
+        self._steps.found("git-lfs")
+        # Without its filters, git-lfs fetches the files but leaves pointers in their place.
+        pull = _where_large_files_are("git lfs install --local --skip-repo && git lfs pull")
+        await self._steps.run(pull, FETCH_SECONDS_MAX, env=env)
+
+    async def commit(self) -> Commit | None:
+        """Return the commit that was checked out; None without a repository."""
+        if not userfiles.is_directory(Path(self._target, ".git")):
+            return None
+        show = ("git", "-C", self._target, "log", "-1", f"--format=%H{_BETWEEN}%an{_BETWEEN}%s")
+        try:
+            *_, last = await self._steps.run(show, COMMIT_SECONDS_MAX)
+            name, author, message = last.split(_BETWEEN, 2)
+        except (ReleaseError, ValueError):
+            return None  # an empty repository, or no git where a directory was copied
+        return Commit(name=name, author=author, message=message)
+
+    async def _unpack(self, source: core.ArchiveSource) -> bool:
+        """Unpack an archive; return False if a URL turns out to be something else."""
+        archive = Archive(source.path, without_logins(source.path), source.certain)
+        self._steps.begin(f"{'fetching' if archive.remote else 'unpacking'} {archive.shown}")
+        context = self._steps.context
+        account, env = context.account, context.env
+        return await unpack(
+            self._steps.runner, archive, self._target, account, env, keep=self._keep
+        )
+
+    async def settle(self) -> None:
+        """Flush the files to the disk before the document relies on them."""
+        self._steps.begin("writing to the disk")
+        await self._steps.run(("sync", "-f", self._target), SYNC_SECONDS_MAX)

@@ -1,0 +1,200 @@
+"""What a new release takes over from the current one: its fixes, and on request its sources."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import replace
+from datetime import datetime
+from hashlib import sha256
+from pathlib import Path
+from shlex import quote
+
+import msgspec
+from msgspec import structs
+
+from ood.common import userfiles
+from ood.deploy.core.pinning import LOCK_BYTES_MAX
+from ood.deploy.core.releases import ArchiveSource, GitSource, NpmSource, Source
+from ood.deploy.releases.fetch import source_of
+from ood.deploy.releases.files import ReleaseFiles
+from ood.deploy.releases.fixes import Fixed, Fixing
+from ood.errors import InvalidError, OtherSourcesError, ReleaseError, without_logins
+from ood.model.data.engines import SQL
+from ood.model.deployment.build_variables import built_in_digest
+from ood.model.deployment.release import (
+    Commit,
+    FixOrder,
+    NothingNewError,
+    Order,
+    PushOrder,
+    Release,
+)
+from ood.model.document import App, to_plain
+from ood.model.plan import PLAN_SETTINGS
+from ood.model.values import semver
+from ood.system.accounts import SystemUser
+from ood.system.command import package
+
+_WITH_REF = re.compile(r"(.+) [A-Za-z0-9][A-Za-z0-9._/@+-]*")
+
+
+def build_settings(app: App) -> str:
+    """Return a digest of the administrator's settings for the plan; empty without any."""
+    own = to_plain(app)
+    values = [(key, own[key]) for key in PLAN_SETTINGS if key in own]
+    return sha256(msgspec.json.encode(values)).hexdigest() if values else ""
+
+
+class Successor:
+    """Relates one new release to the current one.
+
+    :ivar order: the order, with the current release's options if it repeats its sources.
+    :ivar current: the record of the current release, if any.
+    """
+
+    def __init__(self, name: str, app: App, order: Order, files: ReleaseFiles) -> None:
+        self._name, self._app, self._files = name, app, files
+        self.current = files.read(name, app.release) if app.release else None
+        self._repeated = self.current if order.security or order.repeat else None
+        self._ordered = order.fixes if isinstance(order, FixOrder) else ()
+        self._fixed = Fixed()
+        self._notes: tuple[str, ...] = ()
+        self.order = structs.replace(order, build=self._repeated.build) if self._repeated else order
+
+    def source(self, account: SystemUser) -> Source:
+        """Return the source; if it is repeated, at the current commit or version."""
+        own, current = self.order.source or self._app.cwd, self._repeated
+        if current is None:
+            return source_of(own, self.order.ref, account)
+        commit = current.commit.name if current.commit else None
+        with_ref = commit and not userfiles.exists(current.source)
+        found = _WITH_REF.fullmatch(current.source) if with_ref else None
+        text = found[1] if found else current.source
+        has_login = text == without_logins(own.removeprefix("git+"))
+        try:
+            source = source_of(own if has_login else text, commit if found else None, account)
+        except InvalidError:
+            raise self._other_sources(current, "is gone") from None
+        match source:
+            case NpmSource(name=name):
+                return NpmSource(
+                    name, _version(self._files.directory(self._name, current.name), name)
+                )
+            case GitSource(url=url) | ArchiveSource(path=url, certain=False) if commit:
+                return GitSource(url, commit)
+        return source
+
+    def undoes_rollback(self, fetched: Commit | None, releases: Sequence[Release]) -> bool:
+        """Whether a webhook would deploy an app that was rolled back, without any news.
+
+        :param releases: the app's releases, newest first.
+        """
+        if not isinstance(self.order, PushOrder) or fetched is None or not releases:
+            return False
+        latest = _last_fetched(releases)
+        current = next((release for release in releases if release.current), None)
+        if current is not None and current.name >= latest.name and current.commit == latest.commit:
+            return False
+        deployed = {release.commit.name for release in releases if release.commit}
+        is_replay = self.order.commits <= deployed - {fetched.name}
+        return is_replay or fetched == latest.commit
+
+    def check_sources(self, source: Source, digest: str, engines: Sequence[str]) -> None:
+        """Compare the fetched sources with those of the current release.
+
+        :param engines: those of the app's databases; a new one needs its tables.
+        :raises NothingNewError: they are the same, and no new release is forced.
+        :raises ReleaseError: the same sources were ordered, and these differ.
+        """
+        current = self.current
+        if current is None:
+            return
+        if self._repeated is None:
+            is_same = (current.digest, current.built_in) == (digest, built_in_digest(self._app.env))
+            is_same = is_same and current.build_settings == build_settings(self._app)
+            used = {*engines} & {*SQL} - {*current.unused_databases}
+            is_prepared = all(map(current.is_prepared_for, used))
+            if self.order.if_new and is_same and is_prepared and not self.order.fresh:
+                raise NothingNewError
+        elif digest != current.digest and not isinstance(source, GitSource | NpmSource):
+            serves = self._app.running and not current.missing_databases
+            if self.order.security or serves:
+                raise self._other_sources(current, "has changed")
+            self._notes = (f"{current.source} has changed, so this release has its present files",)
+
+    def _other_sources(self, current: Release, what: str) -> ReleaseError:
+        return (ReleaseError if self.order.security else OtherSourcesError)(
+            f"the same sources can't be built again: {current.source} {what} since release "
+            f"{current.name}",
+            f"deploy the present ones (ood deploy {quote(self._name)}), then repeat this command",
+        )
+
+    async def fix(self, fixing: Fixing) -> Fixed:
+        """Apply the ordered fixes, and those of the current release that nobody has waived.
+
+        :raises ReleaseError: a security update would change nothing.
+        :raises NothingNewError: the same, if no new release is forced.
+        """
+        inherited, waived = self.current.fixes if self.current else (), self._app.acknowledged
+        kept = (fix for fix in inherited if not {*fix.advisories} <= {*waived})
+        fixed = await fixing.apply(
+            tuple(dict.fromkeys((*kept, *self._ordered))), self._earlier_lock
+        )
+        made = {(pin.package, pin.after) for pin in fixed.pins}
+        ordered = {(fix.package, fix.version) for fix in self._ordered}
+        is_resolved_anew = bool(fixed.own_files)  # which may have brought the fixed versions
+        if self.order.security and not made & ordered and not is_resolved_anew:
+            if self.order.if_new and self.current is not None:
+                raise NothingNewError
+            names = ", ".join(sorted({fix.package for fix in self._ordered}))
+            raise ReleaseError(
+                f"its package manager can't replace {names}, which may be bundled with another "
+                "package, or missing from its lock file",
+                f"a developer has to update it; for the versions: ood audit {quote(self._name)}",
+            )
+        self._fixed = replace(fixed, fixes=tuple(dict.fromkeys((*fixed.fixes, *self._ordered))))
+        return self._fixed
+
+    def _earlier_lock(self, path: str) -> str:
+        """Return the lock file that the repeated release was installed with; blocks on the disk.
+
+        It is empty if the site may have changed the file since, to choose packages for itself.
+        """
+        if self._repeated is None:
+            return ""
+        file = self._files.directory(self._name, self._repeated.name) / path
+        made = datetime.fromisoformat(self._repeated.time.replace("Z", "+00:00")).timestamp()
+        with suppress(OSError, UnicodeError), open(userfiles.open_file(file), "rb") as lock:
+            text, status = lock.read(LOCK_BYTES_MAX).decode(), os.fstat(lock.fileno())
+            if status.st_uid == 0 or status.st_ctime <= made:
+                return text
+        return ""
+
+    def recorded(self, record: Release) -> Release:
+        """Return the new release's record with its fixes and its origin."""
+        if self._repeated is not None:
+            record = structs.replace(
+                record, source=self._repeated.source, digest=self._repeated.digest
+            )
+        notes = (*record.notes, *self._fixed.notes)
+        return structs.replace(
+            record, build=self.order.build, fixes=self._fixed.fixes, notes=(*notes, *self._notes)
+        )
+
+
+def _last_fetched(releases: Sequence[Release]) -> Release:
+    """Return the newest release that is not just the security update of an older one."""
+    return next(
+        release
+        for at, release in enumerate(releases)
+        if not release.fixes or all(older.commit != release.commit for older in releases[at + 1 :])
+    )
+
+
+def _version(release: Path, name: str) -> str:
+    """Return the version of the npm package that a release was made from."""
+    manifests = (package(str(release / "node_modules" / name)), package(str(release)))
+    return next(filter(semver.is_version, (str(found.get("version")) for found in manifests)), "")

@@ -1,0 +1,1 @@
+"""Who may reach an app, and how a change of settings affects that."""

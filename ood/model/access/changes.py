@@ -1,0 +1,105 @@
+"""Names what a change of settings opens, and what a new guard leaves open.
+
+It compares who has access, not the settings, so it needs no list of possible mistakes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from functools import cache
+
+from ood.model.access.effective import (
+    Access,
+    Addresses,
+    access_at,
+    guarded_paths,
+    is_within,
+    networks_of,
+)
+from ood.model.access.route_changes import side_openings
+from ood.model.document import App, Document
+from ood.model.values.networks import EVERYBODY
+
+NAMED_MAX = 5
+"""Users or networks that one sentence names."""
+
+
+def openings(before: Document, after: Document) -> list[str]:
+    """Describe, in sentences, how the sites of ``before`` are less guarded in ``after``."""
+    found: list[str] = []
+    for name, app in after.apps.items():
+        old = before.apps.get(name)
+        if old is None or old == app or not app.is_site:
+            continue
+        found += site_openings(name, old, app)
+        if old.part_of != app.part_of and before.inherits_guards(name):
+            found.append(f"The guards of {old.part_of} no longer cover {name}.")
+    found += (
+        f"allow of {name} names a trusted proxy, but is compared with its visitors' addresses, so "
+        "they are refused. Remove it there. To admit only requests that come through the proxy: "
+        "ood config -s trustedProxiesOnly true"
+        for name in sorted(_allowing_proxies(after) - _allowing_proxies(before))
+    )
+    return [*found, *side_openings(before, after)]
+
+
+def _allowing_proxies(document: Document) -> set[str]:
+    """Return the apps whose ``allow`` names a trusted proxy; this machine is also a client."""
+    proxies = set(document.settings.trusted_proxies) - {"127.0.0.1/32", "::1/128", *EVERYBODY}
+    return {
+        name
+        for name, app in document.apps.items()
+        if any(proxies.intersection(rule.allow or ()) for rule in app.rules.values())
+        or proxies.intersection(app.allow)
+    }
+
+
+def site_openings(name: str, before: App, after: App) -> Iterator[str]:
+    """Yield a sentence for each path that is opened, or that a new guard above it doesn't cover."""
+    paths = sorted(guarded_paths(before) | guarded_paths(after))
+    old = {path: access_at(before, path) for path in paths}
+    new = {path: access_at(after, path) for path in paths}
+    gains = cache(_gains)
+    for index, path in enumerate(paths):
+        above = next((outer for outer in reversed(paths[:index]) if is_within(path, outer)), None)
+        opened = gains(old[path], new[path])
+        if opened and (above is None or opened != gains(old[above], new[above])):
+            yield f"{name}{path} is now open {' and '.join(opened)}."
+        elif above is not None and not opened and gains(new[above], old[above]):
+            known = gains(old[above], old[path])
+            left = [gain for gain in gains(new[above], new[path]) if gain not in known]
+            if left:
+                yield f"{name}{path} stays open {' and '.join(left)}, because of its own rule."
+
+
+def _gains(strict: Access, loose: Access) -> tuple[str, ...]:
+    """Describe the clients that ``loose`` admits and ``strict`` refuses."""
+    found = []
+    if strict.users and not loose.users:
+        found.append("without a password")
+    elif strict.users and loose.users - strict.users:
+        found.append(f"to the user {_named(sorted(loose.users - strict.users))}")
+    if addresses := _further_addresses(strict, loose):
+        found.append(f"to {addresses}")
+    if strict.needs_certificate and not loose.needs_certificate:
+        found.append("without a client certificate")
+    if strict.has_rate_limit and not loose.has_rate_limit:
+        found.append("without a rate limit")
+    return tuple(found)
+
+
+def _further_addresses(strict: Access, loose: Access) -> str:
+    if (strict.allow, strict.deny) == (loose.allow, loose.deny):
+        return ""
+    old, new = Addresses(strict.allow, strict.deny), Addresses(loose.allow, loose.deny)
+    networks = networks_of(old, new)
+    further = [str(net) for net in networks if new.allows(net) and not old.allows(net)]
+    if {*EVERYBODY} <= {*further}:
+        return "all addresses that it doesn't deny" if loose.deny else "all addresses"
+    return _named(further)
+
+
+def _named(names: Iterable[str]) -> str:
+    listed = list(names)
+    more = len(listed) - NAMED_MAX
+    return ", ".join(listed[:NAMED_MAX]) + (f" and {more} more" if more > 0 else "")

@@ -1,0 +1,70 @@
+"""Who has access to a site at a path, by its settings."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from ipaddress import ip_network
+
+import msgspec
+
+from ood.model.document import App
+from ood.model.http.urlpath import is_below
+from ood.model.values.networks import EVERYBODY, Network
+
+
+class Addresses:
+    """``allow`` and ``deny``, asked about whole networks."""
+
+    def __init__(self, allow: Iterable[str] | None, deny: Iterable[str] | None) -> None:
+        self.decisions = {ip_network(text): True for text in allow or ()}
+        self._otherwise = not self.decisions
+        self.decisions |= {ip_network(text): False for text in deny or ()}
+
+    def match(self, network: Network) -> Network | None:
+        """Return the narrowest listed network that contains ``network``."""
+        around = (network.supernet(bits) for bits in range(network.prefixlen + 1))
+        return next((wider for wider in around if wider in self.decisions), None)
+
+    def allows(self, network: Network) -> bool:
+        found = self.match(network)
+        return self._otherwise if found is None else self.decisions[found]
+
+
+def networks_of(*lists: Addresses) -> list[Network]:
+    """Return networks such that every address is treated like the narrowest one around it."""
+    listed = (network for addresses in lists for network in addresses.decisions)
+    return list(dict.fromkeys((*map(ip_network, EVERYBODY), *listed)))
+
+
+class Access(msgspec.Struct, frozen=True):
+    """The guards at one path.
+
+    :ivar users: who may log in; empty if no password is needed.
+    """
+
+    users: frozenset[str]
+    allow: tuple[str, ...]
+    deny: tuple[str, ...]
+    needs_certificate: bool
+    has_rate_limit: bool
+
+
+def guarded_paths(app: App) -> set[str]:
+    """Return the paths at which access may differ from that above, without a final slash."""
+    ruled = (path for path, rule in app.rules.items() if rule.is_guard)
+    return {"", *(path.rstrip("/") for path in (*ruled, *app.basic_auth_paths))}
+
+
+def is_within(path: str, prefix: str) -> bool:
+    return is_below(path.encode(), prefix.rstrip("/").encode())
+
+
+def access_at(app: App, path: str) -> Access:
+    here = app
+    for prefix in sorted((prefix for prefix in app.rules if is_within(path, prefix)), key=len):
+        here = here.with_rule(prefix, app)
+    paths = here.basic_auth_paths or ("/",)
+    users = here.basic_auth if any(is_within(path, prefix) for prefix in paths) else ()
+    return Access(
+        frozenset(users), here.allow, here.deny, bool(here.client_ca), bool(here.rate_limit)
+    )

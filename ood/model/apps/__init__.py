@@ -1,0 +1,1 @@
+"""Values in an app's configuration."""

@@ -1,0 +1,122 @@
+"""An app's tasks: its cron jobs and background workers."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from pathlib import PurePosixPath
+from shlex import join, quote, split
+from typing import Any
+
+import msgspec
+
+from ood.model.apps.program import SCHEDULE, TIMEZONE
+from ood.model.apps.types import WORKER
+from ood.model.values.kinds import STRING, ValueType, as_object, as_text, checked_text, show
+
+TASKS_MAX = 64
+"""Maximum number of an app's cron jobs, and of its background workers: each is a process."""
+NAME_LENGTH_MAX = 40
+"""Maximum length of a task's name, which begins each line of its output in the log."""
+
+_LAUNCHERS = frozenset({"node", "npm", "npx", "pnpm", "yarn", "run", "exec", "tsx", "sh", "bash"})
+_WORD = re.compile(r"(?!.*://)[\w./][\w./:-]*")
+"""Leaves out options, variables and URLs, which may be secret."""
+
+NAME = checked_text(
+    re.compile(rf"[a-z0-9][a-z0-9_-]{{0,{NAME_LENGTH_MAX - 1}}}").fullmatch,
+    f"{{}} is not a name of up to {NAME_LENGTH_MAX} characters from a-z, 0-9, - and _",
+    "a name such as mailer",
+)
+
+
+class CronJob(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """:ivar command: for the shell.
+    :ivar timezone: None for the app's.
+    """
+
+    schedule: str
+    command: str
+    timezone: str | None = None
+
+
+def name_for(text: str) -> str:
+    """Derive a task's name from its command: invoices from ``npm run invoices``."""
+    words = (PurePosixPath(word).stem for word in text.lower().split() if _WORD.fullmatch(word))
+    word = next((word for word in words if word not in _LAUNCHERS), "")
+    return re.sub(r"[^a-z0-9_]+", "-", word)[:NAME_LENGTH_MAX].strip("-_") or "job"
+
+
+def add_command(app: str, name: str, command: str, schedule: str = "", timezone: str = "") -> str:
+    """Return the command line that adds a cron job or, without a schedule, a background worker."""
+    zone = ("--timezone", timezone) if timezone else ()
+    words = (
+        ("cron", "add", app, schedule, "--name", name, *zone)
+        if schedule
+        else ("worker", "add", app, name)
+    )
+    arguments = quote(command)
+    with suppress(ValueError):  # it has an unmatched quote
+        if join(split(command)) == command:
+            arguments = command
+    return f"ood {join(words)} -- {arguments}"
+
+
+def replace_part_command(name: str, part: Mapping[str, Any]) -> str:
+    """Return the command line that turns a part into a task of its app; empty for other apps.
+
+    :param part: its settings, as plain values.
+    """
+    schedule, script = part.get("schedule") or "", part.get("script") or ""
+    if not part.get("partOf") or not (schedule or part.get("type") == WORKER):
+        return ""
+    is_plain = script.endswith((".js", ".mjs", ".cjs")) and not part.get("args")
+    command = join(("node", script)) if is_plain else "COMMAND"
+    zone = part.get("timezone") or ""
+    adding = add_command(part["partOf"], name_for(name.replace(".", "-")), command, schedule, zone)
+    return f"{adding} && ood delete {quote(name)}"
+
+
+def _command(value: Any) -> str:
+    return as_text(as_text(value).strip())
+
+
+_JOB_KEYS = {"schedule": SCHEDULE.parse, "command": _command, "timezone": TIMEZONE.parse}
+_REQUIRED = ["schedule", "command"]
+
+
+def _cron_job(value: Any) -> CronJob:
+    given = as_object(value, "job: ood cron add APP SCHEDULE -- COMMAND")
+    for key in given.keys() - _JOB_KEYS.keys():
+        raise ValueError(f"has the unknown key {show(key)}")
+    if not all(key in given for key in _REQUIRED):
+        raise ValueError("needs a schedule and a command")
+    return CronJob(**{key: _JOB_KEYS[key](text) for key, text in given.items()})
+
+
+def _by_name(
+    entry: Callable[[Any], object], one: str, allowed: str, schema: Mapping[str, Any]
+) -> ValueType:
+    def parse(value: Any) -> dict[str, object]:
+        entries = as_object(value, one)
+        if len(entries) > TASKS_MAX:
+            raise ValueError(f"has {len(entries)} entries, more than {TASKS_MAX}")
+        return {NAME.parse(name): entry(given) for name, given in entries.items()}
+
+    whole = {"type": "object", "additionalProperties": schema}
+    return ValueType(parse, allowed, whole, entries=True)
+
+
+CRON_JOBS = _by_name(
+    _cron_job,
+    "job: ood cron add APP SCHEDULE -- COMMAND",
+    'an object such as {"invoices": {"schedule": "0 4 * * *", "command": "npm run invoices"}}',
+    {"type": "object", "properties": dict.fromkeys(_JOB_KEYS, STRING), "required": _REQUIRED},
+)
+BACKGROUND_WORKERS = _by_name(
+    _command,
+    "worker: ood worker add APP NAME -- COMMAND",
+    'an object such as {"mailer": "node mailer.js"}',
+    STRING,
+)

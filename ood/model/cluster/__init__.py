@@ -1,0 +1,1 @@
+"""A cluster's members and the configuration that they share."""

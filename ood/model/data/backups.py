@@ -1,0 +1,244 @@
+"""Backup locations, contents and status."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+import msgspec
+
+from ood.errors import UnavailableError, without_logins
+from ood.model.copies import Gap, Replaced
+from ood.model.values.kinds import STRING, ValueType, as_text, show
+
+OFF = "off"
+"""Location value that disables backups."""
+PLACE_ALLOWED = (
+    "an absolute path, sftp://USER@HOST/PATH, s3:HOST/BUCKET or rclone:REMOTE:PATH; "
+    "off makes no backups"
+)
+COUNT_MAX = 1000
+"""Maximum number of backups to keep of one kind: almost three years of daily ones."""
+
+_HOST = r"(?:\w[\w.-]*@)?(?:\w[\w.-]*|\[[0-9a-fA-F:]+\])"
+_PLACE = re.compile(
+    rf"/.+|sftp://{_HOST}(?::[0-9]+)?/\S+|sftp:{_HOST}:\S+|s3:[^\s@]+|rclone:\w[\w .-]*:\S*"
+)
+"""Passwords aren't allowed, because read-only users can see the location."""
+
+NONE = "none"
+WAITING = "waiting"
+GOOD = "good"
+FAILED = "failed"
+LATE = "late"
+BACKUP_STATES = (OFF, NONE, WAITING, GOOD, FAILED, LATE)
+"""``none``: restic isn't installed; ``waiting``: the first backup hasn't been created yet."""
+TROUBLES = frozenset({FAILED, LATE})
+
+
+class DisturbedError(UnavailableError):
+    """The backup of an app has given way to a command, and can be repeated."""
+
+    def __init__(self) -> None:
+        text = "its backup was interrupted by an update or another command"
+        super().__init__(text, "to repeat it: sudo ood backup")
+
+
+class AppBackup(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """State of one app's backups.
+
+    :ivar good: start of the last backup that saved the app, RFC 3339 in UTC.
+    :ivar error: why the last backup didn't save it, or why its test failed.
+    :ivar hint: what to do about that; may be empty.
+    """
+
+    state: str
+    good: str | None = None
+    error: str = ""
+    hint: str = ""
+
+
+class BackupStatus(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """State of the backups. All times are RFC 3339 in UTC, and absent if not applicable.
+
+    :ivar place: the backup location.
+    :ivar same_machine: whether the location is on a local disk.
+    :ivar wanted: whether a user has enabled backups; otherwise ood creates them by default.
+    :ivar running: the current operation; empty if there is none.
+    :ivar good: start of the last backup that saved all apps.
+    :ivar tried: start of the last backup, successful or not.
+    :ivar checked: time of the last successful test.
+    :ivar next: start of the next backup.
+    :ivar error: why the last backup or its test failed.
+    :ivar hint: what to do about that; may be empty.
+    :ivar gaps: what the newest backups don't contain, although it is needed.
+    :ivar apps: the apps that this machine saves, by name.
+    :ivar only_read: apps whose backup the last test had no room to restore, and has only read.
+    """
+
+    state: str
+    place: str
+    same_machine: bool = False
+    wanted: bool = False
+    running: str = ""
+    good: str | None = None
+    tried: str | None = None
+    checked: str | None = None
+    next: str | None = None
+    error: str = ""
+    hint: str = ""
+    gaps: tuple[Gap, ...] = ()
+    apps: dict[str, AppBackup] = {}
+    only_read: tuple[str, ...] = ()
+
+
+class SavedSite(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """:ivar bytes: size of its files and dumps."""
+
+    name: str
+    bytes: int = 0
+
+
+class BackupSet(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """A backup of sites and settings.
+
+    :ivar name: unique name, which includes the time in UTC.
+    :ivar time: RFC 3339 in UTC.
+    :ivar machine: the machine that created it: its host name, with an ID if others share that.
+    """
+
+    name: str
+    time: str
+    machine: str
+    sites: tuple[SavedSite, ...]
+
+
+class BackupPlace(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """A backup location.
+
+    :ivar place: empty for the current location.
+    :ivar key: recovery key of existing backups; empty if this machine has it.
+    """
+
+    place: str = ""
+    key: str = ""
+
+    def __repr__(self) -> str:
+        return f"<backups in {self.place}>"
+
+
+class RestoreOrder(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """What to restore.
+
+    :ivar place: location of the backups; empty for this machine's own.
+    :ivar key: their recovery key; empty if this machine has it.
+    :ivar sites: names of sites; empty for all of them, with the settings.
+    :ivar at: name of a backup, or a date in the machine's time zone; empty for the newest.
+    :ivar until: name of the newest backup to consider, from the plan; empty for no limit.
+    :ivar machine: the machine that created the backup; by default this one, or the only one.
+    :ivar directory: directory for one site's files and dumps; the site itself isn't changed.
+    :ivar overwrite: sites that may replace files that aren't theirs, or data without a copy.
+    :ivar path: the only file or directory of one app to restore, as the app sees it.
+    """
+
+    place: str = ""
+    key: str = ""
+    sites: tuple[str, ...] = ()
+    at: str = ""
+    until: str = ""
+    machine: str = ""
+    directory: str = ""
+    overwrite: tuple[str, ...] = ()
+    path: str = ""
+
+    def __repr__(self) -> str:
+        return f"<restore {self.sites or 'everything'} from {self.place or 'here'}>"
+
+
+class PlannedSite(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """:ivar time: time of its backup, RFC 3339 in UTC.
+    :ivar bytes: size of its files and dumps.
+    :ivar exists: whether this machine has the site.
+    :ivar part_of: the site to which it belongs; may be empty.
+    """
+
+    name: str
+    time: str
+    bytes: int = 0
+    exists: bool = False
+    part_of: str = ""
+
+
+class RestorePlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """What a restore would do.
+
+    :ivar label: the machine that created the backups, as lists name it.
+    :ivar machine: with ``until``, makes the restore use these backups, whatever is saved meanwhile.
+    :ivar settings: time of the settings' backup; absent if they aren't restored.
+    :ivar missing: sites that have no backup.
+    :ivar done: sites that came back in an earlier attempt, and stay as they are.
+    :ivar other_parts: parts that stay as they are, by site.
+    :ivar packages: for each missing server, Debian packages; the first available one is enough.
+    """
+
+    label: str
+    machine: str
+    until: str
+    sites: tuple[PlannedSite, ...]
+    settings: str | None = None
+    missing: tuple[str, ...] = ()
+    done: tuple[str, ...] = ()
+    other_parts: dict[str, tuple[str, ...]] = {}
+    packages: tuple[tuple[str, ...], ...] = ()
+
+
+class Restored(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """Result of a restore.
+
+    :ivar time: time of the newest backup that was used, RFC 3339 in UTC.
+    :ivar sites: the restored sites.
+    :ivar failed: reasons why others weren't restored, by name.
+    :ivar replaced: sites that existed before; a copy of their previous data is kept.
+    :ivar times: time of each restored site's backup.
+    :ivar results: notes and undo, by site; a site's undo includes its parts.
+    :ivar notes: what the user has to know or do about the settings.
+    :ivar gaps: what the backups didn't contain.
+    :ivar unrestored: all else that wasn't put back.
+    :ivar done: sites that came back in an earlier attempt, and stayed as they were.
+    :ivar other_parts: parts that stayed as they were, by site.
+    :ivar down: restored sites that should run but don't answer, with their state.
+    :ivar unsafe: failed sites that need ``overwrite``.
+    :ivar packages: for each server that failed sites need, Debian packages as in the plan.
+    """
+
+    time: str
+    sites: tuple[str, ...]
+    failed: dict[str, str] = {}
+    replaced: tuple[str, ...] = ()
+    times: dict[str, str] = {}
+    results: dict[str, Replaced] = {}
+    notes: tuple[str, ...] = ()
+    gaps: tuple[Gap, ...] = ()
+    unrestored: tuple[Gap, ...] = ()
+    done: tuple[str, ...] = ()
+    other_parts: dict[str, tuple[str, ...]] = {}
+    down: dict[str, str] = {}
+    unsafe: tuple[str, ...] = ()
+    packages: tuple[tuple[str, ...], ...] = ()
+
+
+def is_elsewhere(place: str) -> bool:
+    """Whether a backup location is on another machine."""
+    return not place.startswith("/")
+
+
+def _place(value: Any) -> str:
+    text = as_text(value)
+    if text != OFF and not _PLACE.fullmatch(text):
+        raise ValueError(
+            f"{show(without_logins(text))} isn't a valid place, or contains a password"
+        )
+    return text
+
+
+PLACE = ValueType(_place, PLACE_ALLOWED, {**STRING, "minLength": 2})

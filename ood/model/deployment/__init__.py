@@ -1,0 +1,1 @@
+"""Releases, webhooks, clones and previews."""

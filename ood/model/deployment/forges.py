@@ -1,0 +1,65 @@
+"""Commit statuses for GitHub, GitLab, Gitea and Forgejo."""
+
+from __future__ import annotations
+
+import re
+from urllib.parse import quote
+
+from ood.model.deployment.pushes import GITEA, GITHUB, GITLAB
+from ood.model.document import App
+
+PENDING, SUCCESS, FAILURE = "pending", "success", "failure"
+_GITLAB_STATES = {PENDING: "running", SUCCESS: "success", FAILURE: "failed"}
+_DESCRIPTIONS = {
+    PENDING: "The preview is being deployed",
+    SUCCESS: "The preview is ready",
+    FAILURE: "The preview failed; the app's log in ood says why",
+}
+"""They never quote an error, because a repository may be public."""
+_COMMIT = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
+_WEB = re.compile(r"(https?://)(?:[^/]*@)?([^/]+)/(.+)")
+_OTHER = re.compile(r"(?:ssh|git)://(?:[^/]*@)?([^/:]+)(?::\d+)?/(.+)")
+_SCP = re.compile(r"[^/@:]+@([^/:]+):/?(.+)")
+
+
+def _location(source: str) -> tuple[str, str]:
+    """Return the URL of a repository's server, and its path there; empty for a local one."""
+    source = source.removeprefix("git+").rstrip("/").removesuffix(".git")
+    if found := _WEB.fullmatch(source):
+        return found[1] + found[2], found[3]
+    found = _OTHER.fullmatch(source) or _SCP.fullmatch(source)
+    return (f"https://{found[1]}", found[2]) if found else ("", "")
+
+
+def is_repository(source: str, repository: str) -> bool:
+    """Whether a source may be ``OWNER/NAME``, and not its fork, for example."""
+    _, path = _location(source)
+    return not (path and repository) or f"/{path}".lower().endswith(f"/{repository}".lower())
+
+
+def status_url(app: App, forge: str, commit: str) -> str:
+    """Return where a commit's status is posted; empty if that is unknown.
+
+    Server and repository come from the settings, so that no message can redirect the token.
+    """
+    server, path = _location(app.source or "")
+    if not path or not _COMMIT.fullmatch(commit):
+        return ""
+    home = (app.forge_url or server).rstrip("/")
+    path = path.removeprefix(f"{_location(home)[1]}/")  # a forge in a subdirectory
+    github = "https://api.github.com" if home == "https://github.com" else f"{home}/api/v3"
+    repository = {
+        GITHUB: f"{github}/repos/{path}",
+        GITLAB: f"{home}/api/v4/projects/{quote(path, safe='')}",
+        GITEA: f"{home}/api/v1/repos/{path}",
+    }.get(forge)
+    return f"{repository}/statuses/{commit}" if repository else ""
+
+
+def status_body(forge: str, name: str, branch: str, state: str, link: str) -> dict[str, str]:
+    body = {"state": state, "context": f"ood/{name}", "description": _DESCRIPTIONS[state]}
+    if link:
+        body["target_url"] = link
+    if forge == GITLAB:
+        body |= {"state": _GITLAB_STATES[state], "ref": branch}
+    return body

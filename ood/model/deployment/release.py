@@ -1,0 +1,309 @@
+"""Releases, builds and deployments, and the data copies taken before them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+
+from ood.model.deployment.public_url import PublicUrl, public_url
+from ood.model.plan import Plan, PlanChanges
+from ood.model.security.sandbox import SHARED_TEMPORARY
+from ood.model.security.vulnerabilities import Fix
+from ood.model.values.node_versions import NodeChoice
+from ood.model.values.placeholders import DATA, HOSTS, PORT, URL, fill
+
+if TYPE_CHECKING:  # commands that only show releases start faster without the settings
+    from ood.model.document import App
+
+OWN_DIRECTORY = "cwd"
+"""Stands for the app's own directory where a release is expected; never a release's name."""
+
+FACTS = ".facts"
+"""Suffix of the file beside a release that has the result of its source analysis."""
+
+PLANNING = "planning"
+MIGRATING = "running the release command"
+KEEPING = "taking a snapshot"
+STARTING = "starting it beside the old one"
+REPLACING = "stopping the old one, then starting it"
+HELD_BACK = "nothing new was pushed since the rollback"
+SWITCHING = "switching"
+REMOVING = "removing old releases"
+UNCANCELLABLE_STEPS = frozenset({KEEPING, STARTING, REPLACING, SWITCHING, REMOVING})
+"""Steps during which a deployment continues even if the client disconnects."""
+
+RUNNING = "running"
+SUCCEEDED = "succeeded"
+FAILED = "failed"
+CANCELLED = "cancelled"
+QUESTION = "question"
+BUILD_STATES = (RUNNING, SUCCEEDED, FAILED, CANCELLED, QUESTION)
+"""``question``: it ended because the user has to choose something first."""
+
+SNAPSHOT_REQUIRED, SNAPSHOT_OPTIONAL, NO_SNAPSHOT_WANTED = "required", "optional", "none"
+SNAPSHOT_CHOICES = (SNAPSHOT_REQUIRED, SNAPSHOT_OPTIONAL, NO_SNAPSHOT_WANTED)
+
+
+class NothingNewError(Exception):
+    """The new release would be the same as the current one."""
+
+
+class Order(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """Parameters of a new release.
+
+    :ivar source: an absolute path of a directory or an archive, or a git URL; by default the app's
+        own ``cwd``.
+    :ivar ref: branch, tag or commit of a git repository.
+    :ivar build: whether to run the package's ``build`` script.
+    :ivar script: new value of the app's setting ``script``; by default unchanged.
+    :ivar answers: the user's choices: values keyed by the ``option`` of a
+        :class:`~ood.errors.QuestionError`.
+    :ivar if_new: do nothing if the active release has the same sources.
+    :ivar security: build the sources of the active release again, with the smallest updates that
+        close known holes in its packages.
+    :ivar fresh: install and build without packages and caches of earlier builds.
+    :ivar repeat: build the sources of the active release again, as for a new database.
+    :ivar snapshot: ``none`` takes no snapshot. If one fails, ``required`` stops before a migration
+        with the error ``snapshot_failed``, and ``optional`` goes on; by default, the app's setting
+        ``snapshotRequired`` decides.
+    """
+
+    source: str | None = None
+    ref: str | None = None
+    build: bool = False
+    script: str | None = None
+    answers: Mapping[str, str] = {}
+    if_new: bool = False
+    security: bool = False
+    fresh: bool = False
+    repeat: bool = False
+    snapshot: str | None = None
+
+
+class FixOrder(Order, frozen=True, kw_only=True):
+    """An order with fixes that ood has chosen; clients of the API can't name any."""
+
+    fixes: tuple[Fix, ...]
+
+
+class PushOrder(Order, frozen=True, kw_only=True):
+    """A webhook's order, which doesn't undo a rollback.
+
+    :ivar commits: those that its messages name; an empty string for a message that names none.
+    """
+
+    commits: frozenset[str]
+
+
+class TaskProgress(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """How far a long task has got.
+
+    :ivar task: what is being done, such as ``copying files``.
+    :ivar total_bytes: may be an estimate; 0 if unknown.
+    :ivar total_files: may be an estimate; 0 if unknown.
+    :ivar left_ms: estimated time left, if known.
+    """
+
+    task: str
+    bytes: int = 0
+    total_bytes: int = 0
+    files: int = 0
+    total_files: int = 0
+    left_ms: int | None = None
+
+
+class Step(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """Progress of a deployment.
+
+    :ivar step: the current step.
+    :ivar elapsed_ms: milliseconds since the deployment began.
+    :ivar line: a line of a command's output, or what the step is waiting for; empty when a step
+        begins.
+    :ivar note: something that was detected or done, for the user; usually empty.
+    :ivar plan: what is new in the app's plan; usually absent.
+    :ivar tasks: the long tasks in progress, oldest first; if absent, the last list still holds.
+    """
+
+    step: str
+    elapsed_ms: int
+    line: str = ""
+    note: str = ""
+    plan: PlanChanges | msgspec.UnsetType = msgspec.UNSET
+    tasks: tuple[TaskProgress, ...] | msgspec.UnsetType = msgspec.UNSET
+
+
+OnStep = Callable[[Step], None]
+"""Called with the progress of a long operation."""
+
+
+class Commit(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """:ivar name: its hash.
+    :ivar message: the first line of its message.
+    """
+
+    name: str
+    author: str
+    message: str
+
+
+class Tables(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """What the build of a release has done for the tables of the app's database.
+
+    :ivar engines: the databases that it has dealt with.
+    :ivar step: the kind of step that keeps the tables up to date; empty if there is none.
+    :ivar failure: why the project's step hasn't set the tables up; empty if it has.
+    :ivar lacks_schema: whether the app needs tables, has none, and has nothing that creates them.
+    :ivar is_left_to_server: whether it has skipped a step, and left an empty database to a server
+        that seems to create its tables.
+    :ivar has_losses: whether one of its commands has removed rows, or may have cut values.
+    :ivar origin: the ORM, script or file of that step; empty in releases of older versions.
+    """
+
+    engines: tuple[str, ...] = ()
+    step: str = ""
+    failure: str = ""
+    lacks_schema: bool = False
+    is_left_to_server: bool = False
+    has_losses: bool = False
+    origin: str = ""
+
+
+class Release(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """:ivar name: also the name of its directory.
+    :ivar time: RFC 3339 in UTC.
+    :ivar source: where it came from.
+    :ivar script: its ``script``; absent in releases of older versions.
+    :ivar current: whether the app runs it.
+    :ivar found: the detected configuration, by app key (``script``, ``type``, ``env``, ...);
+        users' settings take precedence.
+    :ivar config: the configuration in the site's own file, by the same keys.
+    :ivar config_file: the name of that file; empty without one.
+    :ivar notes: what was detected and done, for people: ``Next.js, standalone``.
+    :ivar digest: identifies its sources; empty in releases of older versions.
+    :ivar built_in: identifies the variables that its build has put into it; empty without any.
+    :ivar node: the Node with which it was installed and built; absent: the machine's own.
+    :ivar commit: what was checked out, if it came from a git repository.
+    :ivar build: whether it was ordered with ``build``.
+    :ivar fixes: security fixes that its sources lack, and that the next release inherits.
+    :ivar tables: absent in releases of older versions.
+    :ivar missing_databases: engines that it was the first to need, and the app didn't have.
+    :ivar unused_databases: engines of the app's databases that its sources don't lead to.
+    :ivar plan: what its deployment has done; empty in releases of older versions.
+    :ivar build_settings: identifies the administrator's settings for its plan; empty without any.
+    """
+
+    name: str
+    time: str
+    source: str
+    script: str | None = None
+    current: bool = False
+    found: Mapping[str, Any] = {}
+    config: Mapping[str, Any] = {}
+    config_file: str = ""
+    notes: tuple[str, ...] = ()
+    digest: str = ""
+    built_in: str = ""
+    node: NodeChoice | None = None
+    commit: Commit | None = None
+    build: bool = False
+    fixes: tuple[Fix, ...] = ()
+    tables: Tables | None = None
+    missing_databases: tuple[str, ...] = ()
+    unused_databases: tuple[str, ...] = ()
+    plan: Plan = Plan()
+    build_settings: str = ""
+
+    def is_prepared_for(self, engine: str) -> bool:
+        """Whether the app had this database when the release was built, and got its tables."""
+        if self.tables is not None:
+            return engine in self.tables.engines and not self.tables.failure
+        return any(f"{{{engine}." in value for value in self.found.get("env", {}).values())
+
+
+class Build(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
+    """:ivar name: identifies it among the app's builds; later ones sort after earlier ones.
+    :ivar app: the app's name; the app itself exists only once its first build has succeeded.
+    :ivar time: when it began, RFC 3339 in UTC.
+    :ivar source: requested source; empty for the app's usual one.
+    :ivar ref: requested branch, tag or commit.
+    :ivar step: the current or last step.
+    :ivar elapsed_ms: milliseconds until that step's last message.
+    :ivar release: the release that the app ran at the end; empty before, and after a failure.
+    :ivar reason: why it failed, for people.
+    :ivar hint: what to do about that; may be empty.
+    """
+
+    name: str
+    app: str
+    time: str
+    source: str = ""
+    ref: str = ""
+    state: str = RUNNING
+    step: str = ""
+    elapsed_ms: int = 0
+    release: str = ""
+    reason: str = ""
+    hint: str = ""
+
+
+def release_directory(apps: str, name: str, release: str) -> str:
+    """Return the directory of a release of the app ``name``.
+
+    :param apps: the directory with all apps' files.
+    """
+    return f"{apps}/{name}/releases/{release}"
+
+
+def data_directory(apps: str, name: str) -> str:
+    """Return the directory for data of the app ``name`` that outlives its releases."""
+    return f"{apps}/{name}/data"
+
+
+def cache_directory(apps: str, name: str, uid: int) -> str:
+    """Return the directory for what the builds of the app ``name`` download as a user."""
+    return f"{apps}/{name}/cache-{uid}"
+
+
+def temporary_directory(apps: str, name: str) -> str:
+    """Return the ``TMPDIR`` of the app ``name``, if it is confined."""
+    return f"{apps}/{name}/tmp"  # noqa: S108 - not /tmp
+
+
+def private_directories(apps: str, name: str) -> dict[str, str]:
+    """Return a sandboxed app's temporary directories, by the paths at which it sees them."""
+    own = (temporary_directory(apps, name), f"{apps}/{name}/var-tmp", f"{apps}/{name}/shm")
+    return dict(zip(SHARED_TEMPORARY, own, strict=True))
+
+
+def placed(apps: str, name: str, app: App, url: PublicUrl = public_url) -> App:
+    """Return ``app`` with its real working directory as ``cwd``.
+
+    An app with a source has its data directory as its home.
+    """
+    if app.release is not None and len(words := app.deployed_start) > 1:
+        app = msgspec.structs.replace(app, interpreter=words[0], script=words[1], args=words[2:])
+    changes: dict[str, Any] = {}
+    if app.release is not None:
+        changes["cwd"] = "/".join(
+            filter(None, (release_directory(apps, name, app.release), app.directory))
+        )
+    if app.frontend:
+        sources = app.cwd
+        if app.release is not None:
+            sources = release_directory(apps, name, app.release)
+        changes["frontend"] = f"{sources}/{app.frontend}"
+    if app.root:
+        changes["cwd"] = f"{changes.get('cwd', app.cwd)}/{app.root}"
+    if app.is_program:
+        hosts, data = app.hosts(name), data_directory(apps, name)
+        known = {PORT: str(app.port), HOSTS: ",".join(hosts), URL: url(name, app)}
+        home = {}
+        if app.source is not None:
+            known[DATA], home = data, {"HOME": data}
+        args = tuple(fill(one, known) for one in app.args)
+        env = {**home, **{key: fill(value, known) for key, value in app.env.items()}}
+        if (args, env) != (app.args, app.env):
+            changes.update(args=args, env=env)
+    return msgspec.structs.replace(app, **changes) if changes else app

@@ -1,0 +1,1 @@
+"""Request rules, paths and upstream servers."""

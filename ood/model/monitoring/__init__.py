@@ -1,0 +1,1 @@
+"""Problems, notifications, history and statistics."""

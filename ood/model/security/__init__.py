@@ -1,0 +1,1 @@
+"""Vulnerabilities, intrusion alerts and the sandbox."""

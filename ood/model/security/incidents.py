@@ -1,0 +1,26 @@
+"""Results of the commands that clean up after a break-in."""
+
+from __future__ import annotations
+
+import msgspec
+
+from ood.model.security.findings import Finding
+
+
+class Dismissed(msgspec.Struct, frozen=True, kw_only=True):
+    """:ivar signs: the signs of a break-in that no longer show."""
+
+    signs: tuple[Finding, ...] = ()
+
+
+class Renewal(msgspec.Struct, frozen=True, kw_only=True):
+    """The result of renewing a site's secrets. It contains none of them.
+
+    :ivar renewed: the secrets that are new, for people.
+    :ivar failed: what couldn't be done, and why; the command can be repeated.
+    :ivar notes: what the user has to know or do, as sentences.
+    """
+
+    renewed: tuple[str, ...] = ()
+    failed: tuple[str, ...] = ()
+    notes: tuple[str, ...] = ()

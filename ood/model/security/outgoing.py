@@ -1,0 +1,55 @@
+"""The destinations to which ``allowOutgoing`` limits an app's connections."""
+
+from __future__ import annotations
+
+import re
+from ipaddress import ip_network
+from typing import Any, NamedTuple
+
+from ood.model.values import kinds
+from ood.model.values.networks import Network
+
+NONE = "none"
+"""Stands for no destination, since an empty list sets no limit."""
+PORT_MAX = 65535
+_WITH_PORT = re.compile(r"(?:(?:\[(.+)\]|([^:]+)):)?([0-9]{1,5})")
+
+
+class Destination(NamedTuple):
+    """:ivar network: None for any.
+    :ivar port: None for any.
+    """
+
+    network: Network | None = None
+    port: int | None = None
+
+
+def destination(text: str) -> Destination:
+    """Parse ``PORT``, ``ADDRESS``, ``NETWORK``, or one of the latter with ``:PORT``.
+
+    :raises ValueError: it is none of these.
+    """
+    found = _WITH_PORT.fullmatch(text)
+    host, port = (found[1] or found[2], int(found[3])) if found else (text.strip("[]"), None)
+    if port is not None and not 0 < port <= PORT_MAX:
+        raise ValueError(f"{port} is not a port")
+    try:
+        return Destination(None if host is None else ip_network(host), port)
+    except ValueError:
+        reason = "is neither a port, an address nor a network; the kernel sees no host names"
+        raise ValueError(f"{text} {reason}") from None
+
+
+def destinations(values: tuple[str, ...]) -> frozenset[Destination]:
+    return frozenset(destination(value) for value in values if value != NONE)
+
+
+def _checked(value: Any) -> str:
+    text = kinds.as_text(str(value) if isinstance(value, int) else value).lower()
+    destinations((text,))
+    return text
+
+
+DESTINATIONS = kinds.list_of(
+    _checked, "none, or destinations such as 443, 10.0.0.0/24, 127.0.0.1:1025 and [::1]:1025"
+)

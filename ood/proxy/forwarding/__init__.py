@@ -1,0 +1,1 @@
+"""Forwards a request to a worker, and its response to the client."""

@@ -1,0 +1,1 @@
+"""What a proxy process exchanges with the service."""

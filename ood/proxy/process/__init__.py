@@ -1,0 +1,1 @@
+"""The proxy process: its entry point, privileges and assembly."""

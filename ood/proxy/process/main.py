@@ -1,0 +1,47 @@
+"""Entry point of an edge process, which is unprivileged and has its own reactor."""
+
+from __future__ import annotations
+
+import socket
+import sys
+from typing import Any
+
+from twisted.internet import epollreactor
+from twisted.internet.main import installReactor
+from twisted.logger import ILogObserver, LogEvent, formatEvent, globalLogBeginner
+from twisted.python.failure import Failure
+from zope.interface import provider
+
+from ood.common.clock import MonotonicClock
+from ood.proxy.ipc import messages as m
+from ood.proxy.ipc.opener import Opener
+from ood.proxy.process.edge import Edge
+from ood.proxy.process.privileges import edge_user, give_up_privileges
+
+
+def run(sock: socket.socket, begin: m.Begin, asking: socket.socket | None) -> None:
+    """Run an edge until the service stops it, or exits.
+
+    :param sock: connects to the service.
+    :param asking: connects to the opener of files and sockets; None if the edge has the service's
+        rights.
+    """
+    give_up_privileges(edge_user())
+    sys.modules.pop("twisted.internet.reactor", None)  # exists if another program embeds ood
+    reactor: Any = epollreactor.EPollReactor()  # type: ignore[no-untyped-call]
+    installReactor(reactor)  # type: ignore[no-untyped-call]
+    clock = MonotonicClock(reactor)
+    opener = None if asking is None else Opener(clock, asking)
+    edge = Edge(reactor, clock, sock, begin, reactor.stop, opener=opener)
+
+    @provider(ILogObserver)
+    def observe(event: LogEvent) -> None:
+        """Pass a log event to the service."""
+        failure = event.get("log_failure")
+        trace = f"\n{failure.getTraceback()}" if isinstance(failure, Failure) else ""
+        source = str(event.get("log_namespace", ""))
+        edge.send(m.Log(event["log_level"].name, source, (formatEvent(event) or "") + trace))
+
+    globalLogBeginner.beginLoggingTo([observe], redirectStandardIO=False, discardBuffer=True)
+    reactor.callWhenRunning(edge.start)
+    reactor.run(installSignalHandlers=False)

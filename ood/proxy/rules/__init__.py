@@ -1,0 +1,1 @@
+"""Evaluates the apps' request rules."""

@@ -1,0 +1,494 @@
+"""One app's rules, and the order in which they are applied."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+import msgspec
+
+from ood.model.document import BY_HAND, App
+from ood.model.http.rules import GONE, rate_of
+from ood.model.http.urlpath import ROOT, UrlPath, is_below, read_target
+from ood.proxy.core import localreply
+from ood.proxy.core.forward import NO_ADDRESS, UNCERTIFIED, Peer, keeps_forwarding_fields
+from ood.proxy.core.heads import Request
+from ood.proxy.core.localreply import LocalReply, accepted
+from ood.proxy.core.route import normalise
+from ood.proxy.core.routed import ResponseChange, RoutedRequest
+from ood.proxy.core.rules.basicauth import (
+    BasicAuth,
+    PasswordCache,
+    PasswordCheck,
+    credentials,
+    without_credentials,
+)
+from ood.proxy.core.rules.bypath import ByExtension, ByPath
+from ood.proxy.core.rules.forwarded import real_peer
+from ood.proxy.core.rules.headers import (
+    FieldChange,
+    Fresh,
+    HeaderChange,
+    PathRestore,
+    with_request_id,
+)
+from ood.proxy.core.rules.networks import AccessRules, RateLimit, among
+from ood.proxy.core.rules.paths import ListedRedirects, Redirects, Rewrites, RouteMatch, Routes
+from ood.proxy.core.rules.preflight import (
+    GrantedPreflight,
+    PreflightAnswer,
+    grants_preflights,
+    is_preflight,
+)
+
+RETRY_SECONDS = 120
+"""Retry-After during maintenance, whose duration is unknown."""
+
+LASTING_STATUSES = frozenset((301, 308))
+"""Redirects that browsers may cache, because the administrator chose the status explicitly."""
+
+_PLAIN_HOST = re.compile(rb"(?:[A-Za-z0-9._-]+|\[[0-9A-Fa-f:.]+\])(?::[0-9]*)?")
+"""A Host that ends where the path begins if an app joins the two to a URL."""
+
+
+class Hold(msgspec.Struct, frozen=True):
+    """A request that waits for the end of maintenance.
+
+    :ivar app: whose maintenance it is.
+    :ivar seconds: how long it may wait.
+    :ivar page: the response after a timeout.
+    """
+
+    app: str
+    seconds: float
+    page: LocalReply
+
+
+class Pending(msgspec.Struct, frozen=True):
+    """A request whose password has to be checked.
+
+    :ivar page: the response if too many checks are pending.
+    """
+
+    check: PasswordCheck
+    page: LocalReply
+
+
+Verdict = RoutedRequest | LocalReply | Hold | Pending
+
+
+class RuleContext(msgspec.Struct, frozen=True):
+    """Inputs of a decision other than the rules and the request.
+
+    :ivar now: the clock's seconds.
+    :ivar again: the request is being re-evaluated after a wait, so it isn't rate-limited twice.
+    """
+
+    now: float
+    verdicts: PasswordCache
+    fresh: Fresh
+    again: bool = False
+
+
+class SiteRules:
+    """The compiled rules of one app.
+
+    :ivar app: the app's settings.
+    :ivar part_of: the site whose guards cover the app too; empty if there are none.
+    :ivar guards_paths: access depends on the path, or may do so through ``part_of``.
+    :ivar by_address: access depends on the client's address.
+    :ivar every_request: some rule must see every request of the app.
+    :ivar redirected_hosts: the host names whose requests ood answers itself.
+    :ivar uniform: no rule depends on the client, the path or the time, nor changes requests.
+    :ivar response_seconds: timeout for the beginning of the app's response.
+    :ivar rate: counts requests; shared with the paths that inherit the limit.
+    :ivar listed: redirects read from a file.
+    :ivar certification: the mark of connections whose client certificate the site accepts.
+    :ivar error_pages: the site's own pages by status, or ``maintenance``.
+    """
+
+    def __init__(
+        self, name: str, app: App, before: SiteRules | None = None, part_of: str = ""
+    ) -> None:
+        self.name = self.certification = name
+        self.app = app
+        self.part_of = part_of
+        self.guards_paths = bool(part_of) or app.guards_paths
+        self.every_request = bool(part_of or app.proxied_because())
+        self.redirected_hosts = frozenset(app.redirected_hosts)
+        self.error_pages: Mapping[str, bytes] = {} if before is None else before.error_pages
+        self.listed: ListedRedirects | None = None if before is None else before.listed
+        self._access = AccessRules(app.allow, app.deny) if app.allow or app.deny else None
+        self.rate = _rate(app, before)
+        self.by_address = bool(
+            app.allow or app.deny or app.rate_limit or (app.maintenance and app.maintenance_allow)
+        )
+        self._bypass = among(app.maintenance_allow)
+        self._unlimited = among(app.rate_limit_allow)
+        self._basic_auth = (
+            BasicAuth(app.basic_auth, app.basic_auth_paths) if app.basic_auth else None
+        )
+        self._redirects = Redirects(app.redirects) if app.redirects else None
+        self._rewrites = Rewrites(app.rewrites) if app.rewrites else None
+        self._routes = Routes(app.routes) if app.routes else None
+        self.changes = (HeaderChange(app.headers),) if app.headers else ()
+        self.by_extension = ByExtension(app.rules)
+        self.below = self._parts(before)
+        self._ceilings = self._admin_limits()
+        self._by_path = ByPath(self.below.items(), self)
+        self.response_seconds = app.response_timeout / 1000 if app.response_timeout else math.inf
+        fields = app.request_headers
+        self._request_change = FieldChange(fields, underscores=True) if fields else None
+        self._paths = bool(
+            app.routes
+            or app.redirects
+            or app.redirects_file
+            or app.rewrites
+            or app.basic_auth_paths
+            or app.rules
+            or part_of
+        )
+        hosts = (host for host in app.hosts(name) if not host.startswith("*"))
+        self._own_host = next(hosts, name).encode()
+        self.uniform = not (
+            self._paths
+            or self.by_address
+            or self._basic_auth
+            or self._request_change
+            or app.client_ca
+            or app.maintenance
+            or app.request_id
+        )
+
+    def _parts(self, before: SiteRules | None) -> dict[str, SiteRules]:
+        """Return the rules for each path that has its own."""
+        found: dict[str, SiteRules] = {}
+        if not self.app.rules:
+            return found
+        earlier = {} if before is None else before.with_own_limit()
+        for path in sorted((prefix for prefix in self.app.rules if prefix[0] == "/"), key=len):
+            up = [
+                prefix for prefix in found if is_below(path.encode(), prefix.rstrip("/").encode())
+            ]
+            above = found[up[-1]] if up else self
+            app = above.app.with_rule(path, self.app)
+            shares = self.app.rules[path].rate_limit is None
+            found[path] = SiteRules(self.name, app, above if shares else earlier.get(path))
+        return found
+
+    def _admin_limits(self) -> dict[SiteRules, SiteRules]:
+        """Return, for rules with a project's rate limit, the same with the administrator's.
+
+        Each limit counts separately, so a project could otherwise multiply the administrator's.
+        """
+        found: dict[SiteRules, SiteRules] = {}
+        origins = self.app.origins
+        own = [
+            (path.rstrip("/").encode(), part)
+            for path, part in reversed(list(self.below.items()))
+            if self.app.rules[path].rate_limit is not None
+            and origins.get(f"rules.{path}", BY_HAND) == BY_HAND
+        ]
+        if origins.get("rateLimit", BY_HAND) == BY_HAND:
+            own.append((b"", self))
+        for path, part in self.below.items():
+            limit = next((rules for prefix, rules in own if is_below(path.encode(), prefix)), part)
+            if limit.rate is not None and limit.rate is not part.rate:
+                rate, burst = _limit(limit.app)
+                app = msgspec.structs.replace(part.app, rate_limit=rate, rate_limit_burst=burst)
+                found[part] = SiteRules(self.name, app, limit)
+        return found
+
+    def with_own_limit(self) -> dict[str, SiteRules]:
+        """Return the rules for each path whose requests are counted separately."""
+        return {path: part for path, part in self.below.items() if self.app.rules[path].rate_limit}
+
+    def use_files(
+        self, error_pages: Mapping[str, bytes], listed: ListedRedirects | None, certification: str
+    ) -> None:
+        for rules in (self, *self.below.values(), *self._ceilings.values()):
+            rules.error_pages, rules.listed = error_pages, listed
+            rules.certification = certification
+
+    def at(self, path: UrlPath) -> list[SiteRules]:
+        """Return the rules for a path, then those that may concern it, which only restrict."""
+        found = self._by_path.find(path) if self.below else [self]
+        if self._ceilings:
+            found += [self._ceilings[rules] for rules in found if rules in self._ceilings]
+        return found
+
+    # Access control, which also applies to requests that another app's routes forward here.
+
+    def admit(self, peer: Peer, *, counted: bool, now: float) -> LocalReply | Hold | None:
+        """Return the response that refuses a client, if it has no access.
+
+        :param counted: the rate limit has already counted this request.
+        """
+        has_address = peer.address != NO_ADDRESS
+        if has_address and self._access is not None and not self._access.allows(peer.address):
+            return self.customize_page(localreply.forbidden())
+        if self.app.client_ca and not peer.local and peer.certified != self.certification:
+            asked = peer.certified == UNCERTIFIED + self.certification
+            return self.customize_page(localreply.no_client_certificate(asked=asked))
+        if self.by_address and not (has_address and peer.sender in ("", self.name)):
+            return localreply.misdirected()  # don't trust another site's report of the client
+        if self.rate is not None and not counted and not self._unlimited.find(peer.address):
+            late = self.rate.take(peer.address, now)
+            if late:
+                return self.customize_page(localreply.rate_limited(math.ceil(late)))
+        maintenance = self.app.maintenance
+        if maintenance is None or self._bypass.find(peer.address):
+            return None
+        page = self.customize_page(localreply.maintenance(maintenance.message, RETRY_SECONDS))
+        if maintenance.hold:
+            return Hold(self.name, maintenance.hold / 1000, page)
+        return page
+
+    def needs_password(self, paths: Sequence[UrlPath]) -> bool:
+        return self._basic_auth is not None and self._basic_auth.guards(paths)
+
+    def authenticate(
+        self, request: Request, paths: Sequence[UrlPath], context: RuleContext
+    ) -> tuple[str, LocalReply | Pending | None]:
+        """Return the authenticated user, and the refusal or pending password check, if any.
+
+        :param paths: every path by which the request reaches the site.
+        """
+        if self._basic_auth is None or not self._basic_auth.guards(paths):
+            return "", None
+        if is_preflight(request):
+            return "", None
+        page = self.customize_page(localreply.unauthorized(self.name))
+        given = credentials(request.fields)
+        if given is None:
+            return "", page
+        verdict = self._basic_auth.check(given, context.verdicts)
+        if isinstance(verdict, PasswordCheck):
+            return "", Pending(verdict, self.customize_page(localreply.busy()))
+        return (given.user, None) if verdict else ("", page)
+
+    def body_limit(self, request: Request) -> LocalReply | None:
+        """Return an error page if the declared body length exceeds the limit."""
+        longest = self.app.body_limit
+        if longest is None or request.length <= longest:
+            return None
+        return self.customize_page(localreply.too_large(longest))
+
+    # Changes of admitted requests.
+
+    def path(self, request: Request) -> UrlPath | LocalReply:
+        """Return the request's path, or an error page if the path is ambiguous."""
+        if not self._paths:
+            return UrlPath(b"/", ROOT, request.target, b"")
+        if request.host and not _PLAIN_HOST.fullmatch(request.host):
+            return self.customize_page(localreply.malformed(400, "its Host is not a host name"))
+        return self._read(request.target)
+
+    def redirect(self, request: Request, peer: Peer, path: UrlPath) -> LocalReply | None:
+        """Return the redirect for a request, if there is one."""
+        if keeps_forwarding_fields(request, peer):
+            peer = real_peer(peer, request.fields, among(()))
+        asked = request.host, peer.scheme, path
+        found = None if self._redirects is None else self._redirects.find(*asked)
+        if found is None and self.listed is not None:
+            found = self.listed.find(*asked)
+        if found is None:
+            return None
+        if found[0] == GONE:
+            return self.customize_page(localreply.gone())
+        return self.customize_page(
+            localreply.redirect(*found, cacheable=found[0] in LASTING_STATUSES)
+        )
+
+    def rewritten(self, path: UrlPath) -> UrlPath | LocalReply:
+        """Return the rewritten path, or ``path`` itself if no rule matches."""
+        target = None if self._rewrites is None else self._rewrites.apply(path)
+        return path if target is None else self._read(target)
+
+    def _read(self, target: bytes) -> UrlPath | LocalReply:
+        try:
+            return read_target(target)
+        except ValueError as error:
+            return self.customize_page(localreply.malformed(400, str(error)))
+
+    def route_of(self, path: UrlPath) -> RouteMatch:
+        """Return the app and target that ``path`` is routed to."""
+        found = None if self._routes is None else self._routes.find(path)
+        return RouteMatch(self.name, path.sent + path.rest) if found is None else found
+
+    def sent(self, request: Request, target: bytes, peer: Peer, context: RuleContext) -> Request:
+        """Return the request as the app sees it."""
+        if self._paths and not request.host:
+            # In http:///x/admin, x is the host.
+            request = replace(request, host=self._own_host)
+        fields = request.fields
+        if self.app.request_id:
+            fields = with_request_id(fields, trusted=peer.from_proxy, fresh=context.fresh)
+        if self._request_change is not None:
+            fields = self._request_change.apply(fields)
+        if fields is request.fields and target == request.target:
+            return request
+        return request.changed(target=target, fields=fields)
+
+    def needs_rules(self, host: bytes | None) -> bool:
+        """Whether any rule applies to the requests for ``host``."""
+        if self.every_request or not self.redirected_hosts:
+            return self.every_request
+        return normalise(host or b"") in self.redirected_hosts
+
+    def decide_uniform(self, request: Request, peer: Peer) -> RoutedRequest | LocalReply | None:
+        """Return the verdict if the site's rules are the same for all requests; else None."""
+        if not self.needs_rules(request.host):
+            return RoutedRequest(self.name, request, peer)
+        if not self.uniform or is_preflight(request):
+            return None
+        return self.body_limit(request) or RoutedRequest(
+            self.name,
+            request,
+            peer,
+            self.changes,
+            self.app.body_limit,
+            self.response_seconds,
+            self.app.request_buffering,
+            self.name,
+        )
+
+    def customize_page(self, page: LocalReply) -> LocalReply:
+        """Apply the site's error page and headers to a local reply."""
+        html = self.error_pages.get(page.name or str(page.status), b"")
+        return msgspec.structs.replace(page, html=html, own_fields=self.app.headers)
+
+
+def _rate(app: App, before: SiteRules | None) -> RateLimit | None:
+    """Return the app's rate limit; keep the previous one if it is the same."""
+    if app.rate_limit is None:
+        return None
+    if before is not None and _limit(before.app) == _limit(app):
+        return before.rate
+    requests, seconds = rate_of(app.rate_limit)
+    return RateLimit(requests, seconds, app.rate_limit_burst or requests)
+
+
+def _limit(app: App) -> tuple[str | None, int | None]:
+    return app.rate_limit, app.rate_limit_burst
+
+
+def decide(
+    sites: Mapping[str, SiteRules], name: str, request: Request, peer: Peer, context: RuleContext
+) -> Verdict:
+    """Apply all rules of an app for which :meth:`SiteRules.decide_uniform` has no verdict."""
+    site = sites[name]
+    path = site.path(request)
+    if isinstance(path, LocalReply):
+        return path
+    rewritten = site.rewritten(path)
+    if isinstance(rewritten, LocalReply):
+        return rewritten
+    paths, parts = [path], site.at(path)
+    here, limiting = parts[0], parts
+    if rewritten is not path:
+        paths.append(rewritten)
+        behind = [rules for rules in site.at(rewritten) if rules not in parts]
+        # A limit that a rule has raised for a path stays raised if that path is rewritten.
+        limiting = parts + [rules for rules in behind if rules is not site]
+        parts = parts + behind
+    stop = _access_refusal(parts, peer, context) or here.redirect(request, peer, path)
+    if stop is not None:
+        return stop
+    user, refused = _authenticate(parts, request, paths, context)
+    if refused is not None:
+        return refused
+    route = site.route_of(rewritten)
+    if route.below == path.exact and _wants_page(request):
+        # Links in the page are relative to its directory, as the browser sees it.
+        return here.customize_page(localreply.redirect(302, route.below + b"/" + path.rest))
+    app = route.app
+    if app != name and app in sites:
+        target_parts, target_user, refusal = _check_routed(
+            sites[app], request, route.target, peer, context
+        )
+        if refusal is not None:
+            return refusal
+        user = user or target_user
+        parts, limiting = parts + target_parts, limiting + target_parts
+    longest: int | None = None
+    latest, buffered = math.inf, False
+    for rules in limiting:
+        too_long = rules.body_limit(request)
+        if too_long is not None:
+            return too_long
+        size = rules.app.body_limit
+        longest = size if longest is None or (size is not None and size < longest) else longest
+        latest = min(latest, rules.response_seconds)
+        buffered |= rules.app.request_buffering
+    if user:
+        request = request.changed(fields=without_credentials(request.fields))
+    preflight: tuple[ResponseChange, ...] = ()
+    if is_preflight(request):
+        preflight = (PreflightAnswer(),) if any(rules.app.basic_auth for rules in parts) else ()
+        preflight += (GrantedPreflight(),) if grants_preflights(here.app.headers) else ()
+    restored = (PathRestore(route.below, request.host or b""),) if route.restore else ()
+    return RoutedRequest(
+        app,
+        site.sent(request, route.target, peer, context),
+        msgspec.structs.replace(peer, prefix=peer.prefix + route.below) if route.below else peer,
+        changes=(*preflight, *restored, *here.changes, *site.by_extension.find(path.exact)),
+        body_bytes_max=longest,
+        response_seconds=latest,
+        buffered=buffered,
+        site=name,
+        below=route.below,
+        user=user,
+    )
+
+
+def _wants_page(request: Request) -> bool:
+    return request.method in (b"GET", b"HEAD") and b"text/html" in accepted(request.fields)
+
+
+def _access_refusal(
+    parts: list[SiteRules], peer: Peer, context: RuleContext
+) -> LocalReply | Hold | None:
+    """Return the response that refuses a client, if it has no access."""
+    for index, rules in enumerate(parts):
+        counted = index > 0 and any(other.rate is rules.rate for other in parts[:index])
+        stop = rules.admit(peer, counted=counted or context.again, now=context.now)
+        if stop is not None:
+            return stop
+    return None
+
+
+def _authenticate(
+    parts: list[SiteRules],
+    request: Request,
+    paths: Sequence[UrlPath],
+    context: RuleContext,
+) -> tuple[str, LocalReply | Pending | None]:
+    """Return the user that ood authenticated, and the refusal, if any."""
+    user = ""
+    for rules in parts:
+        found, refusal = rules.authenticate(request, paths, context)
+        if refusal is not None:
+            return "", refusal
+        user = user or found
+    return user, None
+
+
+def _check_routed(
+    site: SiteRules, request: Request, target: bytes, peer: Peer, context: RuleContext
+) -> tuple[list[SiteRules], str, LocalReply | Hold | Pending | None]:
+    """Apply the access control of an app reached through another app's route.
+
+    Return its rules for the path, and the result of :func:`_authenticate`.
+    """
+    moved = request.changed(target=target)
+    path = site.path(moved)
+    if isinstance(path, LocalReply):
+        return [site], "", path
+    parts = site.at(path)
+    stop = _access_refusal(parts, peer, context)
+    if stop is not None:
+        return parts, "", stop
+    return parts, *_authenticate(parts, moved, [path], context)

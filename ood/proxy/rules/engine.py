@@ -1,0 +1,243 @@
+"""Holds the sites' rules and evaluates them for the proxy."""
+
+from __future__ import annotations
+
+import re
+import secrets
+from collections import Counter
+from collections.abc import Iterable, Mapping
+
+import msgspec
+from mypy_extensions import mypyc_attr
+from twisted.internet.defer import Deferred, DeferredSemaphore
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.threads import deferToThread
+from twisted.logger import Logger
+
+from ood.common.background import Background, InThread
+from ood.common.clock import Throttle
+from ood.model.document import CLOSED, Document
+from ood.proxy import limits
+from ood.proxy.core.forward import Peer, client_key
+from ood.proxy.core.heads import Request
+from ood.proxy.core.localreply import LocalReply
+from ood.proxy.core.routed import RoutedRequest
+from ood.proxy.core.rules.basicauth import PasswordCache, PasswordCheck
+from ood.proxy.core.rules.forwarded import real_peer
+from ood.proxy.core.rules.networks import among
+from ood.proxy.core.static.paths import FileName
+from ood.proxy.ipc.state import COMMON, NO_FILES, SiteFiles
+from ood.proxy.rules.app_rules import RuleContext, SiteRules, Verdict, decide
+from ood.proxy.rules.content_access import guard_file, guard_part
+
+_PEM_CONTENT = re.compile(rb"-----BEGIN [A-Z0-9 ]+-----([^-]+)")
+
+
+@mypyc_attr(allow_interpreted_subclasses=True)
+class RuleEngine:
+    """The rules of all sites, and the state that they share.
+
+    :ivar client_cas: the CAs of the certificates that clients need, by app.
+    :ivar renamed: apps by their former names, which waiting requests and open connections have.
+    :ivar behind_proxy: whether any trusted proxies or PROXY protocol peers are configured. If not,
+        peers' addresses needn't be looked up.
+    """
+
+    log = Logger()
+
+    def __init__(
+        self, clock: IReactorTime, background: Background, in_thread: InThread = deferToThread
+    ) -> None:
+        self._clock = clock
+        self._background = background
+        self._in_thread = in_thread
+        self._sites: Mapping[str, SiteRules] = {}
+        self._parts: frozenset[str] = frozenset()
+        self.renamed: dict[str, str] = {}
+        self._verdicts = PasswordCache(secrets.token_bytes(32))
+        self._trusted = among(())
+        self._proxy_protocol_peers = among(())
+        self.behind_proxy = False
+        self._proxies_only = False
+        self._holding: dict[str, set[Deferred[None]]] = {}
+        self._checks = DeferredSemaphore(limits.PASSWORD_THREADS)
+        self._checking: Counter[bytes] = Counter()
+        self._warning = Throttle(clock, limits.PROXY_HEADER_WARNING_SECONDS)
+        self._files: Mapping[str, SiteFiles] = {}
+        self.client_cas: dict[str | None, bytes] = {}
+        self._withdrawals: dict[str | None, int] = {}
+
+    # From the document.
+
+    def converge(self, document: Document) -> None:
+        """Apply ``document``; requests that waited for the end of maintenance continue."""
+        settings = document.settings
+        self._trusted = among(settings.trusted_proxies)
+        self._proxy_protocol_peers = among(settings.proxy_protocol)
+        self.behind_proxy = bool(settings.trusted_proxies or settings.proxy_protocol)
+        self._proxies_only = settings.trusted_proxies_only
+        sites = {name: self._rules(name, document) for name in document.apps}
+        missing = {site.part_of for site in sites.values() if site.part_of} - set(sites)
+        self._sites = sites | {name: SiteRules(name, CLOSED) for name in missing}
+        self._parts = frozenset(name for name, site in self._sites.items() if site.part_of)
+        self.renamed = document.former_names()
+        for name in list(self._holding):
+            app = document.apps.get(name)
+            if app is None or app.maintenance is None:
+                for waiting in list(self._holding.get(name, ())):
+                    waiting.callback(None)
+        self.use_files(self._files)
+
+    def _rules(self, name: str, document: Document) -> SiteRules:
+        app, before = document.apps[name], self._sites.get(name)
+        part_of = (app.part_of or "") if document.inherits_guards(name) else ""
+        if before is not None and before.app == app and before.part_of == part_of:
+            return before
+        try:
+            return SiteRules(name, app, before, part_of)
+        except Exception:
+            # Otherwise this site would be open, and no other would get its rules.
+            self.log.failure("{app} is closed, because its rules can't be used", app=name)
+            return SiteRules(name, CLOSED)
+
+    def use_files(self, files: Mapping[str, SiteFiles]) -> None:
+        """Use the contents of the sites' files, by app."""
+        self._files, before = files, self.client_cas
+        self.client_cas = {
+            app: site.client_ca for app, site in self._files.items() if site.client_ca
+        }
+        for app, old in before.items():
+            new = self.client_cas.get(app, b"")
+            if new != old and set(_PEM_CONTENT.findall(old)) - set(_PEM_CONTENT.findall(new)):
+                self._withdrawals[app] = self._withdrawals.get(app, 0) + 1
+        common = self._files.get(COMMON, NO_FILES).error_pages
+        for name, site in self._sites.items():
+            own = self._files.get(name, NO_FILES)
+            site.use_files({**common, **own.error_pages}, own.listed, self.certification(name))
+
+    def certification(self, app: str) -> str:
+        """Return the mark of connections with a client certificate for ``app``.
+
+        It changes when one of the app's CAs is withdrawn, so that open connections lose access.
+        """
+        return f"{app} {self._withdrawals.get(app, 0)}"
+
+    # For the dispatcher.
+
+    def every_request(self, app: str, host: bytes | None = None) -> bool:
+        """Whether ood must see all requests of ``app`` for ``host``, so none may be handed off."""
+        site = self._sites.get(app)
+        return site is not None and site.needs_rules(host)
+
+    def expects_proxy_header(self, address: str) -> bool:
+        """Whether a peer's connections begin with the PROXY protocol."""
+        return self._proxy_protocol_peers.find(address) is not None
+
+    def trusts(self, address: str) -> bool:
+        """Whether a peer is a proxy whose data about clients is trusted."""
+        return self._trusted.find(address) is not None
+
+    def refuses(self, address: str) -> bool:
+        """Whether ``trustedProxiesOnly`` closes the HTTP and HTTPS ports to a peer."""
+        return self._proxies_only and not self.trusts(address)
+
+    def log_bad_proxy_header(self, address: str, why: str) -> None:
+        """Log that a peer did not begin with the PROXY protocol."""
+        if self._warning.allows():
+            self.log.warn(
+                "a connection from {address} (proxyProtocol) is refused: {why}",
+                address=address,
+                why=why,
+            )
+
+    # For requests.
+
+    def real_peer(self, peer: Peer, request: Request) -> Peer:
+        if self.trusts(peer.address):
+            return real_peer(peer, request.fields, self._trusted)
+        return peer
+
+    def decide(self, app: str, request: Request, peer: Peer, *, again: bool = False) -> Verdict:
+        site = self._sites.get(app)
+        uniform = (
+            RoutedRequest(app, request, peer)
+            if site is None
+            else site.decide_uniform(request, peer)
+        )
+        if uniform is not None:
+            return uniform
+        context = self._context(again)
+        verdict = decide(self._sites, app, request, peer, context)
+        parts = self._parts
+        if parts and isinstance(verdict, RoutedRequest) and (app in parts or verdict.app in parts):
+            return guard_part(self._sites, verdict, request, context)
+        return verdict
+
+    def guards_files(self, routed: RoutedRequest) -> bool:
+        """Whether a file may have other guards than the URL for which it is sent."""
+        sites = (self._sites.get(routed.site), self._sites.get(routed.app))
+        return any(site is not None and site.guards_paths for site in sites)
+
+    def decide_file(
+        self, routed: RoutedRequest, original: Request, names: Iterable[FileName], *, again: bool
+    ) -> Verdict:
+        """Decide whether a file with these names may be sent for an admitted request."""
+        return guard_file(self._sites, routed, original, names, self._context(again))
+
+    def _context(self, again: bool) -> RuleContext:
+        return RuleContext(self._clock.seconds(), self._verdicts, secrets.token_hex, again)
+
+    def customize_page(self, page: LocalReply, app: str) -> LocalReply:
+        """Apply a site's error page and headers to a local reply; ``app`` may be empty."""
+        site = self._sites.get(app)
+        if site is not None:
+            return site.customize_page(page)
+        common = self._files.get(COMMON, NO_FILES).error_pages
+        html = common.get(page.name or str(page.status), b"")
+        return msgspec.structs.replace(page, html=html) if html else page
+
+    # For requests that have to wait.
+
+    def wait_for_maintenance(self, app: str) -> Deferred[None] | None:
+        """Return a Deferred for the end of an app's maintenance; None if too many wait."""
+        waiting = self._holding.setdefault(app, set())
+        if len(waiting) >= limits.HELD_PER_APP_MAX:
+            return None
+        released: Deferred[None] = Deferred()
+        waiting.add(released)
+
+        def gone(result: object) -> object:
+            waiting.discard(released)
+            if not waiting and self._holding.get(app) is waiting:
+                del self._holding[app]
+            return result
+
+        return released.addBoth(gone)
+
+    def check_password(self, check: PasswordCheck, address: str) -> Deferred[None] | None:
+        """Return a Deferred for the end of a password check; None if there are too many."""
+        client = client_key(address)
+        if self._checking[client] >= limits.PASSWORDS_PER_CLIENT_MAX:
+            return None
+        if self._checking.total() >= limits.PASSWORDS_MAX:
+            return None
+        self._checking[client] += 1
+        done: Deferred[None] = Deferred()
+        self._background.run("checking a password", self._check(check, client, done))
+        return done
+
+    async def _check(self, check: PasswordCheck, client: bytes, done: Deferred[None]) -> None:
+        try:
+            await self._checks.run(self._verify, check)
+        finally:
+            self._checking[client] -= 1
+            if not self._checking[client]:
+                del self._checking[client]
+            if not done.called:
+                done.callback(None)
+
+    def _verify(self, check: PasswordCheck) -> Deferred[None] | None:
+        if self._verdicts.find(check.key) is not None:
+            return None  # another connection just checked the same password
+        verdict: Deferred[bool] = self._in_thread(check.verify)
+        return verdict.addCallback(lambda right: self._verdicts.remember(check.key, right))

@@ -1,0 +1,1 @@
+"""Workers: starting, restarting, scaling and crashing."""

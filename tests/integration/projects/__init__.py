@@ -1,0 +1,1 @@
+"""Real frameworks, package managers and Node.js versions."""

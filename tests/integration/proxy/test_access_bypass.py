@@ -1,0 +1,508 @@
+"""A guard holds by every way to its content: other names, other URLs, and the workers' ports."""
+
+from __future__ import annotations
+
+import gzip
+import json
+import os
+import shutil
+import socket
+import subprocess
+import sys
+from base64 import b64encode
+from concurrent.futures import ThreadPoolExecutor
+from ipaddress import ip_address
+from pathlib import Path
+
+from twisted.trial.unittest import SkipTest, SynchronousTestCase
+
+from ood.model.http.passwords import make_hash
+from ood.model.remarks import EXPOSED
+from ood.net.interfaces import addresses
+from tests.support.apps import nodes
+from tests.support.http import ANSWER_SECONDS, Client, get
+from tests.support.ood import COMMAND_SECONDS, OOD, wait_until
+from tests.support.ports import free_ports
+from tests.support.sharedservice import shared_service
+
+NAMED = """
+const server = require('http').createServer((request, response) => {
+  response.setHeader('Cache-Control', 'public, max-age=600');
+  response.end(JSON.stringify({ port, login: request.headers.authorization }));
+}).listen(process.env.PORT);
+const { port } = server.address();
+"""
+TALKATIVE = """
+require('http').createServer((request, response) => {
+  response.writeEarlyHints({ link: '</secret-hint.js>; rel=preload' });
+  response.write('secret-body');
+  response.addTrailers({ 'X-Sum': 'secret-trailer' });
+  response.end();
+}).listen(process.env.PORT);
+"""
+PYTHON_SERVER = """
+import http.server, os, sys
+address = os.environ.get(sys.argv[1], ""), int(os.environ["PORT"])
+http.server.HTTPServer(address, http.server.SimpleHTTPRequestHandler).serve_forever()
+"""
+HASH = make_hash(b"secret", b"0123456789abcdef")
+ANN = "Basic " + b64encode(b"ann:secret").decode()
+
+
+def outer_address() -> str:
+    """Return an address of this machine from which a client looks like any visitor."""
+    for address in addresses():
+        if ip_address(address).version == 4 and not ip_address(address).is_loopback:
+            return address
+    raise SkipTest("this machine has no address but loopback")
+
+
+class WaysTestCase(SynchronousTestCase):
+    def setUp(self) -> None:
+        if not nodes():
+            raise SkipTest("node is not installed")
+        self.service = shared_service(self)
+
+    def set(self, app: str, values: dict[str, str]) -> None:
+        pairs = (word for pair in values.items() for word in ("-s", *pair))
+        self.service.ood("config", *(("-a", app) if app else ()), *pairs)
+
+    def status(self, host: str, path: str = "/", address: str = "127.0.0.1", **fields: str) -> int:
+        return get(self.service.http_port, host, path, address=address, **fields).status
+
+
+class LocalNameTests(WaysTestCase):
+    def test_local_name_is_for_this_machine_only(self) -> None:
+        outer, port = outer_address(), self.service.http_port
+        self.service.add_script("shop.example", NAMED)
+        self.service.add_script("inner", NAMED)
+        self.set("inner", {"cache": "true"})
+        for host in ("inner.localhost", "INNER.localhost.:80", "shop.example.localhost"):
+            for _ in range(3):  # so that the cache repeats it
+                self.assertEqual(200, self.status(host), host)
+            self.assertEqual(404, self.status(host, address=outer), host)
+            self.assertEqual(404, self.status(host, address=outer, Connection="close"), host)
+            with Client(port, "shop.example", outer) as held:
+                self.assertEqual(200, held.ask().status)
+                self.assertEqual(404, held.ask(host=host).status, host)
+                self.assertEqual(404, held.ask(f"http://{host}/").status, host)
+        self.assertEqual(404, self.status("inner.localhost", Via="1.1 tunnel"))
+        self.assertEqual(200, self.status("shop.example.localhost", X_Forwarded_For="192.0.2.1"))
+        self.set("", {"trustedProxies": "127.0.0.1"})
+        self.assertEqual(404, self.status("shop.example.localhost", X_Forwarded_For="192.0.2.1"))
+        self.assertEqual(200, self.status("inner.localhost"))
+        self.set("inner", {"domains": "inner.localhost"})
+        self.assertEqual(200, self.status("inner.localhost", address=outer))
+
+
+class PartTests(WaysTestCase):
+    def test_guards_of_a_site_cover_its_part(self) -> None:
+        self.service.add_script("shop", NAMED)
+        self.service.add_script("other", NAMED)
+        own_port = self.service.add_script("api", NAMED)
+        self.set("api", {"partOf": "shop", "domains": "api.example"})
+        self.set("other", {"routes./x": "api strip"})
+        ways = (("api.localhost", ""), ("api.example", ""), ("other.localhost", "/x"))
+
+        def statuses(path: str, **fields: str) -> set[int]:
+            return {self.status(host, below + path, **fields) for host, below in ways}
+
+        with Client(self.service.http_port, "api.example") as held:
+            self.assertEqual(200, held.ask().status)
+            self.set("shop", {"routes./api": "api strip", "basicAuth.ann": HASH})
+            wait_until(lambda: held.ask().status == 401, "the worker returns its requests")
+        self.assertEqual({401}, statuses("/orders"))
+        self.assertEqual({200}, statuses("/orders", Authorization=ANN))
+        answer = get(self.service.http_port, "api.example", Authorization=ANN)
+        self.assertNotIn("login", answer.json())
+        self.set("api", {"requestHeaders.Authorization": "Bearer own"})
+        answer = get(self.service.http_port, "api.example", Authorization=ANN)
+        self.assertEqual("Bearer own", answer.json()["login"])
+        self.assertEqual(200, get(own_port, "127.0.0.1", address="127.0.0.1").status)
+
+        self.set("api", {"cache": "true"})
+        self.set("shop", {"basicAuthPaths": "/api/admin", "rules./api/office": "deny=all"})
+        self.assertEqual({200}, statuses("/orders"))
+        for _ in range(3):
+            self.assertEqual({200}, statuses("/admin", Authorization=ANN))
+        for path in ("/admin", "/ADMIN/x", "/x/../admin"):
+            self.assertEqual({401}, statuses(path), path)
+        self.assertEqual(401, self.status("api.example", "/../admin"))
+        self.assertEqual({403}, statuses("/office"))
+        self.service.ood("maintenance", "shop", "on")
+        self.assertEqual({503}, statuses("/orders"))
+
+    def test_part_is_closed_while_its_site_is_missing(self) -> None:
+        own_port = self.service.add_script("api", NAMED)
+        with Client(self.service.http_port, "api.localhost") as held:
+            self.assertEqual(200, held.ask().status)
+            self.set("api", {"partOf": "shop"})
+            wait_until(lambda: held.ask().status == 503, "the worker returns its requests", 20)
+        self.assertEqual(503, self.status("api.localhost"))
+        self.assertEqual(200, get(own_port, "127.0.0.1", address="127.0.0.1").status)
+        self.assertIn("shop, which doesn't exist", self.service.run("status", "api").stdout)
+        self.service.add_script("shop", NAMED)
+        self.assertEqual(200, self.status("api.localhost"))
+
+
+class FileTests(WaysTestCase):
+    def files(self, *names: str) -> Path:
+        root = self.service.directory / "www"
+        for name in names:
+            (root / name).parent.mkdir(parents=True, exist_ok=True)
+            (root / name).write_text(name)
+        return root
+
+    def test_guards_of_a_file_hold_for_every_url(self) -> None:
+        root = self.files(
+            "report.json", "private/index.htm", "app.html", "plan.html", "open.html", "vault/a.txt"
+        )
+        (root / "report.json.gz").write_bytes(gzip.compress(b"report.json"))
+        (root / "latest").symlink_to("vault")
+        self.service.ood("init", "files", "--static", str(root), "--port", str(*free_ports(1)))
+        self.service.ood("start", "files")
+        self.service.add_script("front", NAMED)
+        self.set("front", {"routes./f": "files strip"})
+        self.set("files", {
+            "basicAuth.ann": HASH, "basicAuthPaths": "/report.json,/private/index.htm,/plan,/vault",
+            "rules./app.html": "allow=192.0.2.0/24", "fallback": "app.html",
+        })  # fmt: skip
+        for host, below in (("files.localhost", ""), ("front.localhost", "/f")):
+            for path in ("/report.json.gz", "/private/", "/plan.html", "/latest/a.txt"):
+                self.assertEqual(401, self.status(host, below + path), path)
+                answer = get(self.service.http_port, host, below + path, Authorization=ANN)
+                self.assertEqual(200, answer.status, path)
+                self.assertIn("private", answer.headers["Cache-Control"])
+            self.assertEqual(403, self.status(host, f"{below}/anything"))
+            self.assertEqual(200, self.status(host, f"{below}/open"))
+        self.set("front", {"rules./f/open": "deny=all"})
+        self.assertEqual(403, self.status("front.localhost", "/f/open.html"))
+
+        self.service.ood("config", "-a", "files", "--unset", "basicAuthPaths")
+        self.set("files", {"rules./open": "basicAuth=off", "rules./plan.html": "basicAuth=off"})
+        for path, status in (("/open", 200), ("/plan.html", 200), ("/open/missing", 403)):
+            self.assertEqual(status, self.status("files.localhost", path), path)
+
+    def test_guards_of_a_front_end_hold_for_its_fallback(self) -> None:
+        self.service.add_script(
+            "shop", NAMED.replace("response.end", "response.writeHead(404).end")
+        )
+        self.files("index.html").rename(self.service.directory / "shop" / "dist")
+        self.set("shop", {"frontend": "dist", "rules./index.html": "allow=192.0.2.0/24"})
+        self.assertEqual(404, self.status("shop.localhost", "/cart", Accept="text/html"))
+        self.set("shop", {"rules./index.html": "allow=127.0.0.1"})
+        self.assertEqual(200, self.status("shop.localhost", "/cart", Accept="text/html"))
+        index = self.service.directory / "shop" / "dist" / "index.html"
+        index.rename(index.with_name("members.html"))
+        index.symlink_to("members.html")
+        self.assertEqual(200, self.status("shop.localhost", "/cart", Accept="text/html"))
+        self.set("shop", {"rules./members.html": "allow=192.0.2.0/24"})
+        self.assertEqual(404, self.status("shop.localhost", "/cart", Accept="text/html"))
+
+    def test_new_guard_of_a_fallback_covers_its_cached_copy(self) -> None:
+        self.service.add_script(
+            "shop", "require('http').createServer((_, r) => r.writeHead(404).end())"
+            ".listen(process.env.PORT)"
+        )  # fmt: skip
+        self.files("index.html").rename(self.service.directory / "shop" / "dist")
+        self.set("", {"edges": "1"})
+        self.set(
+            "shop", {"frontend": "dist", "cache": "true", "headers.Cache-Control": "max-age=600"}
+        )
+        for _ in range(3):
+            self.assertEqual(200, self.status("shop.localhost", "/cart", Accept="text/html"))
+        self.set("shop", {"rules./index.html": "allow=192.0.2.0/24"})
+        self.assertEqual(404, self.status("shop.localhost", "/cart", Accept="text/html"))
+
+
+class RuleTests(WaysTestCase):
+    def test_preflight_gets_neither_hints_nor_trailers_of_a_protected_site(self) -> None:
+        if shutil.which("curl") is None:
+            raise SkipTest("curl is not installed")
+        self.service.add_script("shop", TALKATIVE)
+        self.set("shop", {"basicAuth.ann": HASH})
+
+        def answer(*options: str) -> str:
+            url = f"http://127.0.0.1:{self.service.http_port}/"
+            command = ["curl", "-si", "--noproxy", "*", "--http2-prior-knowledge", *options, url]
+            return subprocess.run(command, capture_output=True, text=True, check=True).stdout
+
+        self.assertEqual(3, answer("-u", "ann:secret").count("secret-"))
+        fields = ("-H", "Origin: http://a.example", "-H", "Access-Control-Request-Method: GET")
+        preflight = answer("-X", "OPTIONS", *fields)
+        self.assertIn("HTTP/2 200", preflight)
+        self.assertNotIn("secret-", preflight)
+
+    def test_replacing_a_rule_names_the_guards_that_it_drops(self) -> None:
+        place = ("--static", str(self.service.directory), "--port", str(*free_ports(1)))
+        self.service.ood("init", "files", *place)
+        change = ("config", "-a", "files", "-s", "rules./admin")
+        self.service.ood(*change, "allow=192.0.2.0/24")
+        self.assertEqual("", self.service.run(*change, "allow=192.0.2.0/25 rateLimit=5").stderr)
+        self.assertIn(
+            "is now open to all addresses", self.service.run(*change, "rateLimit=9").stderr
+        )
+
+    def test_repeated_deny_in_a_rule_refuses_all_its_addresses(self) -> None:
+        place = ("--static", str(self.service.directory), "--port", str(*free_ports(1)))
+        self.service.ood("init", "files", *place)
+        self.service.ood("start", "files")
+        self.set("files", {"rules./admin": "deny=127.0.0.1 deny=192.0.2.1"})
+        self.assertEqual(403, self.status("files.localhost", "/admin"))
+
+    def test_guard_that_protects_less_than_it_seems_is_refused_or_warned_of(self) -> None:
+        place = ("--static", str(self.service.directory), "--port", str(*free_ports(1)))
+        self.service.ood("init", "files", *place)
+        self.set("files", {"basicAuth.ann": HASH, "allow": "192.0.2.0/24"})
+
+        def warned(key: str, value: str) -> list[str]:
+            done = self.service.run("config", "-a", "files", "-s", key, value)
+            self.assertEqual(0, done.returncode, done.stderr)
+            return [text.split()[0] for text in done.stderr.split("Warning:")[1:]]
+
+        for pattern in ("/*.pdf", "/a/*/b", "/users/:id", "/(a|b)", "/a;/b"):
+            for change in (("basicAuthPaths", pattern), (f"rules.{pattern}", "allow=192.0.2.1")):
+                done = self.service.run("config", "-a", "files", "-s", *change)
+                self.assertEqual(1, done.returncode, change)
+                self.assertIn("is not a pattern", " ".join(done.stderr.split()))
+        self.assertEqual([], warned("basicAuthPaths", "/admin/*,/wiki/Special:Users"))
+        self.assertEqual(["/report*"], warned("basicAuthPaths", "/report*,/admin/*"))
+        self.assertEqual(["/report*"], warned("rules./report*", "allow=192.0.2.1"))
+        self.assertEqual(["0.0.0.0/0"], warned("deny", "0.0.0.0/0"))
+        self.assertEqual([], warned("deny", "all"))
+        self.assertEqual(["0.0.0.0/0"], warned("rules./x", "allow=192.0.2.1 deny=0.0.0.0/0"))
+
+    def test_each_command_says_what_it_opens_or_leaves_open(self) -> None:
+        place = ("--static", str(self.service.directory), "--port", str(*free_ports(1)))
+        self.service.ood("init", "files", *place)
+        self.service.ood("start", "files")
+        self.set("files", {"allow": "192.0.2.0/24", "rules./api": "basicAuth=off"})
+        done = self.service.run("config", "-a", "files", "-s", "basicAuth.ann", HASH)
+        self.assertIn("files/api stays open without a password", done.stderr)
+        done = self.service.run("--json", "config", "-a", "files", "-s", "allow", "")
+        self.assertEqual(
+            ["files is now open to all addresses."], json.loads(done.stdout)["warnings"]
+        )
+        self.set("files", {"basicAuthPaths": "/api/admin"})
+        self.assertEqual(401, self.status("files.localhost", "/api/admin"))
+        self.assertEqual(404, self.status("files.localhost", "/api/other"))
+        self.assertIn("not its guards: basicAuth", self.service.run("delete", "files").stderr)
+
+    def test_app_that_a_new_route_or_a_deletion_publishes_is_named(self) -> None:
+        for name in ("shop.example", "other.example", "panel"):
+            place = ("--static", str(self.service.directory), "--port", str(*free_ports(1)))
+            self.service.ood("init", name, *place)
+        self.service.ood("start", "panel")
+        self.set("shop.example", {"routes./a": "panel strip", "rules./a": "allow=192.0.2.1"})
+        done = self.service.run("config", "-a", "shop.example", "-s", "routes./b", "panel strip")
+        self.assertIn("leads to panel without the guards of shop.example/a", done.stderr)
+        self.assertNotIn("only site", self.service.run("delete", "other.example").stderr)
+        self.assertIn(
+            "panel is now the only site", self.service.run("delete", "shop.example").stderr
+        )
+
+
+class WorkerPortTests(WaysTestCase):
+    def test_port_of_node_without_the_guard_is_closed(self) -> None:
+        outer = outer_address()
+        self.service.add_script("shop", NAMED)
+        self.set("shop", {"handoff": "never"})
+        self.assertNotIn(EXPOSED, self.service.ood("restart", "shop"))
+        address = outer, get(self.service.http_port, "shop.localhost").json()["port"]
+        self.assertRaises(ConnectionRefusedError, socket.create_connection, address, ANSWER_SECONDS)
+
+    def start_python(self, name: str, variable: str) -> str:
+        """Start a server that listens on the address in ``variable``; return what ood says."""
+        directory = self.service.directory / name
+        directory.mkdir()
+        (directory / "server.py").write_text(PYTHON_SERVER)
+        place = ("--cwd", str(directory), "--port", str(*free_ports(1)))
+        self.service.ood("init", name, *place, "--script", "server.py")
+        self.set(name, {"interpreter": sys.executable, "args": variable})
+        return self.service.ood("start", name)
+
+    def test_open_port_of_another_program_is_reported(self) -> None:
+        self.assertNotIn(EXPOSED, self.start_python("careful", "HOST"))
+        self.assertIn(EXPOSED, self.start_python("careless", "NOTHING"))
+        findings = " ".join(self.service.run("doctor").stdout.split())
+        self.assertIn(f"careless: {EXPOSED}", findings)
+        self.assertNotIn(f"careful: {EXPOSED}", findings)
+
+
+class OwnerTests(WaysTestCase):
+    def add_project(self, name: str, settings: dict[str, object]) -> Path:
+        source = self.service.directory / "source"
+        source.mkdir()
+        (source / "index.html").write_text("secret")
+        (source / "ood.json").write_text(json.dumps(settings))
+        user = ("--user", "root") if os.geteuid() == 0 else ()
+        self.service.ood("init", name, str(source), "--port", str(*free_ports(1)), *user)
+        return source
+
+    def test_release_that_conflicts_with_the_administrator_is_refused(self) -> None:
+        users = {"basicAuth": {"ann": HASH}}
+        source = self.add_project("shop.example", users)
+        self.set("shop.example", {"basicAuthPaths": "/index.html"})
+        self.service.ood("start", "shop.example")
+        place = ("--static", str(source), "--port", str(*free_ports(1)))
+        self.service.ood("init", "admin.shop.example", *place)
+        for settings, problem in (
+            ({}, "basicAuth has no users"),
+            ({**users, "domains": ["admin.shop.example"]}, "belongs to the app"),
+        ):
+            (source / "ood.json").write_text(json.dumps(settings))
+            done = self.service.run("update", "shop.example")
+            self.assertEqual(1, done.returncode, settings)
+            self.assertIn(problem, " ".join(done.stderr.split()))
+            self.assertEqual(401, self.status("shop.example"))
+
+    def test_update_and_rollback_say_what_they_open(self) -> None:
+        source = self.add_project("stage", {})
+        for settings in ({"basicAuth": {"ann": HASH}}, {"deny": ["192.0.2.1"]}):
+            (source / "ood.json").write_text(json.dumps(settings))
+            done = self.service.run("update", "stage")
+        self.assertIn("stage is now open without a password", done.stdout + done.stderr)
+        done = self.service.run("rollback", "stage")
+        self.assertIn("stage is now open to 192.0.2.1/32", done.stdout + done.stderr)
+
+    def test_package_file_with_settings_is_not_served(self) -> None:
+        package = self.service.directory / "package.json"
+        place = ("--static", str(self.service.directory), "--port", str(*free_ports(1)))
+        self.service.ood("init", "files", *place)
+        self.service.ood("start", "files")
+        for content, status in (({"version": "1"}, 200), ({"ood": {"env": {"A": "b"}}}, 404)):
+            package.write_text(json.dumps(content))
+            self.assertEqual(status, self.status("files.localhost", "/package.json"))
+
+    def test_pattern_in_a_guard_of_the_project_causes_a_warning(self) -> None:
+        source = self.add_project("stage", {})
+        rules = {"/admin/**": {"allow": ["192.0.2.0/24"]}, "/*.js": "headers.X-Kind=script"}
+        (source / "ood.json").write_text(json.dumps({"rules": rules}))
+        done = self.service.run("update", "stage")
+        self.assertEqual(1, " ".join((done.stdout + done.stderr).split()).count("not a pattern"))
+
+    def test_user_of_the_project_is_not_said_to_be_removed(self) -> None:
+        self.add_project("stage", {"basicAuth": {"ann": HASH}})
+        done = self.service.run("password", "stage", "ann", "--remove")
+        self.assertNotEqual(0, done.returncode)
+        self.assertIn("ann can still log in", done.stderr)
+
+    def test_project_cannot_open_what_the_administrator_closed(self) -> None:
+        source = self.add_project("stage", {})
+        self.set("stage", {"basicAuth.ann": HASH, "allow": "192.0.2.0/24"})
+        self.service.ood("start", "stage")
+        opened = {"rules": {"/": {"basicAuth": [], "allow": ["0.0.0.0/0"]}}}
+        (source / "ood.json").write_text(json.dumps(opened))
+        done = self.service.run("update", "stage")
+        self.assertIn("could loosen", " ".join((done.stdout + done.stderr).split()))
+        self.assertEqual(403, self.status("stage.localhost", Authorization=ANN))
+        self.service.ood("config", "-a", "stage", "--unset", "allow")
+        self.assertEqual(401, self.status("stage.localhost"))
+
+    def test_page_is_guarded_as_soon_as_its_release_answers(self) -> None:
+        self.assert_guarded_from_the_start("update")
+
+    def test_page_is_guarded_as_soon_as_the_first_release_of_a_directory_answers(self) -> None:
+        self.assert_guarded_from_the_start("deploy")
+
+    def assert_guarded_from_the_start(self, verb: str) -> None:
+        source = self.service.directory / "source"
+        source.mkdir()
+        server = "require('http').createServer((_, r) => r.end('%s')).listen(process.env.PORT)"
+        (source / "server.js").write_text(server % "public")
+        user = ("--user", "root") if os.geteuid() == 0 else ()
+        place, command = (str(source),), ("update", "shop")
+        if verb == "deploy":
+            own = shutil.copytree(source, self.service.directory / "own")
+            place, command = ("--cwd", str(own)), ("deploy", "shop", str(source))
+        self.service.ood("init", "shop", *place, "--port", str(*free_ports(1)), *user)
+        self.service.ood("start", "shop")
+        guards = {"basicAuth": {"ann": HASH}, "basicAuthPaths": ["/admin"]}
+        (source / "ood.json").write_text(json.dumps(guards))
+        (source / "server.js").write_text("process.exit(1)")
+        self.assertEqual(1, self.service.run(*command).returncode)
+        self.assertEqual(200, self.status("shop.localhost", "/admin"))
+
+        (source / "server.js").write_text(server % "secret")
+        seen = set()
+        with ThreadPoolExecutor() as threads:
+            update = threads.submit(self.service.ood, *command)
+
+            def visited_to_the_end() -> bool:
+                seen.add(get(self.service.http_port, "shop.localhost", "/admin").body)
+                return update.done()
+
+            wait_until(visited_to_the_end, "the update ends", COMMAND_SECONDS)
+            update.result()
+        self.assertNotIn(b"secret", seen)
+        self.assertEqual(401, self.status("shop.localhost", "/admin"))
+
+    def test_page_of_a_part_is_guarded_while_it_is_a_release_ahead_of_its_site(self) -> None:
+        source = self.service.directory / "source"
+        source.mkdir()
+        server = "require('http').createServer((_, r) => r.end('%s')).listen(process.env.PORT)"
+        (source / "server.js").write_text(server % "public")
+        user = ("--user", "root") if os.geteuid() == 0 else ()
+        for name in ("api", "shop"):
+            self.service.ood("init", name, str(source), "--port", str(*free_ports(1)), *user)
+        self.set("api", {"partOf": "shop"})
+        self.set("shop", {"routes./api": "api strip"})
+        self.service.ood("start", "shop")
+        guards = {"basicAuth": {"ann": HASH}, "basicAuthPaths": ["/api/admin"]}
+        (source / "ood.json").write_text(json.dumps(guards))
+        (source / "server.js").write_text(server % "secret")
+
+        def seen_during(command: str) -> set[bytes]:
+            seen = set()
+            with ThreadPoolExecutor() as threads:
+                running = threads.submit(self.service.ood, command, "shop")
+
+                def visited_to_the_end() -> bool:
+                    seen.add(get(self.service.http_port, "shop.localhost", "/api/admin").body)
+                    return running.done()
+
+                wait_until(visited_to_the_end, f"the {command} ends", COMMAND_SECONDS)
+                running.result()
+            return seen
+
+        self.assertNotIn(b"secret", seen_during("update"))
+        self.assertNotIn(b"secret", seen_during("rollback"))
+        self.assertEqual(200, self.status("shop.localhost", "/api/admin"))
+        self.service.ood("update", "api")
+        self.set("shop", {"headers.X-Stage": "test"})
+        self.assertEqual(401, self.status("shop.localhost", "/api/admin"))
+
+    def test_settings_of_a_static_site_are_not_served(self) -> None:
+        source = self.add_project("docs", {"basicAuth": {"ann": HASH}, "basicAuthPaths": ["/x"]})
+        (source / "link.json").symlink_to("ood.json")
+        self.service.ood("update", "docs")
+        self.service.ood("start", "docs")
+        self.assertEqual(200, self.status("docs.localhost"))
+        for path in ("/ood.json", "/%6fod.json", "/link.json"):
+            self.assertEqual(404, self.status("docs.localhost", path), path)
+
+    def test_init_says_that_it_leaves_the_guards_in_a_directory_unread(self) -> None:
+        site = self.service.directory / "site"
+        site.mkdir()
+        (site / "index.html").write_text("secret")
+        (site / "ood.json").write_text(json.dumps({"basicAuth": {"ann": HASH}}))
+        done = self.service.run(
+            "init", "docs", "--static", str(site), "--port", str(*free_ports(1))
+        )
+        self.assertIn("ood.json is not used", done.stderr)
+
+    def test_script_is_told_each_time_that_a_site_runs_as_root(self) -> None:
+        if os.geteuid() != 0:
+            raise SkipTest("this needs root")
+        (self.service.directory / "server.js").write_text(NAMED)
+        place = ("--cwd", str(self.service.directory), "--port", str(*free_ports(1)))
+        for options in ((), ("--json",)):
+            done = subprocess.run(
+                [*OOD, *options, "init", "shop", *place, "--script", "server.js"],
+                env=self.service.environment,
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                text=True,
+                check=True,
+            )
+            self.assertIn("runs as root", done.stderr)

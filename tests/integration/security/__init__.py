@@ -1,0 +1,1 @@
+"""Vulnerabilities, intrusions and the isolation of apps."""

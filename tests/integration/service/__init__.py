@@ -1,0 +1,1 @@
+"""The service itself: starting, upgrading and failing."""
