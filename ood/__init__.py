@@ -1,7 +1,7 @@
 """Run Node.js sites on Linux, safely and without downtime.
 
 ``twistd ood`` is the service (:mod:`ood.service`), ``ood`` its command line
-(:mod:`ood.cli`).  ``docs/architecture.md`` shows how the parts fit.
+(:mod:`ood.cli`).  ``docs/internals/architecture.md`` shows how the parts fit.
 """
 
 from typing import TYPE_CHECKING

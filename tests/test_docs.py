@@ -202,7 +202,7 @@ class DocumentationTests(SynchronousTestCase):
             self.assertIn(f"(docs/{page.name})", readme)
 
     def test_security_table_names_tests_that_exist(self) -> None:
-        page = (ROOT / "docs" / "security.md").read_text()
+        page = (ROOT / "docs/reference/security.md").read_text()
         rows = [line for line in page.splitlines() if line.startswith("|")][2:]
         self.assertTrue(rows)
         for row in rows:
@@ -214,7 +214,7 @@ class DocumentationTests(SynchronousTestCase):
     def test_every_dependency_is_justified(self) -> None:
         setup = configparser.ConfigParser()
         setup.read(ROOT / "setup.cfg")
-        told = (ROOT / "docs" / "dependencies.md").read_text()
+        told = (ROOT / "docs/internals/dependencies.md").read_text()
         lists = [setup["options"]["install_requires"], *setup["options.extras_require"].values()]
         for line in filter(None, "\n".join(lists).splitlines()):
             match = _PACKAGE.match(line)
@@ -223,7 +223,7 @@ class DocumentationTests(SynchronousTestCase):
 
     def test_backup_commands_fail_on_a_tar_error_but_not_a_changed_file(self) -> None:
         """The documented backup commands fail on a tar error, but not on a changed file."""
-        page = (ROOT / "docs" / "service.md").read_text()
+        page = (ROOT / "docs/reference/service.md").read_text()
         commands = page.split("## Backups")[1].split("```")[1].removeprefix("sh")
         for of_tar, expected in ((0, 0), (1, 0), (2, 1)):
             script = f"sudo() {{ return {of_tar}; }}\n{commands}"
@@ -236,6 +236,6 @@ class DocumentationTests(SynchronousTestCase):
         setup.read(ROOT / "setup.cfg")
         contract = setup["importlinter:contract:layers"]["layers"].strip().splitlines()
         layers = [[one.strip() for one in line.split("|")] for line in contract]
-        page = (ROOT / "docs" / "architecture.md").read_text()
+        page = (ROOT / "docs/internals/architecture.md").read_text()
         shown = page.split("## Who may import whom")[1].split("```")[1].strip().splitlines()
         self.assertEqual([[f"ood.{one}" for one in line.split()] for line in shown], layers)

@@ -17,8 +17,8 @@ OF_HISTOGRAMS = ("_bucket", "_sum", "_count")
 
 
 def documented() -> set[str]:
-    """Return the metric names in docs/metrics.md, expanding the ``..._x`` shorthand."""
-    text = (ROOT / "docs" / "metrics.md").read_text()
+    """Return the metric names in docs/reference/metrics.md, expanding the ``..._x`` shorthand."""
+    text = (ROOT / "docs/reference/metrics.md").read_text()
     names = set(NAME.findall(text))
     for family in ("service", "server"):
         short = re.findall(r"`\.\.\.(_[a-z_]+)`", text)

@@ -27,7 +27,7 @@ SOCKETS_KEPT_MAX = 16
 
 # Needed to switch users, change owners, signal apps' processes, bind ports below 1024, read sites'
 # private files, raise limits, set up IPVS, claim and announce floating addresses, drop the
-# privileges of child processes, and mount apps' private /tmp (docs/private-tmp.md says why).
+# privileges of child processes, and mount apps' private /tmp (see: ood help sandbox).
 CAPABILITIES = (
     "CAP_SETUID",
     "CAP_SETGID",

@@ -1,4 +1,4 @@
-"""Metrics of apps and the proxy for ``/metrics``; ``docs/metrics.md`` lists them."""
+"""Metrics of apps and the proxy for ``/metrics``; ``docs/reference/metrics.md`` lists them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Hand-off messages: the part of the join protocol (``docs/join-protocol.md``) that the service and
+"""Hand-off messages: the part of the join protocol that the service and
 its edges share.
 """
 

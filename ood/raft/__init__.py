@@ -4,7 +4,7 @@
 
 :mod:`ood.raft.core` is the algorithm without I/O; the modules beside it add a clock, a disk and a
 network. :mod:`ood.raft.simulate` runs whole clusters of cores from a seed and checks every step.
-``docs/raft.md`` is the guide.
+``docs/internals/raft.md`` is the guide.
 """
 
 from ood.raft.core.types import Options

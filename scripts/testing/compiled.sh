@@ -12,7 +12,7 @@ source_digest() {
     {
         echo "$packaged"
         "$python" -VV
-        find ood ood_launcher.py twisted docs/*.md requirements scripts/build scripts/lib.sh setup.* pyproject.toml \
+        find ood ood_launcher.py twisted docs requirements scripts/build scripts/lib.sh setup.* pyproject.toml \
             scripts/debian scripts/manpages.py README.md LICENSE \
             -type f ! -path '*/.*' ! -path '*/__pycache__/*' ! -name '*.so' ! -name 'dropin.cache*' \
             -exec sha256sum {} + | LC_ALL=C sort

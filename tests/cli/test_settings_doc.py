@@ -1,4 +1,4 @@
-"""docs/settings.md matches the schema's tables."""
+"""docs/reference/settings.md matches the schema's tables."""
 
 from __future__ import annotations
 
@@ -8,10 +8,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from ood.cli.manual.settings_page import page
 
-PAGE = Path(__file__).parents[2] / "docs" / "settings.md"
+PAGE = Path(__file__).parents[2] / "docs/reference/settings.md"
 
 
 class PageTests(SynchronousTestCase):
     def test_up_to_date(self) -> None:
-        """Run ``python -m ood.cli.manual.settings_page > docs/settings.md`` when this fails."""
         self.assertEqual(PAGE.read_text(), page())

@@ -470,7 +470,7 @@ class RestoreTests(MariadbTestCase):
             "FOR EACH ROW SET NEW.item = UPPER(NEW.item)"
         )
         saved = await self.dumped()
-        manual = (Path(__file__).parents[2] / "docs" / "mariadb.md").read_text()
+        manual = (Path(__file__).parents[2] / "docs/reference/mariadb.md").read_text()
         (recipe,) = re.findall(r"(?m)^(sed .*) \S+mariadb.sql \| ood database shell", manual)
         command = [*shlex.split(recipe), saved / self.engine.file]
         text = subprocess.run(command, capture_output=True, text=True, check=True).stdout

@@ -1,6 +1,6 @@
 'use strict';
 /**
- * A fake ood for the guard's tests. It implements ood's side of docs/join-protocol.md on its own port and sockets,
+ * A fake ood for the guard's tests. It implements ood's side of docs/internals/join-protocol.md on its own port and sockets,
  * and runs apps with the guard preloaded.
  */
 const { spawn } = require('child_process');

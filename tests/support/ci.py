@@ -13,7 +13,7 @@ import yaml
 from ood.testing.certificates import make_certificate
 from tests.support.ood import COMMAND_SECONDS, RunningOod
 
-_GUIDE = (Path(__file__).parents[2] / "docs/ci.md").read_text()
+_GUIDE = (Path(__file__).parents[2] / "docs/guides/ci.md").read_text()
 _BLOCKS = dict(re.findall(r"```(sh|yaml)\n(.*?)```", _GUIDE, re.DOTALL))
 CURL: str = _BLOCKS["sh"]
 WORKFLOW_STEP: str = yaml.safe_load(_BLOCKS["yaml"])["jobs"]["deploy"]["steps"][0]["run"]

@@ -35,7 +35,7 @@ NO_MARIADB = "" if shutil.which("mariadbd") else "MariaDB (apt install mariadb-s
 NO_MONGODB = (
     ""
     if all(map(shutil.which, ("mongod", "mongodump", "mongorestore")))
-    else "MongoDB and its tools (see docs/dependencies.md)"
+    else "MongoDB and its tools (see docs/internals/dependencies.md)"
 )
 
 MEMORY = Path("/dev/shm")

@@ -8,13 +8,13 @@ from collections.abc import Iterator
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-MANUAL = tuple(sorted((ROOT / "docs").glob("*.md")))
+MANUAL = tuple(sorted((ROOT / "docs").rglob("*.md")))
 PAGES = (
     *sorted(ROOT.glob("*.md")),
     *MANUAL,
     *sorted(
         readme
-        for directory in ("docs", "examples", "benchmarks")
+        for directory in ("examples", "benchmarks")
         for pattern in ("README.md", "*/README.md")
         for readme in (ROOT / directory).glob(pattern)
     ),

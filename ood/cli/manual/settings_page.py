@@ -1,6 +1,6 @@
-"""Generates ``docs/settings.md`` from the settings' declarations.
+"""Generates ``docs/reference/settings.md`` from the settings' declarations.
 
-Run ``python -m ood.cli.manual.settings_page > docs/settings.md`` after changing them.
+Run ``python -m ood.cli.manual.settings_page > docs/reference/settings.md`` after changing them.
 """
 
 from __future__ import annotations

@@ -52,7 +52,7 @@ class ServiceSettings(
         Key(
             kinds.choice("all", "loopback"),
             "Addresses of httpPort and httpsPort; loopback is for a web server in front of ood "
-            "(docs/behind-nginx.md); applied when the service restarts.",
+            "(docs/guides/behind-nginx.md); applied when the service restarts.",
             needs=Needs.RESTART,
             per_machine=True,
             group=Group.PORTS,
@@ -84,7 +84,7 @@ class ServiceSettings(
         Key(
             API_TLS,
             "Address and certificates of the API for other machines; applied when the service "
-            "restarts (docs/remote.md).",
+            "restarts (docs/guides/remote.md).",
             needs=Needs.RESTART,
             per_machine=True,
             group=Group.PORTS,
@@ -95,7 +95,7 @@ class ServiceSettings(
         Key(
             DOMAIN,
             "Public domain of the web interface and the API, with HTTPS. Logins there need a "
-            "second factor (docs/public.md).",
+            "second factor (docs/guides/public.md).",
             needs=Needs.NOTHING,
             for_edges=True,
             group=Group.PORTS,
@@ -167,7 +167,7 @@ class ServiceSettings(
         Key(
             kinds.BOOLEAN,
             "Whether httpPort and httpsPort refuse all clients but trustedProxies "
-            "(docs/behind-cloudflare.md).",
+            "(docs/guides/behind-cloudflare.md).",
             needs=Needs.NOTHING,
             for_edges=True,
             group=Group.REQUESTS,

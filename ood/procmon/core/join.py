@@ -1,4 +1,4 @@
-"""Messages of the join protocol (``docs/join-protocol.md``).
+"""Messages of the join protocol (``docs/internals/join-protocol.md``).
 
 Workers run other people's code, so everything is checked here before it is used.
 """
@@ -138,7 +138,7 @@ class Stats(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class Line(msgspec.Struct, frozen=True, array_like=True, gc=False):
-    """A finished request for the access log, as described in ``docs/join-protocol.md``."""
+    """A finished request for the access log; see ``docs/internals/join-protocol.md``."""
 
     time: Annotated[float, Meta(ge=0, le=LAST_MOMENT_MS)]
     client: str

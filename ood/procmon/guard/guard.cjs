@@ -1,7 +1,7 @@
 'use strict';
 /**
  * The guard: preloaded into every Node process under ood (`NODE_OPTIONS=--require .../guard.cjs`). See
- * docs/join-protocol.md.
+ * docs/internals/join-protocol.md.
  *
  * Use only old syntax here: this file has to run on the Node versions that it reports as unfit.
  */

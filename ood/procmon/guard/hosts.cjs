@@ -23,7 +23,7 @@ class Hosts {
     this.namedLocal = false;
   }
 
-  /** Apply the `hosts` message; see docs/join-protocol.md. */
+  /** Apply the `hosts` message; see docs/internals/join-protocol.md. */
   update(message) {
     this.all = false;
     this.every = message.every === true;

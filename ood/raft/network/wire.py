@@ -13,7 +13,7 @@ import msgspec
 from ood.raft.core.types import Message
 from ood.raft.errors import FrameError
 
-# Both sides of a connection must speak the same version; see docs/raft.md.
+# Both sides of a connection must speak the same version; see docs/internals/raft.md.
 PROTOCOL_VERSION = 1
 
 HELLO = "hello"

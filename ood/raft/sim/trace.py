@@ -2,7 +2,7 @@
 
 A step of the implementation may be several of the specification: the difference between two
 observations of a node is recorded in the order term, vote, role, log, commit.
-``docs/raft-spec/Raft.tla`` then decides whether each action was allowed.
+``docs/internals/raft-spec/Raft.tla`` then decides whether each action was allowed.
 """
 
 from __future__ import annotations

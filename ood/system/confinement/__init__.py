@@ -1,1 +1,1 @@
-"""Keeps the programs of a site to its own files and ports; see docs/confinement.md."""
+"""Keeps the programs of a site to its own files and ports; see docs/reference/sandbox.md."""

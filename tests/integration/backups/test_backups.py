@@ -75,7 +75,7 @@ class BackupTests(SynchronousTestCase):
         service.ood("restore", "docs", "--files", str(files))
         self.assertEqual(len(list(files.glob("cwd/*.txt"))), FILES)
         self.assertEqual(service.run("status").returncode, 0)
-        service.ood("config", "--set", "backupTo", str(service.directory / "docs" / "0.txt"))
+        service.ood("config", "--set", "backupTo", str(service.directory / "docs/0.txt"))
         self.assertEqual(service.run("backup").returncode, 1)
         status = service.run("status")
         self.assertEqual(status.returncode, 3)

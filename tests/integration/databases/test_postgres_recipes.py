@@ -14,7 +14,7 @@ from ood.plugins.ood_databases import SYSTEMD
 from tests.support.databases import NO_POSTGRES
 from tests.support.ood import COMMAND_SECONDS, PROGRAMS, RunningOod
 
-MANUAL = Path(__file__).parents[3] / "docs" / "postgres.md"
+MANUAL = Path(__file__).parents[3] / "docs/reference/postgres.md"
 SERVER = "require('node:http').createServer((_, r) => r.end()).listen(process.env.PORT)"
 TABLES = """
 CREATE TABLE orders (id serial PRIMARY KEY, item text UNIQUE, state text DEFAULT 'new');

@@ -137,7 +137,7 @@ class DebianTests(SynchronousTestCase):
         for text in ("won't be compiled", "more CPU", "in use by nginx", "listen loopback"):
             self.assertIn(text, output)
         run("systemctl is-enabled ood", status=1)
-        output = run(manual("behind-nginx.md", "Set up ood"))
+        output = run(manual("guides/behind-nginx.md", "Set up ood"))
         for command in ("ood init", "ood notify add", "ood backup --to"):
             self.assertIn(command, output)
 
@@ -166,7 +166,7 @@ class DebianTests(SynchronousTestCase):
 
     def upgrade_the_system(self) -> None:
         self.server.run(f"ood backup; ! {HAS_PROBLEM}")
-        self.server.run(manual("system-upgrade.md", "Upgrade the system"))
+        self.server.run(manual("guides/system-upgrade.md", "Upgrade the system"))
         self.server.wait_for(HAS_PROBLEM)
         self.server.shut_down()
         self.server.boot()
@@ -181,7 +181,7 @@ class DebianTests(SynchronousTestCase):
         self.assertEqual(run("find /srv/ood"), files)
 
     def upgrade_postgres(self) -> None:
-        self.server.run(manual("system-upgrade.md", "Upgrade PostgreSQL"))
+        self.server.run(manual("guides/system-upgrade.md", "Upgrade PostgreSQL"))
         self.assertRegex(self.server.run("pg_lsclusters"), "17 +main +5432 +online")
 
     def install_and_upgrade_from_a_repository(self) -> None:
@@ -193,7 +193,7 @@ class DebianTests(SynchronousTestCase):
             sh /srv/ood/scripts/apt-repository packages /var/www/html/apt /srv/ood_*.deb
             apt-get purge ood"""
         )
-        commands = manual("apt-repository.md", "Install from it")
+        commands = manual("reference/apt-repository.md", "Install from it")
         run("URL=http://127.0.0.1/apt" + commands.replace("$VERSION_CODENAME", "bookworm"))
         self.assert_runs_on("3.11")
         run(f"sed -i s/bookworm/trixie/ {SOURCE_LIST}; apt update; apt upgrade")
@@ -201,7 +201,7 @@ class DebianTests(SynchronousTestCase):
         run(f"rm {SOURCE_LIST}; apt update")
 
     def clean_up(self) -> None:
-        self.server.run(manual("system-upgrade.md", "Clean up"))
+        self.server.run(manual("guides/system-upgrade.md", "Clean up"))
         self.assertFalse((self.server.root / "usr/bin/python3.11").exists())
         self.server.run("ood backup check")
         self.server.wait_for("ood problems")

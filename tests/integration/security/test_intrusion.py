@@ -15,7 +15,7 @@ from tests.confinement.support import ConfinedTestCase, Site
 from tests.support.http import get
 from tests.support.ood import wait_until
 
-MANUAL = Path(__file__).parents[3] / "docs/security.md"
+MANUAL = Path(__file__).parents[3] / "docs/reference/security.md"
 SPINS = "while :; do :; done"
 FILES = {
     "app.json": json.dumps({"env": {"SESSION_SECRET": {"generator": "secret"}}}),
