@@ -111,6 +111,11 @@ class MisuseTests(CliCase):
         self.assertEqual(known & {*ALIASES, *ALTERNATIVES}, set())
         self.assertEqual({*ALIASES.values()} - known, set())
 
+    def test_rotate_secrets_is_also_found_under_its_former_name(self) -> None:
+        for name in ("rotate-secrets", "renew-secrets"):
+            result = self.ood(name, "shop.example", "--keep", "APP_KEY")
+            self.assertIn("ood rotate-secrets shop.example --keep APP_KEY --yes", result.err)
+
     def test_words_with_an_app(self) -> None:
         """A suggested command includes the app name that was typed, quoted for the shell."""
         for words, text in (

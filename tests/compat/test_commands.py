@@ -7,6 +7,7 @@ from pathlib import Path
 
 import click
 
+from ood.cli.commands import ALIASES
 from tests.cli.support import CliCase
 from tests.compat.surface import released
 
@@ -41,4 +42,4 @@ class CommandTests(CliCase):
             words = shlex.split(line)
             result = self.ood(*words)
             self.assertEqual((result.status, result.err), (0, ""), line)
-            self.assertIn(understood.pop(), words)
+            self.assertIn(understood.pop(), [*words, ALIASES.get(words[0])])

@@ -108,7 +108,7 @@ ELSEWHERE = {
     "run": "a password for the page must not give a shell on the server",
     "shell": "",
     "dismiss": "its button shows only with signs of a break-in",
-    "renew-secrets": "a step of cleaning up after a break-in, which takes a terminal",
+    "rotate-secrets": "a step of cleaning up after a break-in, which takes a terminal",
     "database shell": "for the server's terminal",
     "import": "reads the files of PM2 in one's home directory",
     "doctor": "also examines the terminal's user; what the service finds needs attention on #/",
