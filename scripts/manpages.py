@@ -8,19 +8,17 @@ click-man would leave out the examples and notes, and the commands that are load
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from pathlib import Path
 
 import click
 
-from ood.cli.commands import all_commands
+from ood.cli.manual.commands_page import VERBATIM, root_context, subcommands, walk
 
 ESCAPES = str.maketrans(
     {"\\": r"\e", "-": r"\-", "'": r"\(aq", '"': r"\(dq", "`": r"\(ga", "~": r"\(ti", "^": r"\(ha"}
 )
 """Characters that roff would interpret, or typeset so that a copied command fails."""
-VERBATIM = "\b\n"
-"""Begins a paragraph that click doesn't wrap."""
 
 
 def escape(text: str) -> str:
@@ -70,24 +68,6 @@ def page_name(ctx: click.Context) -> str:
     return "-".join(ctx.command_path.split())
 
 
-def subcommands(ctx: click.Context) -> list[click.Context]:
-    group = ctx.command
-    if not isinstance(group, click.Group):
-        return []
-    commands = {name: group.get_command(ctx, name) for name in group.list_commands(ctx)}
-    return [
-        click.Context(command, parent=ctx, info_name=name)
-        for name, command in commands.items()
-        if command is not None and not command.hidden
-    ]
-
-
-def walk(ctx: click.Context) -> Iterator[click.Context]:
-    yield ctx
-    for child in subcommands(ctx):
-        yield from walk(child)
-
-
 def page(ctx: click.Context, date: str) -> str:
     name = page_name(ctx)
     formatter = RoffFormatter()
@@ -108,8 +88,7 @@ def page(ctx: click.Context, date: str) -> str:
 
 
 def main(directory: str, date: str) -> None:
-    ood = all_commands()
-    for ctx in walk(click.Context(ood, info_name="ood", **ood.context_settings)):
+    for ctx in walk(root_context()):
         Path(directory, f"{page_name(ctx)}.1").write_text(page(ctx, date), "ascii")
 
 

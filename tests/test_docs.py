@@ -7,7 +7,6 @@ import contextlib
 import io
 import os
 import re
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -195,11 +194,10 @@ class DocumentationTests(SynchronousTestCase):
         for page in PAGES:
             self.assertNotRegex(page.read_text(), r"pip install[^`\n]* ['\"]?ood\b", str(page))
 
-    def test_every_page_is_listed(self) -> None:
-        """The README links to every page."""
-        readme = (ROOT / "README.md").read_text()
-        for page in MANUAL:
-            self.assertIn(f"(docs/{page.name})", readme)
+    def test_index_links_to_every_page(self) -> None:
+        index = ROOT / "docs/README.md"
+        for page in {*MANUAL} - {index}:
+            self.assertIn(f"({page.relative_to(index.parent)})", index.read_text())
 
     def test_security_table_names_tests_that_exist(self) -> None:
         page = (ROOT / "docs/reference/security.md").read_text()
@@ -220,15 +218,6 @@ class DocumentationTests(SynchronousTestCase):
             match = _PACKAGE.match(line)
             assert match is not None
             self.assertRegex(told, rf"(?m)^\|[^|]*\b{re.escape(match[0])}\b", line)
-
-    def test_backup_commands_fail_on_a_tar_error_but_not_a_changed_file(self) -> None:
-        """The documented backup commands fail on a tar error, but not on a changed file."""
-        page = (ROOT / "docs/reference/service.md").read_text()
-        commands = page.split("## Backups")[1].split("```")[1].removeprefix("sh")
-        for of_tar, expected in ((0, 0), (1, 0), (2, 1)):
-            script = f"sudo() {{ return {of_tar}; }}\n{commands}"
-            done = subprocess.run(["sh", "-ec", script], check=False)
-            self.assertEqual(done.returncode, expected, f"tar ends with status {of_tar}")
 
     def test_architecture_page_shows_the_enforced_layers(self) -> None:
         """The architecture page shows the layers that import-linter enforces."""

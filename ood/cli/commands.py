@@ -73,8 +73,8 @@ SECTIONS: Mapping[str, Mapping[str, tuple[str, str]]] = {
         "lb": ("lb.commands", "Manage the TCP and UDP load balancer"),
     },
     "Help": {
-        "completion": ("manual.topics", "Print a shell completion script"),
-        "help": ("manual.topics", "Show help, or a page of the manual"),
+        "completion": ("manual.commands", "Print a shell completion script"),
+        "help": ("manual.commands", "Show help, or a page of the manual"),
     },
 }
 """Commands by the headings of ``ood help``: name, module below ``ood.cli``, description."""
@@ -155,6 +155,16 @@ def all_commands() -> OodGroup:
 
 
 def _topics() -> dict[str, str]:
-    from ood.cli.manual.topics import TOPICS
+    from ood.cli.manual.pages import GUIDES, REFERENCE, topics
 
-    return {"Topics, as in: ood help https": ", ".join(TOPICS)}
+    return {
+        "Guides, as in: ood help getting-started": _without_broken_names(topics(GUIDES)),
+        "Reference, as in: ood help reference/limits": _without_broken_names(topics(REFERENCE)),
+    }
+
+
+def _without_broken_names(names: list[str]) -> str:
+    """Return a wrapped list; click would break its lines at hyphens."""
+    from textwrap import fill
+
+    return "\b\n" + fill(", ".join(names), break_on_hyphens=False)

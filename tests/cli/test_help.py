@@ -57,7 +57,7 @@ class HelpTests(CliCase):
                     if isinstance(group, click.Group) and one in group.commands.values()
                 ]
             )
-            text = self.ood("help", *parents, str(one.name)).out
+            text = self.ood(*parents, str(one.name), "--help").out
             self.assertIn("Usage:", text)
             wide = [line for line in text.splitlines() if len(line) > 80]
             self.assertEqual(wide, [], one.name)

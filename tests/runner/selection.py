@@ -34,7 +34,9 @@ GROUPS = {
         cluster.test_etcd.NewerVersionTests proxy.attacks.test_llhttp *.test_promtool*
         integration.proxy.test_varnishtest"""
     ),
-    "debian": Group("integration.package.test_debian", jobs=1),
+    "debian": Group(
+        "integration.package.test_debian integration.package.test_getting_started", jobs=1
+    ),
     "vm": Group("integration.package.test_small_server", jobs=2),
     "package": Group("integration.package", jobs=2),
     "projects": Group(

@@ -3,22 +3,31 @@
 from __future__ import annotations
 
 import os
+import shlex
 import shutil
 import socket
 import subprocess
+import sys
 import tempfile
+from collections.abc import Iterable
 from contextlib import ExitStack
 from pathlib import Path
+from unittest import TestCase
 from urllib.parse import urlsplit
 
 import psutil
 
 from ood.common.system import SYSTEM_PATH
+from ood.version import STAMP, version_of
 from tests.support import container
+from tests.support.apps import require_node
+from tests.support.container import ROOT
 from tests.support.ood import wait_until
 
-CACHE = container.ROOT / ".venv-test"
+CACHE = ROOT / ".venv-test"
 PACKAGES = "systemd,systemd-sysv,dbus,ca-certificates,sudo,curl,iproute2"
+SOURCES = """ood ood_launcher.py twisted docs requirements scripts
+    setup.cfg setup.py pyproject.toml README.md LICENSE"""
 COMMAND_SECONDS_MAX = 1800
 """Only a hung command takes this long."""
 JOIN_GROUPS = 'for group in $1; do echo $$ >"$group/cgroup.procs"; done; shift; exec "$@"'
@@ -106,9 +115,13 @@ class Debian:
     def shut_down(self) -> None:
         self._running.close()
 
+    def enter(self, namespaces: str = "--all") -> list[str]:
+        """Return the beginning of a command that runs in the container."""
+        return ["nsenter", namespaces, f"--target={self._init}"]
+
     def attempt(self, script: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
-            ["nsenter", "--all", f"--target={self._init}", "sh", "-ec", script],
+            [*self.enter(), "sh", "-ec", script],
             env=ENVIRONMENT,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
@@ -128,3 +141,37 @@ class Debian:
 
     def wait_for(self, script: str) -> None:
         wait_until(lambda: self.attempt(script).returncode == 0, script, container.BOOT_SECONDS)
+
+
+def with_source(test: TestCase, pythons: Iterable[str] = ("3.11",)) -> Debian:
+    """Return a Debian 12, ready to boot, with this checkout in ``/srv/ood``.
+
+    It has Node.js and the wheels for ``pythons``, because it can't download them.
+    """
+    if missing := lacks():
+        test.skipTest(missing)
+    node = require_node(22)
+    place = Path(tempfile.mkdtemp(prefix="ood-debian-", dir="/var/tmp"))
+    test.addCleanup(shutil.rmtree, place)
+    server = Debian(place / "root")
+    test.addCleanup(server.shut_down)
+    server.unpack("bookworm")
+    clone = server.root / "srv/ood"
+    clone.mkdir()
+    subprocess.run(["cp", "-r", *SOURCES.split(), clone], cwd=ROOT, check=True)
+    (clone / STAMP).write_text(version_of(ROOT))
+    shutil.copy(node, server.root / "usr/local/bin")
+    pip = [sys.executable, "-m", "pip", "download", "-qq", "--no-deps"]
+    pip += ["-r", "package.txt", "-r", "build.txt", "-d", f"{server.root}/srv/wheels"]
+    for python in pythons:
+        subprocess.run([*pip, "--python-version", python], cwd=ROOT / "requirements", check=True)
+    server.write("/etc/pip.conf", "[global]\nno-index = 1\nfind-links = /srv/wheels\n")
+    server.write("/etc/apt/apt.conf.d/tests", 'APT::Get::Assume-Yes "1";\n')
+    return server
+
+
+def with_little_memory(script: str) -> str:
+    """Return a script that sees the available memory of a server with 1 GB."""
+    inner = shlex.quote(f"mount --bind /run/meminfo /proc/meminfo; {script}")
+    return f"""sed 's/^MemAvailable:.*/MemAvailable: 716800 kB/' /proc/meminfo >/run/meminfo
+        unshare --mount sh -ec {inner}"""

@@ -62,9 +62,10 @@ class MailServer:
         tls: str = "none",
         context: ssl.SSLContext | None = None,
         login: tuple[str, str] | None = None,
+        port: int = 0,
         **options: Any,
     ) -> None:
-        (self.port,) = free_ports(1)
+        self.port = port or free_ports(1)[0]
         self.mails: list[Mail] = []
         self.refusals: list[str] = []
         self.logins = 0

@@ -54,3 +54,13 @@ def ood_commands(page: Path) -> Iterator[list[str]]:
     """Yield the arguments of each ``ood`` command in the text and the examples."""
     for line in (*code_spans(page), *shell_lines(page)):
         yield from map(shlex.split, _COMMAND.findall(line))
+
+
+def transcript(page: Path) -> Iterator[tuple[str, list[str]]]:
+    """Yield each command after a ``$`` prompt, with the lines of output shown for it."""
+    for _, block in _BLOCK.findall(page.read_text()):
+        before, *entries = re.split(r"(?m)^\$ ", block)
+        assert not before, f"{page.name} has a block without a prompt: {before}"
+        for entry in entries:
+            command, *output = entry.splitlines()
+            yield command, output

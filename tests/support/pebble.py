@@ -66,11 +66,14 @@ class Pebble:
         nonce_reject: int = 20,
         binding: tuple[str, str] | None = None,
         environment: Mapping[str, str] | None = None,
+        validation_ports: tuple[int, int] | None = None,
     ) -> None:
         self.directory_path = Path(tempfile.mkdtemp(prefix="ood-pebble-", dir="/tmp"))
         self.http_port, self.tls_port, self.port, self._manage, self.dns_port, self.dns_manage = (
             free_ports(6)
         )
+        if validation_ports:
+            self.http_port, self.tls_port = validation_ports
         files = make_certificates(str(self.directory_path), ["localhost"])["localhost"]
         self.ca_file = Path(files[2])
         settings = {

@@ -11,7 +11,7 @@ import struct
 import subprocess
 import termios
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from tests.support.ood import OOD
 
@@ -39,7 +39,12 @@ class Terminal:
     """
 
     def __init__(
-        self, *arguments: str, environment: Mapping[str, str], width: int = 100, height: int = 30
+        self,
+        *arguments: str,
+        environment: Mapping[str, str],
+        width: int = 100,
+        height: int = 30,
+        program: Sequence[str] = OOD,
     ) -> None:
         self._ours, theirs = pty.openpty()
         self.device = os.ttyname(theirs)
@@ -47,7 +52,7 @@ class Terminal:
         self.resize(width, height)
         self.settings = termios.tcgetattr(self._ours)
         self._process = subprocess.Popen(
-            [*OOD, *arguments],
+            [*program, *arguments],
             env={**environment, "TERM": "xterm-256color"},
             stdin=theirs,
             stdout=theirs,
@@ -93,13 +98,19 @@ class Terminal:
                 raise AssertionError(f"no {pattern} in:\n{plain(self.seen)[-3000:]}")
             self._read(0.2)
 
-    def ended(self) -> int:
-        """Wait for the command to exit; return its status."""
-        end = time.monotonic() + PATIENCE_SECONDS
+    def ended(self, answers: Mapping[str, str] = {}, seconds: float = PATIENCE_SECONDS) -> int:
+        """Wait for the command to exit; return its status.
+
+        :param answers: lines to type, by a pattern for the end of their prompt.
+        """
+        end = time.monotonic() + seconds
         while self._process.poll() is None:
             if time.monotonic() > end:
                 raise AssertionError(f"it does not end:\n{plain(self.seen)[-3000:]}")
-            self._read(0.05)
+            if self._read(0.05):
+                for prompt, answer in answers.items():
+                    if re.search(rf"{prompt}\Z", plain(self.seen[-1000:])):
+                        self.press(f"{answer}\n")
         while self._read(0):
             pass
         return self._process.returncode

@@ -1,19 +1,16 @@
-"""Generates ``docs/reference/settings.md`` from the settings' declarations.
-
-Run ``python -m ood.cli.manual.settings_page > docs/reference/settings.md`` after changing them.
-"""
+"""Generates the settings reference from the settings' declarations."""
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterable, Mapping
 
 import msgspec
 
+from ood.cli.manual.commands_page import escape
 from ood.model.document import App, Settings
 from ood.model.schema import APP_KEYS, SETTINGS_KEYS, Key
 from ood.model.schema.key import every_key
-from ood.model.settings.key import keys_where
+from ood.model.settings.key import Group, keys_where
 from ood.model.values import kinds
 from ood.model.values.units import format_duration_ms, format_size_bytes
 
@@ -57,10 +54,9 @@ ood config --set httpsPort 443      change one
 ```
 """
 
-MACHINE_NOTE = f"""
-In a cluster, all machines share these settings, except for
-{_listed(keys_where(Settings, lambda key: key.per_machine))}:
-each machine has its own.
+CLUSTER_NOTE = f"""
+In a cluster, all servers share these settings, except for
+{_listed(keys_where(Settings, lambda key: key.per_machine))}.
 """
 
 APP_HEAD = """
@@ -83,11 +79,15 @@ ADMIN_KEYS = keys_where(App, lambda key: not key.in_project and not key.internal
 RESTART_KEYS = keys_where(App, lambda key: key.needs_restart and not key.internal)
 BUILD_KEYS = keys_where(App, lambda key: key.needs_build)
 APP_NOTE = f"""
-Running workers have to be restarted for another version of Node, and for
+### When a change takes effect
+
+Restart the app after changing its Node.js version, or
 {_listed(RESTART_KEYS)}.
 The next deployment applies {_listed(BUILD_KEYS)}.
 
-A project's [`ood.json`](projects.md#settings-in-the-project) can set all of these but
+### Settings in the repository
+
+A project's [`ood.json`](projects.md) can contain any app setting except
 {_listed(ADMIN_KEYS)}.
 """
 
@@ -102,32 +102,27 @@ def _default(value: object, entry: Key) -> str:
     return f"`{msgspec.json.encode(value).decode()}`".replace('"', "")
 
 
-def _table(keys: Mapping[str, Key], kind: type[App | Settings]) -> Iterable[str]:
+def _tables(keys: Mapping[str, Key], kind: type[App | Settings]) -> Iterable[str]:
+    """Yield the lines of one table for each subject."""
     defaults = every_key(kind(), keys)
-    yield ""
-    yield "| Key | Meaning | Allowed | Default |"
-    yield "|---|---|---|---|"
-    for name, entry in keys.items():
-        if not entry.internal:
-            default = _default(defaults[name], entry)
-            yield f"| `{name}` | {entry.doc} | {entry.kind.allowed} | {default} |"
+    for group in Group:
+        listed = {
+            name: key for name, key in keys.items() if key.group is group and not key.internal
+        }
+        if listed:
+            yield f"\n### {group.value}\n"
+            yield "| Key | Meaning | Allowed | Default |"
+            yield "|---|---|---|---|"
+        for name, key in listed.items():
+            default = _default(defaults[name], key)
+            yield f"| `{name}` | {escape(key.doc)} | {escape(key.kind.allowed)} | {default} |"
 
 
 def page() -> str:
-    return "\n".join(
-        [
-            HEAD.rstrip("\n"),
-            LIMITS.rstrip("\n"),
-            SETTINGS_HEAD.rstrip("\n"),
-            *_table(SETTINGS_KEYS, Settings),
-            MACHINE_NOTE.rstrip("\n"),
-            APP_HEAD.rstrip("\n"),
-            *_table(APP_KEYS, App),
-            APP_NOTE.rstrip("\n"),
-            "",
-        ]
-    )
-
-
-if __name__ == "__main__":
-    sys.stdout.write(page())
+    lines = [
+        (HEAD + LIMITS + APP_HEAD).rstrip(),
+        *_tables(APP_KEYS, App),
+        (APP_NOTE + SETTINGS_HEAD + CLUSTER_NOTE).rstrip(),
+        *_tables(SETTINGS_KEYS, Settings),
+    ]
+    return "\n".join(lines) + "\n"

@@ -3,22 +3,13 @@
 from __future__ import annotations
 
 import json
-import shutil
-import subprocess
-import sys
-import tempfile
-from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from ood.version import STAMP, version_of
 from tests.support import debian
-from tests.support.apps import require_node
 from tests.support.container import ROOT
 from tests.support.ood import wait_until
 
-SOURCES = """ood ood_launcher.py twisted docs requirements scripts
-    setup.cfg setup.py pyproject.toml README.md LICENSE"""
 SERVER = """\
 const { execFileSync } = require('child_process');
 const fs = require('fs');
@@ -57,8 +48,6 @@ VISITOR = f"while sleep 2; do {VISIT}/$(date +%s) -d '' >>/srv/acknowledged; don
 VISITOR_UNIT = "[Service]\nExecStart=sh /srv/visitor\n[Install]\nWantedBy=multi-user.target\n"
 KEEP_PACKAGES = 'DPkg::Pre-Install-Pkgs { "grep /ood-install | xargs -r cp -t /srv"; };\n'
 """Has apt keep what scripts/install builds, for the repository."""
-SMALL_INSTALL = """sed 's/^MemAvailable:.*/MemAvailable: 716800 kB/' /proc/meminfo >/run/meminfo
-    unshare --mount sh -ec 'mount --bind /run/meminfo /proc/meminfo; sh /srv/ood/scripts/install'"""
 SOURCE_LIST = "/etc/apt/sources.list.d/ood.list"
 HAS_PROBLEM = "ood problems | grep 'sh scripts/install'"
 
@@ -71,16 +60,10 @@ def manual(page: str, heading: str) -> str:
 
 class DebianTests(SynchronousTestCase):
     def setUp(self) -> None:
-        if missing := debian.lacks():
-            self.skipTest(missing)
-        self.node = require_node(22)
-        place = Path(tempfile.mkdtemp(prefix="ood-debian-", dir="/var/tmp"))
-        self.addCleanup(shutil.rmtree, place)
-        self.server = debian.Debian(place / "root")
-        self.addCleanup(self.server.shut_down)
+        self.server = debian.with_source(self, ("3.11", "3.13"))
+        self.server.write("/etc/apt/apt.conf.d/keep", KEEP_PACKAGES)
 
     def test_no_write_is_lost_from_installation_through_a_system_upgrade(self) -> None:
-        self.prepare()
         self.server.boot()
         self.install_beside_nginx()
         for step in (
@@ -110,30 +93,10 @@ class DebianTests(SynchronousTestCase):
         program = self.server.run(f"readlink /proc/{self.service_pid()}/exe")
         self.assertEqual(program, f"/usr/bin/python{python}\n")
 
-    def prepare(self) -> None:
-        server = self.server
-        server.unpack("bookworm")
-        self.copy_source()
-        shutil.copy(self.node, server.root / "usr/local/bin")
-        pip = [sys.executable, "-m", "pip", "download", "-qq", "--no-deps"]
-        pip += ["-r", "package.txt", "-r", "build.txt", "-d", f"{server.root}/srv/wheels"]
-        for python in ("3.11", "3.13"):
-            subprocess.run(
-                [*pip, "--python-version", python], cwd=ROOT / "requirements", check=True
-            )
-        server.write("/etc/pip.conf", "[global]\nno-index = 1\nfind-links = /srv/wheels\n")
-        server.write("/etc/apt/apt.conf.d/tests", f'APT::Get::Assume-Yes "1";\n{KEEP_PACKAGES}')
-
-    def copy_source(self) -> None:
-        clone = self.server.root / "srv/ood"
-        clone.mkdir()
-        subprocess.run(["cp", "-r", *SOURCES.split(), clone], cwd=ROOT, check=True)
-        (clone / STAMP).write_text(version_of(ROOT))
-
     def install_beside_nginx(self) -> None:
         run = self.server.run
         run("apt-get update; apt-get install nginx")
-        output = run(SMALL_INSTALL, status=1)
+        output = run(debian.with_little_memory("sh /srv/ood/scripts/install"), status=1)
         for text in ("won't be compiled", "more CPU", "in use by nginx", "listen loopback"):
             self.assertIn(text, output)
         run("systemctl is-enabled ood", status=1)

@@ -2,105 +2,43 @@
 
 from __future__ import annotations
 
+import re
 import sys
-import sysconfig
 from pathlib import Path
+from shlex import quote
 
 import click
 from click.shell_completion import get_completion_class
 
 from ood.cli.console.output import is_terminal
 from ood.cli.help import OodGroup
+from ood.cli.manual.pages import GUIDES, find_page
 from ood.cli.root import VARIABLE, command, ood
 from ood.cli.session import Invocation
-from ood.errors import NotFoundError
 
-TOPICS = (
-    "access",
-    "apps",
-    "apt-repository",
-    "balancer",
-    "behind-cloudflare",
-    "behind-nginx",
-    "assets",
-    "caching",
-    "ci",
-    "clusters",
-    "data",
-    "databases",
-    "postgres",
-    "mariadb",
-    "mongodb",
-    "backups",
-    "deploying",
-    "domains",
-    "files",
-    "https",
-    "installing",
-    "jobs",
-    "memory",
-    "metrics",
-    "moving",
-    "notifications",
-    "page",
-    "plans",
-    "private-tmp",
-    "projects",
-    "public",
-    "trouble",
-    "rehearsals",
-    "remote",
-    "security",
-    "service",
-    "settings",
-    "signs",
-    "sites",
-    "staging",
-    "previews",
-    "system-upgrade",
-    "upgrading",
-    "upstreams",
-)
-"""Topics for administrators; developer pages can be shown too."""
-FILES = {
-    "clusters": "cluster",
-    "deploying": "releases",
-    "page": "web-page",
-    "plans": "plan",
-    "trouble": "problems",
-}
-"""File names for topics that were renamed to avoid clashing with a command."""
-SUFFIX = ".md"
-INSTALLED = "share/doc/ood"
-"""Directory of the pages in an installation (``setup.cfg``)."""
 WIDTH_MAX = 100
 """Maximum width, because longer lines are hard to read."""
+_LINK = re.compile(r"\[([^]]+)\]\((?:\.\./(\w+)/)?([\w-]+)\.md[^)]*\)")
+"""A link to another page: its text, folder and name."""
 
 
-def page(topic: str) -> Path | None:
-    """Return the file of a topic, from this checkout or installation."""
-    name = topic.removeprefix("docs/").removesuffix(SUFFIX)
-    name = FILES.get(name, name) + SUFFIX
-    if "/" in name:
-        return None
-    checkout = Path(__file__).parents[3] / "docs"
-    installed = Path(sysconfig.get_path("data")) / INSTALLED
-    found = (directory / name for directory in (checkout, installed))
-    return next((path for path in found if path.is_file()), None)
+def _with_help_commands(text: str, folder: str) -> str:
+    """Replace links with the commands that show their pages."""
+
+    def replace(link: re.Match[str]) -> str:
+        topic = f"{link[2] or folder}/{link[3]}".removeprefix(f"{GUIDES}/")
+        return f"{link[1]} (`ood help {quote(topic)}`)"
+
+    return _LINK.sub(replace, text)
 
 
-def show(topic: str) -> None:
-    """Show a page: formatted and paged on a terminal, otherwise verbatim.
-
-    :raises NotFoundError: there is no such page.
-    """
-    path = page(topic)
-    if path is None:
-        raise NotFoundError(f"there is no page {topic}", f"topics: {', '.join(TOPICS)}")
-    text = path.read_text("utf-8")
+def _show(page: Path, footer: str) -> None:
+    """Show a page: formatted and paged on a terminal, otherwise verbatim."""
+    text = page.read_text("utf-8") + footer
     if not is_terminal(sys.stdout):
         click.echo(text, nl=False)
         return
+    text = _with_help_commands(text, page.parent.name)
     from rich.console import Console
     from rich.markdown import Markdown
     from rich.theme import Theme
@@ -117,16 +55,21 @@ def show(topic: str) -> None:
     "help",
     "ood help status",
     "ood help cert add",
-    "ood help https",
+    "ood help getting-started",
+    "ood help reference/https",
 )
 @click.argument("command", nargs=-1)
 def help_command(_: Invocation, command: tuple[str, ...]) -> None:
-    """Show help for a command or a topic, or list them."""
+    """Show help for a command, or a page of the manual."""
     ctx = click.get_current_context()
     about = ctx.find_root()
     assert isinstance(ood, OodGroup)
-    if len(command) == 1 and not ood.get_command(ctx, command[0]) and page(command[0]):
-        show(command[0])
+    topic = "-".join(command)
+    page = find_page(topic)
+    # A command's name hides a reference page, but not a guide.
+    if page and (page.parent.name == GUIDES or command[0] not in ood.list_commands(ctx)):
+        footer = f"\nOptions of the command: `ood {topic} --help`\n"
+        _show(page, footer if ood.get_command(ctx, topic) else "")
         return
     for name in command:
         group = about.command

@@ -1,0 +1,16 @@
+"""``python -m ood.cli.manual`` rewrites the generated pages of the checkout that it is run in."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from ood.cli.manual import commands_page, settings_page
+
+GENERATED = {
+    "docs/reference/commands.md": commands_page.page,
+    "docs/reference/settings.md": settings_page.page,
+}
+
+if __name__ == "__main__":
+    for name, generate in GENERATED.items():
+        Path(name).write_text(generate(), "utf-8")
