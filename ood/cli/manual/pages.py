@@ -26,6 +26,7 @@ ALIASES = {
     "plans": "plan",
     "private-tmp": "sandbox",
     "problems": "monitoring",
+    "public": "access",
     "rehearsals": "staging",
     "signs": "intrusions",
     "sites": "request-rules",
