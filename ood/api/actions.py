@@ -79,7 +79,7 @@ TEXTS: Mapping[str, str] = {
     "signal_app": "Send {signal} to {app}",
     "run_job": "Run the cron job {job} of {app}",
     "scale_app": "Change the number of workers of {app}: {instances}",
-    "maintain_app": "Turn maintenance of {app} {on}",
+    "maintain_app": "Turn maintenance mode {on} for {app}",
     "clear_cache": "Clear the cache of {app}",
     "deploy_app": "Deploy {app}",
     "clone_app": "Clone {app} as {name}",
@@ -89,18 +89,18 @@ TEXTS: Mapping[str, str] = {
     "take_snapshot": "Take a snapshot of {app}",
     "remove_snapshot": "Remove the snapshot {copy} of {app}",
     "dismiss_build": "Cancel or dismiss a build of {app}",
-    "move_app": "Move {app} between machines",
-    "dismiss_signs": "Dismiss signs of a break-in at {app}",
-    "renew_secrets": "Renew the secrets of {app}",
+    "move_app": "Move {app} between servers",
+    "dismiss_signs": "Dismiss the intrusion alerts of {app}",
+    "renew_secrets": "Rotate the secrets of {app}",
     "add_database": "Add a database to {app}",
     "remove_database": "Remove the {engine} database of {app}",
     "remove_database_with_copy": "Remove the {engine} database of {app}",
     "dump_database": "Download a dump of the {engine} database of {app}",
     "load_database": "Load a dump into the {engine} database of {app}",
     "replace_database": "Load a dump into the {engine} database of {app}",
-    "make_backup": "Make a backup",
+    "make_backup": "Create a backup",
     "check_backup": "Test the last backup",
-    "set_backup_place": "Set where backups are kept",
+    "set_backup_place": "Set the backup repository",
     "restore_backup": "Restore {sites} from a backup",
     "add_certificate": "Add a certificate",
     "renew_certificate": "Renew the certificate of {certificate}",
@@ -112,19 +112,19 @@ TEXTS: Mapping[str, str] = {
     "add_token": "Create the API token {name}",
     "revoke_token": "Revoke the API token {token}",
     "change_settings": "Change ood's settings: {keys}",
-    "reload_settings": "Apply edits of config.json",
-    "add_notify_target": "Add a target of notifications",
-    "remove_notify_target": "Remove the target {target} of notifications",
+    "reload_settings": "Reload config.json",
+    "add_notify_target": "Add a notification channel",
+    "remove_notify_target": "Remove the notification channel {target}",
     "create_cluster": "Create a cluster",
     "join_cluster": "Join a cluster",
-    "add_address": "Add the floating address {address}",
+    "add_address": "Add the floating IP {address}",
     "test_notifications": "Send a test message",
     "renew_service": "Switch to the installed version of ood",
     "update_node": "Update Node.js",
     "silence_problem": "Silence the problem {problem}",
-    "unsilence_problem": "End the silence of the problem {problem}",
-    "remove_machine": "Remove the machine {machine}",
-    "remove_address": "Remove the floating address {address}",
+    "unsilence_problem": "Unsilence the problem {problem}",
+    "remove_machine": "Remove the cluster member {machine}",
+    "remove_address": "Remove the floating IP {address}",
 }
 """Texts by operation, with parameters of the path and keys of the body; never name a secret one."""
 RESTORE_COPY = "Restore the snapshot {copy} of {app}"
@@ -201,7 +201,7 @@ def _describe(
     words: defaultdict[str, object] = defaultdict(str, {**body, **parameters})
     words.update(
         keys=", ".join(key for key in body if key not in {IF_UNCHANGED, OVERWRITE}),
-        sites=", ".join(apps) or "all sites",
+        sites=", ".join(apps) or "all apps",
         on="on" if body.get("on") else "off",
         purged=" with its releases, data and logs" if purges else "",
     )
@@ -222,7 +222,7 @@ def _outcome(operation: Operation, answer: object, *, loads: bool) -> tuple[str,
                 return None
             outcome = INTERRUPTED if code == "cancelled" else FAILED
             if loads and (replaced := _REPLACED.match(message)):
-                return outcome, f"{replaced[0]}the site doesn't start"
+                return outcome, f"{replaced[0]}the app doesn't start"
             return outcome, "" if loads else message
         case "deploy_app" | "init_app" | "change_app", {"changed": False}:
             return None
@@ -234,9 +234,9 @@ def _faults(operation: Operation, answer: object) -> str:
     """Return what has gone wrong although the answer is no error."""
     match operation.name, answer:
         case "init_app_from", {"notStarted": {"error": {"message": message}}}:
-            return f"it is installed, but doesn't work: {message}"
+            return f"the app is installed, but doesn't work: {message}"
         case "replace_database", {"gaps": [_, *_]}:
-            return "it was loaded, but not completely"
+            return "the dump was only partly loaded"
         case "test_notifications", {"results": results}:
             missed = sum(bool(result["error"]) for result in results)
             return f"not reached: {missed} of {len(results)}" if missed else ""
@@ -246,7 +246,7 @@ def _faults(operation: Operation, answer: object) -> str:
             return incomplete(_gaps(gaps))
         case "restore_backup", {"result": restored}:
             faults = [f"{site} was not restored" for site in restored["failed"]]
-            faults += (f"{site} doesn't answer" for site in restored["down"])
+            faults += (f"{site} doesn't respond" for site in restored["down"])
             faults.append(incomplete(_gaps([*restored["unrestored"], *restored["gaps"]])))
             return "; ".join(filter(None, faults))
     return ""

@@ -138,7 +138,7 @@ class AdminPage(LeafResource):
             return _redirect(request, UI_PATH)
         asset = self._find(name or INDEX)
         if asset is None:
-            raise NoRouteError(f"there is no {UI_PATH}{name}", f"the page is {UI_PATH}")
+            raise NoRouteError(f"there is no {UI_PATH}{name}", f"the web interface is at {UI_PATH}")
         return _serve(request, asset)
 
     def _find(self, name: str) -> Asset | None:
@@ -177,7 +177,7 @@ class AdminPage(LeafResource):
         if login is None and form:
             return _redirect(request, f"{UI_PATH}#refused")
         if login is None:
-            raise NoTokenError(refused, "make a new link: ood web")
+            raise NoTokenError(refused, "create a new link: ood web")
         if form:
             return self._redirect_with_session(request, login)
         set_cookie(request, login.cookie)
@@ -212,7 +212,7 @@ def _source(request: WebRequest) -> str:
         user = connected_user((peer.host, peer.port), (own.host, own.port))
         if user is not None:
             return f"user ID {user}"
-    return str(getattr(peer, "host", "this machine"))
+    return str(getattr(peer, "host", "this server"))
 
 
 def _redirect(request: WebRequest, target: str) -> bytes:

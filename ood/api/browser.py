@@ -81,13 +81,13 @@ def check_session(request: WebRequest, sessions: Sessions, cookie: str) -> None:
         key = next(iter(request.args.get(KEY_QUERY.encode(), [])), b"").decode("utf-8", "replace")
     elif request.getHeader(PAGE_HEADER) != PAGE_NAME:
         raise ForbiddenError(
-            "the request does not come from ood's page",
+            "the request does not come from ood's web interface",
             f"with a session, send {PAGE_HEADER}: {PAGE_NAME}",
         )
     who = sessions.authenticate(cookie, key, public=is_public(request))
     if who is None:
         raise NoTokenError(
-            "the session has ended, or belongs to an earlier run of ood", "log in: ood web"
+            "the session has expired, or belongs to an earlier run of ood", "log in: ood web"
         )
     request.who = who
     request.actor = Actor(PAGE, who.login if isinstance(who, SystemUser) else who.name)
@@ -143,10 +143,6 @@ def _check_source(request: WebRequest) -> None:
     site = request.getHeader("sec-fetch-site")
     unsafe = request.method not in SAFE_METHODS
     if (site or "same-origin") != "same-origin":
-        raise ForbiddenError(
-            "the request comes from a page of another site", "the API serves its own page only"
-        )
+        raise ForbiddenError("cross-site requests are not allowed", "use ood's own web interface")
     if unsafe and site is None and request.getHeader("origin") is None:
-        raise ForbiddenError(
-            "the request does not say which page it comes from", "use a browser that sends Origin"
-        )
+        raise ForbiddenError("the request has no Origin header", "use a browser that sends Origin")

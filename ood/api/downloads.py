@@ -104,7 +104,7 @@ class Downloads(LeafResource):
         """
         directory = self._directory
         if directory is None:
-            raise UnavailableError("this service offers no downloads")
+            raise UnavailableError("this service doesn't support downloads")
         if self._writing >= DOWNLOADS_MAX:
             raise TooManyError("too many dumps are being written", "wait until one is complete")
 
@@ -132,7 +132,7 @@ class Downloads(LeafResource):
         key, size = secrets.token_urlsafe(KEY_BYTES), os.fstat(file.fileno()).st_size
         if size == 0:
             file.close()
-            raise ConflictError("the dump is empty: the database's client has written nothing")
+            raise ConflictError("the dump is empty: the database client produced no output")
         expiry = self._clock.callLater(LINK_SECONDS, self._end, key)
         self._ready[key] = _Download(file, written.name, size, expiry)
         return {"path": f"/{MOUNT}/{key}", "name": written.name, "size": size, "gaps": written.gaps}
@@ -159,7 +159,7 @@ class Downloads(LeafResource):
         download = self._ready.get(key)
         if download is None or download.request is not None:
             reason = "this link has expired or was already used"
-            return refuse(request, NotFoundError(reason, "ask for the download again"))
+            return refuse(request, NotFoundError(reason, "start the download again"))
         download.expiry.cancel()
         download.request = request
         request.setHeader("Content-Type", "application/octet-stream")

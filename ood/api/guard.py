@@ -223,14 +223,14 @@ class Guard(Branch):
         if len(hosts) != 1 or hosts[0].lower() not in allowed:
             raise ForbiddenError(
                 "the request's Host header does not name this API",
-                f"one of {', '.join(sorted(allowed))}; to serve it on a domain: ood help public",
+                f"one of {', '.join(sorted(allowed))}; to serve it on a domain: ood help access",
             )
         scheme = "https" if request.isSecure() else "http"
         for origin in request.requestHeaders.getRawHeaders("origin", []):
             if origin.lower() not in {f"{scheme}://{name}" for name in allowed}:
                 raise ForbiddenError(
-                    "the request comes from a page of another site",
-                    "the API serves its own page only",
+                    "cross-site requests are not allowed",
+                    "use ood's own web interface",
                 )
 
     def _has_session(self, request: WebRequest, mount: Mount | None) -> bool:

@@ -16,7 +16,7 @@ CHANGED: Schema = {
 WARNINGS: Schema = {
     "type": "array",
     "items": TEXT,
-    "description": "What the change has opened, or fails to guard, as sentences.",
+    "description": "Warnings about content that the change exposes or leaves unprotected.",
 }
 
 

@@ -44,7 +44,7 @@ class MemberRoutes(Branch):
         return found or Refusal(
             NoRouteError(
                 f"there is no {request.path.decode('utf-8', 'replace')} here",
-                "do all machines run the same version of ood?",
+                "check that all cluster members run the same version of ood",
             )
         )
 

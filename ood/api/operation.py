@@ -66,7 +66,10 @@ class Place(Enum):
 
 
 STEPS = Parameter(
-    "steps", FLAG, "Respond with one JSON object a line: steps, then the result or an error.", False
+    "steps",
+    FLAG,
+    "Respond with one JSON object per line: steps, then the result or an error.",
+    False,
 )
 """Makes a stream of a response that is a single object by default."""
 

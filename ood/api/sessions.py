@@ -151,7 +151,7 @@ class Sessions:
             who.read_only and read_only >= READ_ONLY_REQUESTS_MAX
         ):
             whose = f"{who.name} has" if own >= REQUESTS_MAX else "read-only users have"
-            raise TooManyError(f"{whose} too many requests in progress", "close some pages")
+            raise TooManyError(f"{whose} too many requests in progress", "close some browser tabs")
 
         def ended(_result: object) -> None:
             session.requests.discard(request)

@@ -76,7 +76,7 @@ class ClientsWithCertificates:
             self._context.use_privatekey(key)  # type: ignore[arg-type]
             self._context.check_privatekey()
         except SSL.Error:
-            what = "it is not the key of the certificate in cert"
+            what = "the key doesn't match the certificate in cert"
             raise _unusable("key", self._tls.key, what) from None
 
     def _load_client_cas(self) -> None:

@@ -94,7 +94,7 @@ class Users:
                 entries = msgspec.json.decode(path.read_bytes(), type=dict[str, _Entry])  # noqa: TID251 - ood's own record
             except (OSError, msgspec.MsgspecError) as error:
                 raise StartupError(
-                    f"can't read the page's users {path}: {error}",
+                    f"can't read the web interface's users from {path}: {error}",
                     "fix the file, or remove it and add the users again: ood user add NAME",
                 ) from None
             self._entries = {name: _from_file(entry) for name, entry in entries.items()}

@@ -140,7 +140,7 @@ class Backups(TaskService):
             seed=seed,
             ready=ready,
             possible=is_installed,
-            make=lambda: self._scheduled("make_backup", "Make a backup", backup.make),
+            make=lambda: self._scheduled("make_backup", "Create a backup", backup.make),
             check=lambda: self._scheduled(
                 "check_backup", "Test the last backup", check.check_unattended
             ),

@@ -304,7 +304,10 @@ class Controller:
         """
         app = self._app(name)
         if not app.is_program:
-            reason = f"{name} is of type {app.type}: it has no program, and no Node or packages"
+            reason = (
+                f"{name} is of type {app.type}, so it has no Node.js or packages to run a command "
+                "with"
+            )
             raise ConflictError(reason)
         self.machines.check_here(name)
         await self._copies.resumed(name)
@@ -338,7 +341,9 @@ class Controller:
             return changed(document, name, overlap=False) if undecided else document
 
         _ = self._store.update(change).addErrback(
-            lambda failure: self.log.failure("{name} will be detected again", failure, name=name)
+            lambda failure: self.log.failure(
+                "can't save that {name} is a single-instance app", failure, name=name
+            )
         )
 
     # -- apps and their releases
@@ -437,7 +442,7 @@ class Controller:
             return
         for part in (part for part in document.parts(name) if document.apps[part].type != PROXY):
             raise ConflictError(
-                f"{name} has moved, but its part {part} and its data are still on this machine",
+                f"{name} has moved, but its component {part} and its data are still on this server",
                 f"move it (ood move {quote(part)} USER@SERVER), keep it here (ood config -a "
                 f"{quote(part)} --unset partOf), or remove it (ood delete {quote(part)} --purge)",
             )
@@ -450,8 +455,8 @@ class Controller:
             for other in (app for app in sites.tenants(name) if app not in names):
                 raise ConflictError(
                     f"the files of {name} include {self._app(other).cwd}, the directory of {other}",
-                    f"move that elsewhere (ood config -a {quote(other)} -s cwd DIRECTORY), delete "
-                    f"{other} first, or leave out --purge",
+                    f"move that directory elsewhere (ood config -a {quote(other)} -s cwd "
+                    f"DIRECTORY), delete {other} first, or leave out --purge",
                 )
             for point in sites.mounts(name):
                 raise ConflictError(
@@ -462,7 +467,7 @@ class Controller:
                 if other not in names:
                     raise ConflictError(
                         f"the files of {name} include {path}, which {other} uses",
-                        f"move that elsewhere, delete {other} first, or leave out --purge",
+                        f"move that path elsewhere, delete {other} first, or leave out --purge",
                     )
 
     async def _check_databases_unshared(self, names: Sequence[str]) -> None:
@@ -574,7 +579,7 @@ class Controller:
         if self._deployments.busy:
             return fail(ConflictError("an app is being deployed", "try again when that is done"))
         for name in self._parts.commands.apps() if self._parts.commands else ():
-            hint = "try again when it has ended"
+            hint = "try again when it has exited"
             return fail(ConflictError(f"a command or a shell is running as {name}", hint))
         return self._parts.renew()
 

@@ -385,7 +385,7 @@ class Machines:
 
     async def ask(self, machine: str, request: RemoteRequest) -> Any:
         """Have another machine of the cluster execute a command."""
-        assert self.cluster is not None, "there is no other machine"
+        assert self.cluster is not None, "there is no other server"
         return await self.cluster.ask(machine, request)
 
     def check_here(self, name: str) -> None:
@@ -435,7 +435,7 @@ class Machines:
             Gap(
                 app=name,
                 text=f"its files on {machine} ({', '.join(paths)}), which stay as they are",
-                hint=f"to run it on one machine: ood config -a {quote(name)} -s machines NAME",
+                hint=f"to run it on one server: ood config -a {quote(name)} -s machines NAME",
             )
             for machine, paths in found.items()
         ]

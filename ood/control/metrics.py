@@ -27,7 +27,10 @@ def app_metrics(statuses: Iterable[AppStatus]) -> list[Metric]:
             Metric("ood_app_workers_online", "Workers that are online.", online, app),
             Metric("ood_app_workers_wanted", "Desired number of workers.", wanted, app),
             Metric(
-                "ood_app_asleep", "1 while it waits for a visitor.", status.state == "asleep", app
+                "ood_app_asleep",
+                "1 while the app is scaled to zero.",
+                status.state == "asleep",
+                app,
             ),
         ]
         metrics += [
@@ -42,21 +45,21 @@ def app_metrics(statuses: Iterable[AppStatus]) -> list[Metric]:
         for worker in _one_per_instance(status.workers):
             labels = {**app, "instance": str(worker.instance)}
             metrics += [
-                Metric("ood_worker_cpu_percent", "Processor use.", worker.cpu_percent, labels),
+                Metric("ood_worker_cpu_percent", "CPU usage.", worker.cpu_percent, labels),
                 Metric("ood_worker_memory_bytes", "Memory.", worker.memory_bytes, labels),
                 Metric(
                     "ood_worker_requests", "Requests answered.", worker.requests, labels, total=True
                 ),
                 Metric(
                     "ood_worker_connections_dropped",
-                    "Connections for which it had no file descriptor.",
+                    "Connections lost for lack of a file descriptor.",
                     worker.dropped,
                     labels,
                     total=True,
                 ),
                 Metric(
                     "ood_worker_restarts",
-                    "Deaths after which it was replaced.",
+                    "Crashes after which the worker was replaced.",
                     worker.restarts,
                     labels,
                     total=True,
@@ -103,11 +106,13 @@ def _job_metrics(job: JobStatus, labels: Mapping[str, str]) -> list[Metric]:
 def _upstream_metrics(upstream: UpstreamStatus, labels: Mapping[str, str]) -> list[Metric]:
     online = upstream.state == "online"
     totals = {
-        "ood_upstream_requests": ("Requests that it responded to.", upstream.requests),
+        "ood_upstream_requests": ("Requests that the upstream server answered.", upstream.requests),
         "ood_upstream_failures": ("Lost requests and failed connections.", upstream.failures),
     }
     return [
-        Metric("ood_upstream_online", "1 if it gets requests.", online, labels),
+        Metric(
+            "ood_upstream_online", "1 if the upstream server receives requests.", online, labels
+        ),
         *(Metric(name, doc, value, labels, total=True) for name, (doc, value) in totals.items()),
     ]
 
@@ -203,7 +208,7 @@ def problem_metrics(problems: Sequence[Problem]) -> list[Metric]:
         *(
             Metric(
                 "ood_problem_since_seconds",
-                "When a problem that lasts began.",
+                "When an open problem began.",
                 datetime.fromisoformat(problem.since.replace("Z", "+00:00")).timestamp(),
                 {
                     "kind": problem.kind,

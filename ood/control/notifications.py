@@ -33,7 +33,7 @@ class UndeliveredError(OodError):
 async def add_target(parts: Parts, values: Mapping[str, Any]) -> TargetStatus:
     """Test a target, then save it in place of one with the same address and apps."""
     if parts.notifier is None:
-        raise UnavailableError("this service sends no notifications")
+        raise UnavailableError("this service doesn't support notifications")
     document = parts.store.document
     try:
         (target,) = changed_settings(document.settings, {"notify": [dict(values)]}).notify
@@ -78,7 +78,7 @@ async def remove_target(parts: Parts, id_: str) -> None:
     def change(document: Document) -> Document:
         kept = [target for target in document.settings.notify if target.id != id_]
         if len(kept) == len(document.settings.notify):
-            raise NotFoundError(f"there is no target {id_}", "see: ood notify")
+            raise NotFoundError(f"there is no notification channel {id_}", "see: ood notify")
         return _with_targets(document, kept)
 
     await parts.store.update(change)

@@ -119,7 +119,7 @@ class PushHooks(Service):
         status, text = self._take_own(app, found, push)
         queued = [self._preview(app, event) for event in branch_events(found, push)]
         if not all(queued):
-            return HTTPStatus.SERVICE_UNAVAILABLE, "Too many branches wait for their previews."
+            return HTTPStatus.SERVICE_UNAVAILABLE, "Too many previews are queued."
         if queued and status == HTTPStatus.OK:
             return HTTPStatus.ACCEPTED, f"The previews of {app} are being updated."
         return status, text
@@ -136,8 +136,8 @@ class PushHooks(Service):
             return HTTPStatus.OK, f"{app} runs {followed}: nothing to do."
         commits = {ref.commit for ref in moved if not ref.is_skipped}
         if not commits:
-            self._remark(app, "received a push whose last commit asks not to be deployed")
-            return HTTPStatus.OK, "The last commit asks not to be deployed: nothing to do."
+            self._remark(app, "ignored a push: its last commit is marked to skip deployment")
+            return HTTPStatus.OK, "The last commit is marked to skip deployment: nothing to do."
         self._queue(app, commits)
         return _accepted(app)
 

@@ -87,8 +87,8 @@ def start_with_document(
     except OodError:
         raise fault from None
     log.error(
-        "{fault}. Until that is fixed, ood runs with the last configuration that worked; then: "
-        "ood config --reload",
+        "{fault}. ood is using the last working configuration. Fix the file, then run: ood "
+        "config --reload",
         fault=str(fault),
     )
     return started

@@ -43,7 +43,7 @@ class IShared(Interface):
     Keys are paths such as ``certs/acme/shop.example``. Only members can read the values.
     """
 
-    majority: bool = Attribute("Whether this machine is connected to a majority of the machines.")
+    majority: bool = Attribute("Whether this server is part of a quorum.")
 
     def subscribe(changed: Callable[[], None]) -> Callable[[], None]:
         """Call ``changed`` when ``majority`` changes; return a function that unsubscribes."""
@@ -88,13 +88,11 @@ class IShared(Interface):
 class IMembers(Interface):
     """The machines of the cluster, including this one."""
 
-    me: str = Attribute("The name of this machine.")
+    me: str = Attribute("The name of this server.")
 
-    machines: Mapping[str, Machine] = Attribute("Every machine, by its name.")
+    machines: Mapping[str, Machine] = Attribute("All cluster members, by name.")
 
-    answering: frozenset[str] = Attribute(
-        "Names of the machines that are connected to the majority."
-    )
+    answering: frozenset[str] = Attribute("Names of the members that are part of the quorum.")
 
     def subscribe(changed: Callable[[], None]) -> Callable[[], None]:
         """Call ``changed`` when machines join, leave or stop answering; return a function that
@@ -136,7 +134,7 @@ class IMembers(Interface):
 class IFloatingAddresses(Interface):
     """Addresses that are assigned to one machine of the cluster at a time."""
 
-    known: Collection[str] = Attribute("All floating addresses.")
+    known: Collection[str] = Attribute("All floating IPs.")
 
     def addresses() -> Deferred[list[AddressStatus]]:
         """Fire with all floating addresses and their machines."""

@@ -16,3 +16,16 @@ UNREADY = "unready"
 """Kind of the problem of such an app."""
 MISSED = "; this applies there as soon as possible"
 """End of the trouble that names the machines which a command on an app didn't reach."""
+
+
+def about_app(name: str, remark: str) -> str:
+    """Prefix a remark with its app's name, which becomes the subject if the app is not ready."""
+    return name + remark.removeprefix("it") if remark.startswith(NOT_READY) else f"{name}: {remark}"
+
+
+def about_component(name: str, remark: str) -> str:
+    """Reword a remark about a component for the status of the app that it belongs to."""
+    subject, _, rest = remark.partition(" ")
+    if subject == "it":
+        return f"the component {name} {rest}"
+    return f"in the component {name}, {f'the {rest}' if subject == 'its' else remark}"

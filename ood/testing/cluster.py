@@ -85,7 +85,7 @@ class MemoryCluster:
         """Remove a machine that doesn't answer."""
         found = {one.name: one for one in self.machines}.get(machine)
         if found is None:
-            return fail(NotFoundError(f"there is no machine {machine}", "see: ood cluster"))
+            return fail(NotFoundError(f"there is no cluster member {machine}", "see: ood cluster"))
         if found.answering:
             return fail(ConflictError(f"{machine} runs", "on it, run: ood cluster leave"))
         self.machines = tuple(one for one in self.machines if one != found)

@@ -95,7 +95,7 @@ class MemoryController:
             check_settable(values)
             if name in self.document.apps:
                 if changed_app(name, self._app(name), values) != self._app(name):
-                    raise ConflictError(f"there is an app {name} already", "choose another name")
+                    raise ConflictError(f"the app {name} already exists", "choose another name")
                 return {**self.configuration(name), "changed": False}
             app = check_app(name, {"port": free_port(self.document), **values})
             self._keep(self.document.with_app(name, app))

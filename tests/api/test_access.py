@@ -251,15 +251,15 @@ class GrantTests(AccessCase):
             self.change("api", user=user)
             self.assert_only_viewers("api has no user of its own")
         self.change("api", confine=False)
-        self.assert_only_viewers("api has no sandbox")
+        self.assert_only_viewers("api is not sandboxed")
         self.assertEqual(self.new_token("viewer", readOnly=True).status, 201)
 
     def test_sandbox_must_be_in_force(self) -> None:
         old = AppConfinement(name=SHOP, state=PENDING, own_user=True, released=True, sealed=True)
         self.sandboxed.sandbox = ConfinementStatus(landlock=6, apps=(old,))
-        self.assert_only_viewers("still run without")
+        self.assert_only_viewers("still run outside the sandbox")
         self.sandboxed.sandbox = ConfinementStatus()
-        self.assert_only_viewers("no Landlock")
+        self.assert_only_viewers("doesn't support Landlock")
 
 
 class TokenTests(AccessCase):

@@ -49,7 +49,7 @@ class OutcomeTests(SynchronousTestCase):
         for name, answer, detail in (
             ("restore_backup", {"result": restored}, INCOMPLETE),
             ("rollback_app", {"release": "1", "replaced": Replaced(gaps=GAPS)}, INCOMPLETE),
-            ("replace_database", Replaced(gaps=GAPS), "it was loaded, but not completely"),
+            ("replace_database", Replaced(gaps=GAPS), "the dump was only partly loaded"),
         ):
             self.assertEqual(self.lines(name, answer), [("failed", detail)])
         self.assertEqual(self.lines("replace_database", Replaced()), [("done", "")])
@@ -62,7 +62,7 @@ class OutcomeTests(SynchronousTestCase):
 
     def test_rollback_whose_site_does_not_start_says_that_the_data_is_replaced(self) -> None:
         error = OodError(DATA_REPLACED.format("shop") + "its worker exited: ann@example.org")
-        detail = "the data of shop is replaced, but the site doesn't start"
+        detail = "the data of shop is replaced, but the app doesn't start"
         self.assertEqual(self.lines("rollback_app", error, b'{"copy": "1"}'), [("failed", detail)])
 
     def test_refused_dump_is_not_quoted(self) -> None:

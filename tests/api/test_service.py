@@ -211,7 +211,7 @@ class ServiceTests(TestCase):
         for _ in range(count):
             self.controller.log("shop.example", line)
         client.transport.resumeProducing()
-        await client.until(b"the log has them")
+        await client.until(b"they are in the log file")
         self.controller.log("shop.example", "afterwards")
         await client.until(b"afterwards")
         told = [text for text in client.received.split(b"\r\n") if text.startswith(b"{")]

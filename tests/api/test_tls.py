@@ -192,7 +192,7 @@ class SettingTests(SynchronousTestCase):
             ({"cert": str(garbage)}, "certificate in it is damaged"),
             ({"key": "/nowhere"}, "key /nowhere: No such file"),
             ({"key": str(garbage)}, "no private key in it"),
-            ({"key": other_key}, "is not the key of the certificate"),
+            ({"key": other_key}, "doesn't match the certificate"),
             ({"clientCa": "/nowhere"}, "clientCa /nowhere: No such file"),
             ({"clientCa": self.key}, "no certificate in it, but a key"),
         ):

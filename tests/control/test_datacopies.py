@@ -284,7 +284,7 @@ class CopiesTests(ControllerCase):
         self.assertIn("no snapshot has the previous data", self.notes[-1])
         self.copies.full = False
         self.fail_to_deploy()
-        self.assertIn("as an earlier failed update without a snapshot has left it", self.notes[-1])
+        self.assertIn("after an earlier failed update, which had no snapshot", self.notes[-1])
         self.assertTrue(self.default().doubtful)
 
     def test_retry_names_the_first_copy_with_a_database_that_was_down(self) -> None:
@@ -295,7 +295,9 @@ class CopiesTests(ControllerCase):
         self.fail_to_deploy()
         whole = self.listed()[1].name
         self.assertEqual(self.default().fuller, whole)
-        self.assertIn(f"that has more: ood rollback {SITE} --snapshot {whole}", self.notes[-1])
+        self.assertIn(
+            f"more complete snapshot: ood rollback {SITE} --snapshot {whole}", self.notes[-1]
+        )
 
     def test_data_rollback_fails_without_copies(self) -> None:
         """A data rollback fails with NotFoundError if the service keeps no copies."""

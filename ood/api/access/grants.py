@@ -82,13 +82,16 @@ def _gap(
     app, ask = document.app(name), "as the administrator, run: ood"
     states = [state for machine in machines for state in machine.apps if state.name == name]
     if not app.confine:
-        return f"{name} has no sandbox", f"{ask} config -a {quote(name)} -s confine true"
+        return f"{name} is not sandboxed", f"{ask} config -a {quote(name)} -s confine true"
     if not all(machine.landlock for machine in machines):
-        return "the kernel has no Landlock", f"{ask} doctor"
+        return "the kernel doesn't support Landlock", f"{ask} doctor"
     sharing = {other for other, settings in document.apps.items() if settings.user == app.user}
     if not (app.user or "").startswith(USER_PREFIX) or not sharing.issubset(allowed):
-        reason = f"{name} has no user of its own, which ood creates if it runs as root"
+        reason = f"{name} has no user of its own (ood must run as root to create one)"
         return reason, f"{ask} config -a {quote(name)} -s user new"
     if any(state.state == PENDING for state in states):
-        return f"the workers of {name} still run without one", f"{ask} restart {quote(name)}"
+        return (
+            f"the workers of {name} still run outside the sandbox",
+            f"{ask} restart {quote(name)}",
+        )
     return None

@@ -6,7 +6,7 @@ import { apps, builds, cluster, connect, disconnect, link, live, problems } from
 import { overview } from "./js/overview.js";
 import { empty, field, loadError, showError, toast } from "./js/ui.js";
 
-const NAV = [["", "Apps"], ["machines", "Machines"], ["certificates", "Certificates"], ["services", "Load balancer"], ["backups", "Backups"], ["events", "History"], ["users", "Users"],
+const NAV = [["", "Apps"], ["machines", "Cluster"], ["certificates", "Certificates"], ["services", "Load balancer"], ["backups", "Backups"], ["events", "History"], ["users", "Users"],
   ["settings", "Settings"], ["about", "About"]];
 const VIEWS = {
   "": overview,
@@ -28,7 +28,7 @@ const mayOpen = (name) => (rights.isLimited ? LIMITED_VIEWS.includes(name) : rig
 const LOGIN_ERRORS = {
   expired: "This link has expired or was already used. Get a new one with: ood web",
   wrong: "Wrong name or password.",
-  refused: "Wrong token. It is in the file api-token in ood's home directory.",
+  refused: "Wrong token. It is in the file api-token in ood's state directory.",
 };
 const IS_PUBLIC = "public" in document.documentElement.dataset;
 const INVITATION = "invitation=";
@@ -192,7 +192,7 @@ function showLogin(message) {
   link.loaded = false;
   showChrome(false);
   show(offlineBanner, false);
-  const name = field("user", "Name", h("input", { type: "text", autocomplete: "username", required: IS_PUBLIC }), IS_PUBLIC ? "" : "Leave empty to use the token from the file api-token in ood's home.");
+  const name = field("user", "Name", h("input", { type: "text", autocomplete: "username", required: IS_PUBLIC }), IS_PUBLIC ? "" : "Leave empty to use the token from the file api-token in ood's state directory.");
   const token = field("token", IS_PUBLIC ? "Password" : "Password or token", h("input", { type: "password", autocomplete: "current-password", required: true }));
   const code = field("otp", "Code", h("input", { type: "text", autocomplete: "one-time-code", required: true }), "From your authenticator app, or a recovery code.");
   const button = h("button.btn.primary", "Log in");
@@ -217,7 +217,7 @@ function showLogin(message) {
 }
 
 session.addEventListener("missed", ({ detail: { machine, reason } }) => {
-  toast(machine ? `Not in effect on ${machine}` : "Not confirmed by the other machines", "bad", reason);
+  toast(machine ? `Not in effect on ${machine}` : "Not confirmed by the other cluster members", "bad", reason);
 });
 session.addEventListener("ended", () => showLogin(LOGIN_ERRORS[initialHash] ?? (sessionKey() ? SESSION_ENDED : LOGIN_PROMPT)));
 document.getElementById("logout").addEventListener("click", async () => {

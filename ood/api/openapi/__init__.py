@@ -105,8 +105,9 @@ def openapi_document() -> dict[str, Any]:
         "info": {
             "title": "ood",
             "version": ood.__version__,
-            "description": "Runs Node.js sites: the API behind the ood command. It listens on "
-            "loopback only. Host must name it, and the token is in the file api-token of its home.",
+            "description": "Runs Node.js apps: the API behind the ood command. It listens on "
+            "loopback only, and checks the Host header. The token is in the file api-token in the "
+            "state directory.",
         },
         "paths": {**paths, **_metrics_paths(), **layer4_paths()},
         "components": {

@@ -26,7 +26,7 @@ _APPS = {
 }
 _PLANS = {
     "type": "object",
-    "description": "By name: those of the app, and of the linked apps that are deployed with it.",
+    "description": "The plans of the app and its components, by name.",
     "additionalProperties": reference("Plan"),
 }
 
@@ -68,7 +68,7 @@ def answers() -> Schema:
             changed=CHANGED,
         ),
         "BackupEvent": _steps(
-            "the state of the backups, the restored sites, or an error",
+            "the state of the backups, the restored apps, or an error",
             result=_any_of("BackupStatus", "Restored"),
         ),
         "PlanEvent": _steps("the plans or an error", result=object_of({"plans": _PLANS})),
@@ -121,7 +121,9 @@ def answers() -> Schema:
                 "path": text("URL path of the file; it needs no token."),
                 "name": text("A name under which to save it."),
                 "size": described("integer", "Its size in bytes."),
-                "gaps": array_of(TEXT, description="Sentences on what it lacks."),
+                "gaps": array_of(
+                    TEXT, description="Descriptions of anything missing from the dump."
+                ),
             }
         ),
         "UploadProgress": object_of(
@@ -153,7 +155,7 @@ def _error() -> Schema:
     packages = "Debian packages, one of which has to be installed first."
     choices = "With code question: suggested answers, the best one first."
     fields = {
-        "code": text("A stable word for programs."),
+        "code": text("A stable, machine-readable identifier."),
         "message": text("The error."),
         "hint": text("What to do about it; may be empty."),
         "faults": array_of(fault, description="With code invalid: all errors."),
@@ -171,9 +173,9 @@ def _events() -> Schema:
         "apps": _APPS,
         "removed": array_of(TEXT),
         "problems": array_of(
-            reference("Problem"), description="All that last; absent if nothing has changed."
+            reference("Problem"), description="All open problems; absent if nothing has changed."
         ),
-        "actions": described("integer", "Changes whenever a line of the history does."),
+        "actions": described("integer", "Changes whenever the history changes."),
         "builds": array_of(
             reference("Build"),
             description="Running builds, and failed ones of apps that don't exist yet; absent if "

@@ -83,8 +83,8 @@ def _changes(table: Mapping[str, Key]) -> Schema:
     if "machines" in table:
         properties[OVERWRITE] = {
             "type": "boolean",
-            "description": "Change machines even after the error `unsafe`, which names the data "
-            "that the app would lack.",
+            "description": "Change the setting machines despite the error `unsafe`, which lists "
+            "the data that the app would lose access to.",
         }
     patterns = _entries(table)
     more: Schema = {"patternProperties": patterns} if patterns else {}

@@ -9,12 +9,12 @@ from ood.api.operation import Operation, Place, Role, Scope
 from ood.api.requests import ANY_TEXT, Parameter
 from ood.api.types import EFFECT_HEADER
 
-EFFECT_QUERY = (Parameter("app", ANY_TEXT, "Leave out what concerns only other apps."),)
+EFFECT_QUERY = (Parameter("app", ANY_TEXT, "Omit results that concern only other apps."),)
 EFFECT = Operation(
     "get_effect",
     "GET /cluster/effect",
-    "The machines of a cluster on which the changes so far have not taken effect; waits for up to "
-    f"10 seconds. The response to a change has this path in the header {EFFECT_HEADER}.",
+    "The cluster members on which the changes so far have not taken effect; waits for up to 10 "
+    f"seconds. The response to a change has this path in the header {EFFECT_HEADER}.",
     "Effect",
     role=Role.DEVELOPER,
     scope=Scope.CALLER,
@@ -27,8 +27,8 @@ OPERATIONS = (
     Operation(
         "list_machines",
         "GET /machines",
-        "The machines of a cluster with their clocks, certificates and addresses; there is no such "
-        "route on a standalone machine.",
+        "The cluster members with their clocks, certificates and addresses; there is no such "
+        "route on a standalone server.",
         "MachineList",
         place=Place.ALL,
         role=Role.VIEWER,
@@ -41,19 +41,18 @@ def _list_of(items: Schema, text: str) -> Schema:
     return array_of(items, description=f"In a cluster: {text}")
 
 
-_MACHINE: Schema = text("In a cluster: the name of the machine.")
+_MACHINE: Schema = text("In a cluster: the name of the server.")
 _CLUSTER: Schema = {
-    "machines": _list_of(reference("ClusterMachine"), "its machines, by name."),
+    "machines": _list_of(reference("ClusterMachine"), "its members, by name."),
     "majority": described(
         "boolean",
-        "In a cluster: whether a majority of its machines responds; without one, "
-        "nothing can be changed.",
+        "In a cluster: whether it has quorum. Without quorum, nothing can be changed.",
     ),
 }
 _APP_ON_MACHINE = object_of(
     {
         "name": TEXT,
-        "state": text("State of the app on this machine; unknown if the machine doesn't respond."),
+        "state": text("State of the app on this server; unknown if the server doesn't respond."),
         "online": described("integer", "Number of workers that are online."),
         "wanted": described("integer", "Desired number of workers."),
     }
@@ -62,36 +61,34 @@ _APP_ON_MACHINE = object_of(
 FIELDS: Mapping[str, Schema] = {
     "AppList": _CLUSTER,
     "StatusChange": _CLUSTER,
-    "AppStatus": {"machines": _list_of(_APP_ON_MACHINE, "the machines that should run it.")},
+    "AppStatus": {"machines": _list_of(_APP_ON_MACHINE, "the servers that should run it.")},
     "WorkerStatus": {"machine": _MACHINE},
     "LogLine": {"machine": _MACHINE},
     "DeathReport": {"machine": _MACHINE},
     "Refusal": {"machine": _MACHINE},
-    "DeathList": {"silent": _list_of(TEXT, "unreachable machines, whose deaths are missing.")},
+    "DeathList": {"silent": _list_of(TEXT, "unreachable servers, whose crashes are missing.")},
 }
 """Additional properties of responses in a cluster, by schema."""
 
 _KNOWN: Schema = {
     "name": TEXT,
-    "address": text("Address for the other machines."),
+    "address": text("Address at which the other members reach it."),
     "witness": described("boolean", "Whether it only votes, and runs no apps."),
     "version": text("Version of ood."),
     "answers": described("boolean", "Whether it is known to respond."),
-    "here": described("boolean", "Whether it is the machine that responds."),
-    "troubles": array_of(TEXT, description="Problems of the machine, except those of apps."),
+    "here": described("boolean", "Whether it is the server that handled this request."),
+    "troubles": array_of(TEXT, description="Problems of the server, except those of apps."),
 }
 _REPORTED: Schema = {
     "time": text("Time of its clock, RFC 3339 in UTC."),
-    "clockAheadMs": described("integer", "Difference to this machine's clock in milliseconds."),
-    "certificateNotAfter": text(
-        "Expiry of its certificate for the other machines, RFC 3339 in UTC."
-    ),
+    "clockAheadMs": described("integer", "Difference from this server's clock in milliseconds."),
+    "certificateNotAfter": text("Expiry of its cluster certificate, RFC 3339 in UTC."),
     "addresses": array_of(TEXT, description="Its IP addresses."),
 }
 _CHECKED = object_of(
     {**_KNOWN, **_REPORTED},
     _KNOWN,
-    description="A machine; some fields are missing if it doesn't respond.",
+    description="A cluster member; some fields are missing if it doesn't respond.",
 )
 
 

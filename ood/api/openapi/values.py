@@ -122,7 +122,7 @@ def values() -> Schema:
     found["BackupStatus"]["properties"]["state"]["enum"] = list(BACKUP_STATES)
     found["Build"]["properties"]["state"]["enum"] = list(BUILD_STATES)
     order = _order(found["Order"])
-    config = {**reference("AppChanges"), "description": "The user's part of its configuration."}
+    config = {**reference("AppChanges"), "description": "The settings that the user specifies."}
     start = {"type": "boolean", "description": "Whether to start it, too."}
     first = {**order["properties"], "config": config, "start": start}
     return {

@@ -226,7 +226,7 @@ class AppHandlers(AppCommands):
         place=Place.ALL,
     )
     async def clear_cache(self, request: WebRequest, app: str) -> object:
-        """Clear an app's stored responses."""
+        """Clear an app's cache."""
         path = read_query(request, PATH_QUERY)["path"]
         return await self._run(lambda: self._controller.clear_cache(app, path))
 
@@ -239,5 +239,5 @@ class AppHandlers(AppCommands):
         place=Place.SITE,
     )
     async def run_job(self, _request: WebRequest, app: str, job: str) -> object:
-        """Run a cron job now; responds when it has ended, or after 5 seconds."""
+        """Run a cron job now; responds when it has finished, or after 5 seconds."""
         return await self._run(lambda: self._controller.run_job(app, job))

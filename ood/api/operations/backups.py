@@ -1,4 +1,4 @@
-"""Operations for backups, and for moving sites to other machines."""
+"""Operations for backups, and for moving apps to other servers."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class BackupHandlers(Handlers):
 
     @property
     def _backups(self) -> IBackups:
-        return available(self._part, "makes no backups")
+        return available(self._part, "doesn't support backups")
 
     @operation("GET /backups", "BackupStatus", role=Role.VIEWER, errors=(503,), place=Place.THIS)
     async def get_backups(self, _request: WebRequest) -> object:
@@ -43,7 +43,7 @@ class BackupHandlers(Handlers):
 
     @operation("GET /backups/gaps", "GapList", errors=(503,), place=Place.THIS)
     async def list_backup_gaps(self, _request: WebRequest) -> object:
-        """What sites need, but their backups don't contain."""
+        """Data that apps need, but that their backups don't contain."""
         return {"gaps": await self._backups.gaps()}
 
     @operation(
@@ -72,7 +72,7 @@ class BackupHandlers(Handlers):
         place=Place.THIS,
     )
     async def set_backup_place(self, request: WebRequest) -> object:
-        """Change the place of backups, which is initialized if necessary."""
+        """Change the backup repository, which is initialized if necessary."""
         order = _place_of(request)
         return await self._backups.use(order.place, order.key)
 
@@ -84,7 +84,7 @@ class BackupHandlers(Handlers):
         place=Place.THIS,
     )
     async def list_backups(self, _request: WebRequest) -> object:
-        """This machine's backups, newest first."""
+        """This server's backups, newest first."""
         return {"backups": await self._backups.saved("", "")}
 
     @operation(
@@ -95,7 +95,7 @@ class BackupHandlers(Handlers):
         place=Place.THIS,
     )
     async def find_backups(self, request: WebRequest) -> object:
-        """The backups at another place."""
+        """The backups in another backup repository."""
         order = _place_of(request)
         return {"backups": await self._backups.saved(order.place, order.key)}
 
@@ -121,7 +121,9 @@ class BackupHandlers(Handlers):
         sites=_replaced_sites,
     )
     async def restore_backup(self, request: WebRequest) -> object:
-        """Restore sites, after copying their present data; continues if the client disconnects."""
+        """Restore apps, after taking a snapshot of their current data; continues if the client
+        disconnects.
+        """
         order = _restore_order(request)
         return await self._follow(request, lambda report: self._backups.restore(order, report))
 
@@ -167,7 +169,7 @@ class MoveHandlers(Handlers):
 
     @property
     def _moves(self) -> IMoves:
-        return available(self._part, "moves no sites")
+        return available(self._part, "can't move apps")
 
     @operation(
         "POST /apps/{app}/move",
@@ -178,7 +180,7 @@ class MoveHandlers(Handlers):
         place=Place.THIS,
     )
     async def move_app(self, request: WebRequest, app: str) -> bytes:
-        """Start moving an app from or to this machine; undone if the client disconnects."""
+        """Start moving an app from or to this server; undone if the client disconnects."""
         moves, order = self._moves, parse_order(json_body(request), MoveOrder)
         stream: ProgressStream[MoveState] = ProgressStream(request)
         await stream.run(

@@ -1,4 +1,4 @@
-"""Operations that clean up after a break-in."""
+"""Operations for incident response."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from ood.interfaces import IController
 from ood.interfaces.breakins import IBreakIns
 
 _NO_FLAG = "is not true or false"
-_EXPECTED = described("boolean", "The programs are the app's own, and never count again.")
-_EVERYWHERE = described("boolean", "Also on the other machines of the cluster; the default.")
+_EXPECTED = described("boolean", "Trust the reported programs, and never report them again.")
+_EVERYWHERE = described("boolean", "Also on the other cluster members; the default.")
 DISMISSAL = Body(
     "Dismissal",
     {"expected": typed(_EXPECTED, "", _NO_FLAG), "everywhere": typed(_EVERYWHERE, "", _NO_FLAG)},
@@ -35,11 +35,11 @@ class BreakInHandlers(Handlers):
 
     def _of(self, app: str) -> IBreakIns:
         self._controller.status(app)  # raises if there is no such app
-        return available(self._given, "watches no sites")
+        return available(self._given, "doesn't support intrusion detection")
 
     @operation("POST /apps/{app}/dismiss", "Dismissed", body=DISMISSAL, place=Place.ALL)
     async def dismiss_signs(self, request: WebRequest, app: str) -> object:
-        """Remove an app's signs of a break-in."""
+        """Dismiss an app's intrusion alerts."""
         break_ins, body = self._of(app), DISMISSAL.read(request)
         expected, everywhere = body.get("expected", False), body.get("everywhere", True)
         return await self._run(
@@ -50,6 +50,6 @@ class BreakInHandlers(Handlers):
         "POST /apps/{app}/renew-secrets", "Renewal", body=RENEWAL, errors=(409,), place=Place.DATA
     )
     async def renew_secrets(self, request: WebRequest, app: str) -> object:
-        """Replace the secrets that ood has made for an app and its parts, and restart them."""
+        """Rotate the secrets that ood generated for an app and its components, and restart them."""
         break_ins, keep = self._of(app), RENEWAL.read(request).get("keep", ())
         return await self._run(lambda: break_ins.renew_secrets(app, keep))

@@ -39,7 +39,7 @@ NEW_CERTIFICATE = Body(
         ),
         "key": _file("Its private key; it may be in the same file.", required=True),
         "chain": _file("Intermediate certificates, if they are in a separate file."),
-        "passwordFile": _file("File with the password of the others in its first line."),
+        "passwordFile": _file("File whose first line is the password for the other files."),
     },
     ("cert", "key"),
 )
@@ -53,11 +53,11 @@ class CertificateHandlers(Handlers):
 
     @property
     def _admin(self) -> ICertificateAdmin:
-        return available(self._certificates, "keeps no certificates")
+        return available(self._certificates, "doesn't manage certificates")
 
     @operation("GET /certificates", "CertificateList", role=Role.VIEWER, place=Place.ANY)
     async def list_certificates(self, _request: WebRequest) -> object:
-        """All certificates, and missing ones; never a key."""
+        """All certificates, including those not yet issued; without private keys."""
         return {"certificates": self._admin.certificates()}
 
     @operation(
@@ -76,7 +76,7 @@ class CertificateHandlers(Handlers):
         place=Place.THIS,
     )
     async def add_certificate(self, request: WebRequest) -> object:
-        """Use a certificate from files on this machine, which are read again when they change."""
+        """Use a certificate from files on this server, which are read again when they change."""
         body = NEW_CERTIFICATE.read(request)
         given = [body.get(key, "") for key in NEW_CERTIFICATE.keys]
         admin = self._admin

@@ -26,7 +26,7 @@ _CLONE = Body(
         "name": APP,
         "ref": REF,
         **dict.fromkeys(("data", "secrets", "refresh", "unisolated", "start"), _SWITCH),
-        "config": typed({"type": "object"}, "an object of an app's keys"),
+        "config": typed({"type": "object"}, "an object of app settings"),
     },
     required=("name",),
 )
@@ -47,8 +47,8 @@ class CloneHandlers(Handlers):
 
     @_streamed("POST /apps/{app}/clones", "CloneEvent", body="CloneOrder")
     async def clone_app(self, request: WebRequest, app: str) -> object:
-        """Create an isolated clone of an app, or refresh its data. One JSON object a line, the last
-        one with the result.
+        """Create an isolated clone of an app, or refresh its data. One JSON object per line, the
+        last one with the result.
         """
         self._controller.status(app)  # raises if there is no such app
         body = json_body(request)
@@ -58,7 +58,7 @@ class CloneHandlers(Handlers):
             if body.get("refresh") and body.get(key, default) != default
         ]
         order = msgspec.convert(_CLONE.parse(body, faults), CloneOrder)
-        begin = partial(available(self._clones, "makes no clones").clone, app, order)
+        begin = partial(available(self._clones, "doesn't support clones").clone, app, order)
         stream = ProgressStream[Cloned](request, **read_query(request, DETACHED_QUERY))
         with self._open(stream.follower):
             await stream.run(begin, lambda result: {"result": result})
@@ -66,11 +66,11 @@ class CloneHandlers(Handlers):
 
     @_streamed("POST /apps/{app}/rehearsal", "RehearsalEvent", body=REHEARSAL)
     async def rehearse_update(self, request: WebRequest, app: str) -> object:
-        """Try an app's update on a temporary clone, without changing the app. One JSON object a
+        """Try an app's update on a temporary clone, without changing the app. One JSON object per
         line, the last one with the result.
         """
         self._controller.status(app)  # raises if there is no such app
-        body, clones = REHEARSAL.read(request), available(self._clones, "makes no clones")
+        body, clones = REHEARSAL.read(request), available(self._clones, "doesn't support clones")
         order, unisolated = Order(ref=body.get("ref")), body.get("unisolated", False)
         begin = partial(clones.rehearse, app, order, unisolated=unisolated)
         stream = ProgressStream[Rehearsal](request, **read_query(request, DETACHED_QUERY))

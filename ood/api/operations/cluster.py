@@ -1,4 +1,4 @@
-"""Operations for clusters and their floating addresses."""
+"""Operations for clusters and their floating IPs."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ FORCE_QUERY = (
     Parameter(
         "force",
         FLAG,
-        "Leave without a majority of the machines, which then still count this machine.",
+        "Leave even without quorum; the other members then still count this server.",
         False,
     ),
 )
@@ -55,7 +55,7 @@ class ClusterHandlers(Handlers):
     def _admin(self) -> IClusterAdmin:
         if self._access.admin is None:
             raise NotFoundError(
-                "this machine is not in a cluster",
+                "this server is not in a cluster",
                 "to create one: ood cluster create; to join one: ood cluster join",
             )
         return self._access.admin
@@ -64,13 +64,13 @@ class ClusterHandlers(Handlers):
     def _founder(self) -> IClusterFounder:
         if self._access.admin is not None:
             raise ConflictError(
-                "this machine is already in a cluster", "to leave it first: ood cluster leave"
+                "this server is already in a cluster", "to leave it first: ood cluster leave"
             )
         return self._access.founder()
 
     @operation("GET /cluster", "ClusterStatus", role=Role.VIEWER, errors=(404,), place=Place.ALL)
     async def get_cluster(self, _request: WebRequest) -> object:
-        """The machines of this machine's cluster."""
+        """The members of this server's cluster."""
         return await self.refreshed(self._admin.status())
 
     @operation(
@@ -82,7 +82,7 @@ class ClusterHandlers(Handlers):
         place=Place.THIS,
     )
     async def create_cluster(self, request: WebRequest) -> object:
-        """Create a cluster of this machine, which others can join."""
+        """Create a cluster on this server, which others can join."""
         founder, order = self._founder, parse_order(json_body(request), NewCluster)
         return await self._change(lambda: founder.create(order))
 
@@ -107,11 +107,11 @@ class ClusterHandlers(Handlers):
         place=Place.THIS,
     )
     async def restore_cluster(self, request: WebRequest) -> object:
-        """Create a cluster of this machine from a backup."""
+        """Restore a cluster from a backup, with this server as its only member."""
         founder, body = self._founder, dict(json_body(request))
         backup = body.pop("backup", None)
         if not isinstance(backup, dict):
-            raise InvalidError([Fault("backup", "is missing", "what ood cluster backup writes")])
+            raise InvalidError([Fault("backup", "is missing", "the output of ood cluster backup")])
         order, content = parse_order(body, Newcomer), parse_order(backup, Backup)
         return await self._change(lambda: founder.restore(order, content))
 
@@ -123,7 +123,7 @@ class ClusterHandlers(Handlers):
         place=Place.THIS,
     )
     async def leave_cluster(self, request: WebRequest) -> object:
-        """Leave the cluster; this machine's apps keep running."""
+        """Leave the cluster; this server's apps keep running."""
         force, admin = read_query(request, FORCE_QUERY)["force"], self._admin
         return await self._change(lambda: admin.leave(force=force))
 
@@ -131,7 +131,7 @@ class ClusterHandlers(Handlers):
         """Change whether this machine is in a cluster: one such change at a time."""
         if self._changing:
             raise ConflictError(
-                "this machine is about to join or leave a cluster", "see: ood cluster status"
+                "this server is about to join or leave a cluster", "see: ood cluster status"
             )
         self._changing = True
         try:
@@ -143,17 +143,17 @@ class ClusterHandlers(Handlers):
         "POST /cluster/invitations", "Invitation", status=201, errors=(404,), place=Place.ANY
     )
     async def invite_machine(self, _request: WebRequest) -> object:
-        """Create an invitation for another machine."""
+        """Create an invitation for another server."""
         return await self._admin.invite()
 
     @operation("DELETE /cluster/machines/{machine}", status=204, errors=(409,), place=Place.ANY)
     async def remove_machine(self, _request: WebRequest, machine: str) -> None:
-        """Remove a machine that won't return."""
+        """Remove a cluster member that is permanently gone."""
         await self._admin.remove(machine)
 
     @operation("GET /cluster/backup", "Backup", errors=(404, 503), place=Place.ANY)
     async def get_cluster_backup(self, _request: WebRequest) -> object:
-        """Everything that the machines share, including the keys of certificates."""
+        """The cluster's shared state, including the private keys of certificates."""
         return await self._admin.backup()
 
 
@@ -168,7 +168,7 @@ class AddressHandlers(Handlers):
     def _floating(self) -> IFloatingAddresses:
         if self.addresses is None:
             raise NotFoundError(
-                "this machine is not in a cluster", "to create one: ood cluster create"
+                "this server is not in a cluster", "to create one: ood cluster create"
             )
         return self.addresses
 
@@ -176,7 +176,7 @@ class AddressHandlers(Handlers):
         "GET /cluster/addresses", "AddressList", role=Role.VIEWER, errors=(404,), place=Place.ALL
     )
     async def list_addresses(self, _request: WebRequest) -> object:
-        """The floating addresses, each of which is assigned to one machine at a time."""
+        """The floating IPs, each of which is assigned to one server at a time."""
         return {"addresses": await self._floating.addresses()}
 
     @operation(
@@ -188,7 +188,7 @@ class AddressHandlers(Handlers):
         place=Place.ANY,
     )
     async def add_address(self, request: WebRequest) -> object:
-        """Add a floating address; responds when a machine has it."""
+        """Add a floating IP; responds when a server has it."""
         floating, body = self._floating, json_body(request)
         address = body.get("address")
         if not isinstance(address, str) or len(body) != 1:
@@ -197,5 +197,5 @@ class AddressHandlers(Handlers):
 
     @operation("DELETE /cluster/addresses/{address}", status=204, place=Place.ANY)
     async def remove_address(self, _request: WebRequest, address: str) -> None:
-        """Remove a floating address; responds when no machine has it."""
+        """Remove a floating IP; responds when no server has it."""
         await self._floating.remove_address(address)

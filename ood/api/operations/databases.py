@@ -34,7 +34,7 @@ NEW_DATABASE = Body(
 
 _NO_PATH = "is missing or relative"
 _PATH = text("A file on the server.", pattern="^/")
-_ANYWAY = "Go on even if ood can't promise a way back, which is otherwise the error unsafe."
+_ANYWAY = "Continue even if the change can't be undone, instead of failing with the error unsafe."
 _OVERWRITE = typed({"type": "boolean", "description": _ANYWAY}, "", "is not true or false")
 DUMP = Body(
     "Dump",
@@ -56,7 +56,7 @@ class DatabaseHandlers(Handlers):
 
     @property
     def _admin(self) -> IDatabaseAdmin:
-        return available(self._given, "keeps no databases")
+        return available(self._given, "doesn't manage databases")
 
     def _of(self, app: str) -> IDatabaseAdmin:
         """Return the database admin, provided that the app exists or has left a database behind."""
@@ -66,12 +66,12 @@ class DatabaseHandlers(Handlers):
 
     @operation("GET /databases", "DatabaseList", role=Role.VIEWER, place=Place.ANY)
     async def list_databases(self, _request: WebRequest) -> object:
-        """The databases of all sites, without passwords."""
+        """The databases of all apps, without passwords."""
         return {"databases": self._admin.databases()}
 
     @operation("GET /databases/connections", "ConnectionsList", place=Place.THIS)
     async def list_connections(self, _request: WebRequest) -> object:
-        """How many connections each site has to a shared server, and how many it may have."""
+        """Each app's number of connections to a shared database server, and its limit."""
         return {"connections": await self._admin.connections()}
 
     @operation(
@@ -83,7 +83,9 @@ class DatabaseHandlers(Handlers):
         place=Place.DATA,
     )
     async def add_database(self, request: WebRequest, app: str) -> object:
-        """Give an app a new or an existing database, and variables with the login."""
+        """Attach a new or existing database to an app; environment variables hold the
+        credentials.
+        """
         admin, body = self._of(app), NEW_DATABASE.read(request)
         return await admin.add(app, body.get("engine"), body.get("url"))
 
@@ -105,7 +107,7 @@ class DatabaseHandlers(Handlers):
         place=Place.DATABASE,
     )
     async def remove_database_with_copy(self, request: WebRequest, app: str, engine: str) -> object:
-        """Take a snapshot of an app's database, delete it, and return the way back."""
+        """Delete an app's database after taking a snapshot; returns the rollback command."""
         admin, overwrite = self._of(app), REMOVAL.read(request).get("overwrite", False)
         return await self._finish(lambda: admin.remove(app, engine, overwrite=overwrite))
 
@@ -155,7 +157,7 @@ class DatabaseHandlers(Handlers):
         file="path",
     )
     async def load_database(self, request: WebRequest, app: str, engine: str) -> None:
-        """Replace the contents of a database with a dump, without an answer."""
+        """Replace the contents of a database with a dump; the response is empty."""
         await self.replace_database(request, app, engine)
 
     @operation(
@@ -167,8 +169,8 @@ class DatabaseHandlers(Handlers):
         file="path",
     )
     async def replace_database(self, request: WebRequest, app: str, engine: str) -> object:
-        """Replace the contents of a database with a dump, and return the way back; a failure
-        changes nothing.
+        """Replace the contents of a database with a dump, and return the rollback command; a
+        failure changes nothing.
         """
         admin, body = self._of(app), DUMP.read(request)
         path, overwrite = body["path"], body.get("overwrite", False)

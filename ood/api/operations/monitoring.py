@@ -136,7 +136,7 @@ EVENTS_QUERY = (
         whole_number(0, EVENTS_SECONDS_MAX),
         "End the response after this number of seconds; endless by default.",
     ),
-    Parameter(KEY_QUERY, ANY_TEXT, "The key of the web page's session."),
+    Parameter(KEY_QUERY, ANY_TEXT, "The key of the web interface's session."),
 )
 
 
@@ -185,7 +185,7 @@ class MonitoringHandlers(Handlers):
         "GET /apps/{app}/deaths", "DeathList", role=Role.VIEWER, scope=Scope.APP, place=Place.ALL
     )
     async def list_deaths(self, _request: WebRequest, app: str) -> object:
-        """The last deaths of an app's workers, newest first, with their causes."""
+        """The latest crashes of an app's workers, newest first, with their causes."""
         return await self._controller.diagnose(app)
 
     @operation(
@@ -277,10 +277,10 @@ class MonitoringHandlers(Handlers):
         place=Place.ALL,
     )
     async def search_log(self, request: WebRequest, app: str) -> object:
-        """The last matching lines of an app's log files, in a cluster on all machines."""
+        """The last matching lines of an app's log files, in a cluster on all servers."""
         if self._search is None:
             self._controller.status(app)
-        return await available(self._search, "searches no logs")(request, app)
+        return await available(self._search, "doesn't support log search")(request, app)
 
     @operation(
         "GET /apps/{app}/log",
@@ -299,7 +299,7 @@ class MonitoringHandlers(Handlers):
             return {"lines": await self.tail(app, lines, stream)}
         if self._stopping or len(self._followers) >= FOLLOWERS_MAX:
             raise UnavailableError(
-                f"{len(self._followers)} logs are already being followed", "end one of them first"
+                f"{len(self._followers)} logs are already being followed", "close one of them first"
             )
         follower = Follower(request, placeholder=_missed)
         with self._open(follower):
@@ -356,5 +356,5 @@ class MonitoringHandlers(Handlers):
 
 def _missed(count: int) -> LogLine:
     """Return a placeholder for the lines that a slow client missed."""
-    text = f"{count} lines came faster than they were read; the log has them"
+    text = f"{count} lines were skipped because the client was too slow; they are in the log file"
     return LogLine(time=stamp(wall_time()), instance=-1, stream="ood", text=text)

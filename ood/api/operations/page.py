@@ -1,4 +1,4 @@
-"""Operations for the web page: sessions, users and uploads."""
+"""Operations for the web interface: sessions, users and uploads."""
 
 from __future__ import annotations
 
@@ -92,9 +92,7 @@ class PageHandlers(Handlers):
 
     @operation("POST /login-code", "LoginCode", status=201, place=Place.THIS)
     async def make_login_code(self, request: WebRequest) -> object:
-        """Create a code with which one browser can log in to the web page, once and within a short
-        time.
-        """
+        """Create a short-lived, single-use code for logging in to the web interface."""
         code = self._sessions.make_code(requester(request))
         path = f"{UI_PATH}login?code={code}"
         return {"code": code, "path": path, "seconds": CODE_SECONDS}
@@ -106,12 +104,12 @@ class PageHandlers(Handlers):
 
     @operation("GET /users", "UserList", role=Role.VIEWER, place=Place.THIS)
     async def list_users(self, _request: WebRequest) -> object:
-        """The users of the web page."""
+        """The users of the web interface."""
         return {"users": [self._shown(who) for who in self._users.listed()]}
 
     @operation("PUT /users/{user}", "User", body=USER_CHANGES, errors=(409,), place=Place.THIS)
     async def put_user(self, request: WebRequest, user: str) -> object:
-        """Add a user of the web page, or change one."""
+        """Add a user of the web interface, or change one."""
         return await self._put(request, user, USER_CHANGES.read(request))
 
     @operation(

@@ -47,11 +47,11 @@ class PlanHandlers(AppCommands):
     @_dry_run("POST /apps/{app}/plan", place=Place.DATA)
     async def plan_deployment(self, request: WebRequest, app: str) -> object:
         """Fetch an app's source and plan its next deployment. It changes nothing, and runs none of
-        the project's code. One JSON object a line, the last one with the result.
+        the project's code. One JSON object per line, the last one with the result.
         """
         order, config = parse_order_with_config(json_body(request))
         if order.security:
-            raise InvalidError([Fault("security", "has no dry run", "false")])
+            raise InvalidError([Fault("security", "is not supported in a dry run", "false")])
         self._controller.configuration(app)  # raises if there is no such app
         return await self._preview(request, app, order, config)
 

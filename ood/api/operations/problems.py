@@ -40,21 +40,21 @@ class ProblemHandlers(Handlers):
         "GET /problems", "ProblemList", role=Role.VIEWER, scope=Scope.CALLER, place=Place.ALL
     )
     async def list_problems(self, _request: WebRequest) -> object:
-        """What is wrong now, and the latest problems that are over."""
+        """Open problems, and recently resolved ones."""
         return ProblemList() if self._problems is None else self._problems.look()
 
     @operation("GET /machine", "MachineUsage", role=Role.VIEWER, place=Place.THIS)
     async def show_machine(self, _request: WebRequest) -> object:
-        """This machine's name, and the use of its processors, memory and disks."""
-        return available(self._usage, "doesn't watch its machine")()
+        """This server's name, and its CPU, memory and disk usage."""
+        return available(self._usage, "doesn't support monitoring")()
 
     @operation("PUT /problems/{problem}/silence", "Problem", body=SILENCE, place=Place.ALL)
     async def silence_problem(self, request: WebRequest, problem: str) -> object:
-        """Announce nothing about a problem for a time, even if it ends and returns."""
+        """Silence a problem's notifications for a time, even if it is resolved and recurs."""
         seconds = SILENCE.read(request)["seconds"]
-        return available(self._problems, "lists no problems").silence(problem, seconds)
+        return available(self._problems, "doesn't support monitoring").silence(problem, seconds)
 
     @operation("DELETE /problems/{problem}/silence", "Problem", place=Place.ALL)
     async def unsilence_problem(self, _request: WebRequest, problem: str) -> object:
-        """End a problem's silence."""
-        return available(self._problems, "lists no problems").silence(problem, 0)
+        """Unsilence a problem."""
+        return available(self._problems, "doesn't support monitoring").silence(problem, 0)

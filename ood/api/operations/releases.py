@@ -89,7 +89,10 @@ def _without_tokens(records: object) -> object:
 def _order(body: Mapping[str, Any]) -> Order:
     others = (key for key in ("source", "ref", "build", "script") if body.get(key))
     same = next((key for key in ("security", "repeat") if body.get(key) is True), "")
-    faults = [Fault(key, "is that of the current release", f"{key} or {same}") for key in others]
+    faults = [
+        Fault(key, "can't be changed when the current release is rebuilt", f"{key} or {same}")
+        for key in others
+    ]
     values = _ORDER.parse(body, faults if same else [])
     return msgspec.convert({key: one for key, one in values.items() if one is not None}, Order)
 
@@ -98,7 +101,7 @@ def parse_order_with_config(body: Mapping[str, Any]) -> tuple[Order, Mapping[str
     order = _order({key: value for key, value in body.items() if key != "config"})
     config = body.get("config", {})
     if not isinstance(config, dict):
-        raise InvalidError([Fault("config", "is not an object", "an object of an app's keys")])
+        raise InvalidError([Fault("config", "is not an object", "an object of app settings")])
     return order, config
 
 
@@ -147,7 +150,7 @@ class ReleaseHandlers(AppCommands):
     )
     async def init_app_from(self, request: WebRequest, app: str) -> object:
         """Create an app from a source, which is fetched, installed and built as the app's user; the
-        start command is detected. One JSON object a line, as for a deployment. An existing app is
+        start command is detected. One JSON object per line, as for a deployment. An existing app is
         left unchanged. With start, the last object has notStarted if the app doesn't work.
         """
         body = dict(json_body(request))
@@ -174,7 +177,7 @@ class ReleaseHandlers(AppCommands):
 
         async def work() -> AppStatus:
             await begin(take)
-            report(Step(step="starting it", elapsed_ms=elapsed_ms))
+            report(Step(step="starting the app", elapsed_ms=elapsed_ms))
             try:
                 return await self._run(lambda: self._controller.start(app))
             except OodError as error:
@@ -197,8 +200,8 @@ class ReleaseHandlers(AppCommands):
         file="source",
     )
     async def deploy_app(self, request: WebRequest, app: str) -> object:
-        """Create a release and switch to it without interruption; one JSON object a line, the last
-        one with the result. With Accept: text/plain it is a log, and the response is left
+        """Create a release and switch to it without interruption; one JSON object per line, the
+        last one with the result. With Accept: text/plain it is a log, and the response is left
         incomplete if the deployment fails.
         """
         order = _order(json_body(request))
@@ -225,12 +228,12 @@ class ReleaseHandlers(AppCommands):
         place=Place.SITE,
     )
     async def get_audit(self, _request: WebRequest, app: str) -> object:
-        """The known holes in an app's packages, as of the last check."""
+        """The known vulnerabilities in an app's packages, as of the last scan."""
         return await self._controller.audit(app, now=False)
 
     @operation("POST /apps/{app}/audit", "AuditReport", errors=(409, 503), place=Place.SITE)
     async def audit_app(self, _request: WebRequest, app: str) -> object:
-        """Check an app's packages for known holes now."""
+        """Scan an app's packages for known vulnerabilities now."""
         return await self._run(lambda: self._controller.audit(app, now=True))
 
 
@@ -254,7 +257,7 @@ class BuildHandlers(Handlers):
         """Return the build registry, provided that the app exists or has builds."""
         if self._builds is None or not self._builds.listed(app):
             self._controller.status(app)  # raises if there is no such app
-        return available(self._builds, "records no builds")
+        return available(self._builds, "doesn't record builds")
 
     @operation(
         "GET /apps/{app}/builds", "BuildList", role=Role.VIEWER, scope=Scope.APP, place=Place.DATA
@@ -280,10 +283,10 @@ class BuildHandlers(Handlers):
         place=Place.DATA,
     )
     async def follow_build(self, request: WebRequest, app: str, build: str) -> bytes:
-        """The steps and output of a build, one JSON object a line; the last one is the build."""
+        """The steps and output of a build, one JSON object per line; the last one is the build."""
         builds = self._of(app)
         if len(self._followers) >= FOLLOWERS_MAX:
-            raise UnavailableError("too many builds are being followed", "end one of them first")
+            raise UnavailableError("too many builds are being followed", "close one of them first")
 
         def report(line: bytes) -> None:
             if line:

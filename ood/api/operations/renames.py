@@ -25,8 +25,8 @@ class RenameHandlers(Handlers):
         "POST /apps/{app}/rename", "Renamed", body=RENAME, errors=(409, 502), place=Place.THIS
     )
     async def rename_app(self, request: WebRequest, app: str) -> object:
-        """Change an app's name and keep all else; its old domain can redirect to the new one."""
+        """Rename an app; its old domain can redirect to the new one."""
         self._controller.status(app)  # raises if there is no such app
-        body, renames = RENAME.read(request), available(self._renames, "renames no apps")
+        body, renames = RENAME.read(request), available(self._renames, "can't rename apps")
         redirect = body.get("redirect", False)
         return await self._run(lambda: renames.rename(app, body["name"], redirect=redirect))

@@ -47,12 +47,12 @@ class ServiceHandlers(Handlers):
 
     @operation("POST /settings/reload", "Reloaded", place=Place.THIS)
     async def reload_settings(self, _request: WebRequest) -> object:
-        """Apply edits of config.json: settings, apps and services."""
+        """Reload config.json: settings, apps and services."""
         return await self._run(self._controller.reload)
 
     @operation("GET /notify/targets", "TargetList", place=Place.THIS)
     async def list_notify_targets(self, _request: WebRequest) -> object:
-        """The targets of the setting notify, with the messages that wait for them."""
+        """The notification channels, with their queued messages."""
         return {"targets": self._controller.notify_targets()}
 
     @operation(
@@ -64,20 +64,20 @@ class ServiceHandlers(Handlers):
         place=Place.ANY,
     )
     async def add_notify_target(self, request: WebRequest) -> object:
-        """Send a test message to a target, and add it if that works. It replaces a target with the
-        same address and apps.
+        """Send a test message to a notification channel, and add it if that works. It replaces a
+        channel with the same address and apps.
         """
         values = json_body(request)
         return await self._run(lambda: self._controller.add_notify_target(values))
 
     @operation("DELETE /notify/targets/{target}", status=204, place=Place.ANY)
     async def remove_notify_target(self, _request: WebRequest, target: str) -> None:
-        """Remove a target, named by its id."""
+        """Remove a notification channel by its id."""
         await self._run(lambda: self._controller.remove_notify_target(target))
 
     @operation("POST /notify/test", "NotifiedList", place=Place.THIS)
     async def test_notifications(self, _request: WebRequest) -> object:
-        """Send a test message to every target of the setting notify."""
+        """Send a test message to every notification channel."""
         return {"results": await self._run(self._controller.test_notifications)}
 
     @operation("POST /renew", status=204, errors=(409,), place=Place.THIS)
@@ -87,12 +87,12 @@ class ServiceHandlers(Handlers):
 
     @operation("GET /confinement", "ConfinementStatus", place=Place.THIS)
     async def get_confinement(self, _request: WebRequest) -> object:
-        """What of confinement is in force on this machine, and for which apps."""
+        """The sandbox features in effect on this server, and the sandboxed apps."""
         return self._controller.confinement()
 
     @operation("GET /node", "NodeList", role=Role.VIEWER, place=Place.THIS)
     async def list_node_versions(self, _request: WebRequest) -> object:
-        """The installed versions of Node, and the apps that use them."""
+        """The installed versions of Node.js, and the apps that use them."""
         return {"versions": self._controller.node_versions()}
 
     @operation(
@@ -104,7 +104,7 @@ class ServiceHandlers(Handlers):
         sites=_named_app,
     )
     async def update_node(self, request: WebRequest) -> object:
-        """Update an app's Node, or that of all apps, to the newest version of the same major,
+        """Update an app's Node.js, or that of all apps, to the newest version of the same major,
         without interruption.
         """
         app = UPDATE_NODE.read(request).get("app")

@@ -22,12 +22,12 @@ from ood.model.deployment.release import OnStep
 
 _RELEASE = text("A release, or cwd for the app's own directory; by default the previous release.")
 _COPY = text(
-    "A snapshot to return to, with its release and data, while visitors wait. The present data is "
-    "kept in another snapshot."
+    "A snapshot to restore, with its release and data; requests wait meanwhile. ood first takes "
+    "a snapshot of the current data."
 )
 _OVERWRITE = {
     "type": "boolean",
-    "description": "Go on even after the error `unsafe`, which names the risk.",
+    "description": "Continue despite the error `unsafe`, which describes the risk.",
 }
 ROLLBACK = Body(
     "Rollback",
@@ -52,7 +52,7 @@ class SnapshotHandlers(AppCommands):
 
     def _of(self, app: str) -> ISnapshotAdmin:
         self._controller.status(app)  # raises if there is no such app
-        return available(self._snapshots, "takes no snapshots")
+        return available(self._snapshots, "doesn't support snapshots")
 
     @operation(
         "GET /apps/{app}/copies",
@@ -63,7 +63,7 @@ class SnapshotHandlers(AppCommands):
         place=Place.DATA,
     )
     async def list_copies(self, _request: WebRequest, app: str) -> object:
-        """The snapshots of an app with its parts, newest first."""
+        """The snapshots of an app and its components, newest first."""
         return {"copies": await self._controller.copies(app)}
 
     @operation(
@@ -74,13 +74,13 @@ class SnapshotHandlers(AppCommands):
         place=Place.DATA,
     )
     async def take_snapshot(self, request: WebRequest, app: str) -> object:
-        """Take a snapshot of an app with its parts; it stays until it is removed."""
+        """Take a snapshot of an app and its components; it stays until it is removed."""
         snapshots = self._of(app)
         return await self._respond(request, app, lambda: self._run(lambda: snapshots.take(app)))
 
     @operation("DELETE /apps/{app}/copies/{copy}", status=204, errors=(409,), place=Place.DATA)
     async def remove_snapshot(self, _request: WebRequest, app: str, copy: str) -> None:
-        """Remove a snapshot for good."""
+        """Remove a snapshot permanently."""
         await self._run(lambda: self._of(app).remove(app, copy))
 
     @operation(
@@ -95,10 +95,10 @@ class SnapshotHandlers(AppCommands):
         place=Place.DATA,
     )
     async def rollback_app(self, request: WebRequest, app: str) -> object:
-        """Return to an earlier release without interruption."""
+        """Roll back to an earlier release without interruption."""
         body = json_body(request)
         release, copy = body.get("release"), body.get("copy")
-        both = Fault("release", "is that of the snapshot", "release or copy")
+        both = Fault("release", "is determined by the snapshot", "release or copy")
         ROLLBACK.parse(body, [both] if release and copy else [])
         overwrite = body.get("overwrite", False)
         begin = partial(self._controller.rollback, app, release, copy, overwrite=overwrite)
@@ -106,9 +106,9 @@ class SnapshotHandlers(AppCommands):
 
     @operation("GET /apps/{app}/storage", "AppStorage", errors=(503,), place=Place.DATA)
     async def get_storage(self, _request: WebRequest, app: str) -> object:
-        """What takes an app's disk space, as last measured, and its last good backup."""
+        """An app's disk usage, as last measured, and its last good backup."""
         self._controller.status(app)  # raises if there is no such app
-        return await available(self._storage, "measures no disk usage").of(app)
+        return await available(self._storage, "doesn't measure disk usage").of(app)
 
     async def _respond(
         self, request: WebRequest, app: str, work: Callable[[], Awaitable[object]]

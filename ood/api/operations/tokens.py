@@ -19,7 +19,7 @@ NEW_TOKEN = Body(
     "NewToken",
     {
         "name": typed(
-            text("Names it in the history."),
+            text("Identifies the token in the history."),
             "up to 64 letters, digits and ._@-",
             valid=lambda name: bool(NAME.fullmatch(name)),
         ),
@@ -73,7 +73,7 @@ class TokenHandlers(Handlers):
 
     @operation("GET /tokens", "TokenList", place=Place.THIS)
     async def list_tokens(self, _request: WebRequest) -> object:
-        """The named API tokens of this machine."""
+        """The named API tokens of this server."""
         return {"tokens": [self._shown(name) for name in sorted(self._tokens.stored)]}
 
     @operation(

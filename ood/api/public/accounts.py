@@ -94,7 +94,7 @@ class Accounts:
             self._users.set_factor(name, used)
             return who
         self.log.warn(
-            "right password but wrong code as {name} from {client}", name=name, client=client
+            "correct password but wrong code for {name} from {client}", name=name, client=client
         )
         if factor.is_blocked:
             hint = f"use a recovery code, or {ASK_FOR_INVITATION}"

@@ -38,9 +38,9 @@ class PublicPage(AdminPage):
             return super()._answer(request, name)
         path = request.path.decode()  # as sent, so that no other spelling evades the rate limit
         if path not in self._forms:
-            raise NoRouteError(f"there is no {path}", f"the page is {UI_PATH}")
+            raise NoRouteError(f"there is no {path}", f"the web interface is at {UI_PATH}")
         if request.method != b"POST":
-            raise MethodError(f"{path} takes POST; the page is {UI_PATH}", ("POST",))
+            raise MethodError(f"{path} takes POST; the web interface is at {UI_PATH}", ("POST",))
         return respond(request, self._forms[path](request, defaultdict(str, form_fields(request))))
 
     def _find(self, name: str) -> Asset | None:

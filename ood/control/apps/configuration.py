@@ -98,9 +98,9 @@ class Configuration:
         warnings = [*site_openings(name, App(), added), *change_warnings(shown, values)]
         if former is not None and former.is_program and former.release and added.is_program:
             warnings.append(
-                f"the deleted {name} ran releases, and what it wrote in them is not in "
-                f"{added.cwd}. To go on with that data instead: ood delete {quote(name)}, and "
-                "repeat ood init with its source in place of --cwd"
+                f"the persistent files of the deleted app {name} are not in {added.cwd}, because "
+                f"it was deployed from a source. To use them, run ood delete {quote(name)}, then "
+                "repeat ood init with the source instead of --cwd"
             )
         return _with_warnings({**shown, "changed": True}, warnings)
 

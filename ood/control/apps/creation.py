@@ -105,7 +105,10 @@ class Creation:
     ) -> bool:
         """Create an app for the API, and a front-end app that routes the API's paths to it."""
         api = _api_of(name)
-        progress.note(f"{site.api} is its API: a separate app, {api}, for {', '.join(site.paths)}")
+        progress.note(
+            f"the API in {site.api} becomes a separate app, {api}, which serves "
+            f"{', '.join(site.paths)}"
+        )
         earlier = self._remains(api)
         is_new = await self._init(
             api, _for(order, site.api), _for_api(name, values), progress.of_part(api)
@@ -139,7 +142,7 @@ class Creation:
             progress.note(f"{name} already exists, from the same source")
             return False
         self._configuration.checked(self._store.document.with_app(name, app))
-        async with self._set_up(name, app, values, progress, "creating its user") as app:
+        async with self._set_up(name, app, values, progress, "creating the app's user") as app:
             await self._data.prepare(name, app)
             if app.user and "user" not in values:
                 progress.note(f"runs as {app.user}, its own user")
@@ -217,7 +220,7 @@ class Creation:
             return msgspec.structs.replace(app, confine=True)
         quoted = shlex.quote(name)
         progress.note(
-            f"is NOT confined: the ood on {outdated} is too old for that. After its update: "
+            f"is NOT sandboxed, because ood on {outdated} is too old. After upgrading it, run: "
             f"ood config -a {quoted} -s confine true && ood restart {quoted}"
         )
         return app
@@ -233,7 +236,7 @@ class Creation:
         present = {engine for app in apps for engine in self._databases.engines(app)}
         for engine in order.answers.get(DATABASE, "").split(","):
             if engine not in {"", ASK, NONE, *present}:
-                reason = f"the app {name} already exists, without a database in {engine}"
+                reason = f"the app {name} already exists, without a {engine} database"
                 command = shlex.join(("ood", "database", "add", name, engine))
                 raise ConflictError(reason, f"to add one: {command}")
 

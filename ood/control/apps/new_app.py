@@ -94,7 +94,7 @@ class NewApp:
         copies = sites.copies(name)
         own = next(copy for copy in copies if copy.name == occasion.name)
         undo = rollback_command(name, before_failures(copies, own).name)
-        self._progress.note(f"to undo its release command once {name} exists again: {undo}")
+        self._progress.note(f"to undo the release command once {name} exists again: {undo}")
 
     @asynccontextmanager
     async def data_attached(self, release: Release) -> AsyncIterator[None]:
@@ -114,7 +114,7 @@ class NewApp:
         yield
         if self._snapshot is not None and self._sites is not None:
             done = msgspec.structs.replace(self._snapshot, kind=UPDATE, reason="the update")
-            with reported("its snapshot stays labelled as unfinished", self._progress.note):
+            with reported("the snapshot is still labelled as unfinished", self._progress.note):
                 await self._sites.conclude(self.name, done)
 
     def starting(self, _: Release) -> AbstractAsyncContextManager[None]:
@@ -132,14 +132,14 @@ class NewApp:
         why = "its database is here" if has_database else single_machine_reason(final, runtime)
         earlier = self._machines.of_deleted(name)
         if earlier and not why:
-            why = f"the deleted {name} ran here"
+            why = f"the deleted app {name} ran here"
         pinned = self._machines.pinned(final) if why else final
         if pinned != final:
-            hint = f"to run it on all: ood config -a {shlex.quote(name)} --unset machines"
-            progress.note(f"runs on this machine only: {why} ({hint})")
+            hint = f"to run it on all servers: ood config -a {shlex.quote(name)} --unset machines"
+            progress.note(f"runs on this server only: {why} ({hint})")
             final = pinned
         if left := [machine for machine in earlier if machine not in final.machines]:
-            progress.note(f"what the deleted {name} wrote on {', '.join(left)} stays there")
+            progress.note(f"the files of the deleted app {name} remain on {', '.join(left)}")
         final = await self._with_data(name, final, progress, self._moved)
         await self._store.update(partial(self._added, final))
 
@@ -170,7 +170,7 @@ class NewApp:
             app = with_written(app, new)
         await self._data.share(name, app, former)
         if paths:
-            progress.note(f"has the data of the deleted {name}: {', '.join(paths)}")
+            progress.note(f"reusing the data of the deleted app {name}: {', '.join(paths)}")
         for note in await self._data.gather(name, app, former):
             progress.note(note)
         return app

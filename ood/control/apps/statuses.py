@@ -19,8 +19,8 @@ from ood.model.status import Advice, AppCertificate, AppStatus
 from ood.system.command import depends_on
 
 UNSAVED = (
-    "the disk is full, so ood can't save that the app is stopped, and will start "
-    "it again after a restart"
+    "the disk is full, so the stopped state can't be saved; the app will start again when ood "
+    "restarts"
 )
 """Message for an app that was stopped while the disk was full."""
 TOOLS: Mapping[str, str] = {
@@ -98,8 +98,8 @@ def _without_site(document: Document, name: str) -> Iterator[str]:
     site = document.missing_site(name)
     if site and document.apps[name].is_site:
         yield (
-            f"it is closed to visitors as a part of {site}, which doesn't exist: restore or create "
-            "that site, or remove the setting partOf"
+            f"it refuses visitors because it is a component of {site}, which doesn't exist; "
+            "restore or create that app, or unset partOf"
         )
 
 
@@ -110,7 +110,7 @@ def open_tool(name: str, app: App) -> tuple[Advice, ...]:
     found = _NAME.search(app.source or "") or _NAME.search(f"/{app.script or ''}")
     if found is None:
         return ()
-    text = f"anyone who finds this site can use {TOOLS[found[1].lower()]}; to protect it"
+    text = f"anyone who finds this app can use {TOOLS[found[1].lower()]}; to protect it"
     return (Advice(text=f"{text}: ood password {quote(name)} NAME"),)
 
 
@@ -121,5 +121,5 @@ def cached_nextjs(name: str, app: App) -> tuple[Advice, ...]:
     """
     if not app.cache or not app.is_program or not depends_on(app.cwd, "next"):
         return ()
-    text = "the cache keeps a page of Next.js even after revalidatePath, for up to a year"
-    return (Advice(text=f"{text}; to empty it after such a change: ood cache clear {quote(name)}"),)
+    text = "the cache keeps Next.js pages for up to a year, even after revalidatePath"
+    return (Advice(text=f"{text}; to clear it after such a change: ood cache clear {quote(name)}"),)

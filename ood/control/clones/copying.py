@@ -142,7 +142,7 @@ class Copier:
             if saved.site().release != blueprint.app.release:
                 raise DisturbedError
         except DisturbedError:
-            reason = f"an update or restore of {original} has interrupted its copy"
+            reason = f"copying {original} was interrupted by an update or a restore"
             raise ConflictError(reason, "repeat the command") from None
         record = self.deployments.record(original, saved.site().release)
         store = self.parts.store
@@ -156,7 +156,9 @@ class Copier:
         if blueprint.order.refresh:
             await store.update(partial(_with_inherited_source, blueprint))
         if found.redacted:
-            progress.note(f"passwords are overwritten in its copy of {listed(found.redacted)}")
+            progress.note(
+                f"passwords are overwritten in the clone's copy of {listed(found.redacted)}"
+            )
         is_built = record.build or any(
             entry.kind == plan.BUILD and entry.value != plan.NONE
             for entry in recorded_plan(record).entries
@@ -181,7 +183,7 @@ class Copier:
         for gap in replaced.gaps:
             progress.note(f"warning: not copied: {gap.text}")
         if replaced.undo:
-            progress.note(f"to get its previous data back: {replaced.undo}")
+            progress.note(f"to restore the clone's previous data: {replaced.undo}")
 
     def _copy_facts(self, blueprint: Blueprint) -> Path:
         """Spare the clone the analysis of the same release."""

@@ -102,7 +102,8 @@ class Lifecycle:
             apps = self._store.document.apps
             if apps[order.name].cloned_secrets and not order.secrets:
                 raise ConflictError(
-                    f"{order.name} was cloned with secrets, and a refresh keeps its variables",
+                    f"{order.name} was cloned with secrets, and a refresh keeps its environment "
+                    "variables",
                     f"remove it, and clone again: ood delete {quote(order.name)} --purge",
                 )
             order = replace(order, secrets=apps[order.name].cloned_secrets)
@@ -115,7 +116,10 @@ class Lifecycle:
         try:
             await self._build(order, stale, progress, deploys=bool(order.ref) or is_own)
         except OodError:
-            progress.note(f"warning: {order.name} has the data, but the release of {original}")
+            progress.note(
+                f"warning: {order.name} was refreshed, but is now on the release of {original} "
+                "instead of its own"
+            )
             raise
 
     def _names(self, original: str, name: str) -> dict[str, str]:
@@ -129,8 +133,8 @@ class Lifecycle:
                 names[part] = existing.get(part, f"{_undotted(name)}-{suffix}")
         if document.app(original).release is None:
             raise ConflictError(
-                f"{original} has no release that could be cloned",
-                f"to make one from its directory: ood deploy {quote(original)}"
+                f"{original} has no release to clone",
+                f"to create one from its directory: ood deploy {quote(original)}"
                 if document.app(original).cwd
                 else "clone the app to which it forwards",
             )
@@ -144,7 +148,7 @@ class Lifecycle:
         self._copier.machines.check_here(name)
         if len(databases.engines(name)) > len(databases.of(name)):
             raise ConflictError(
-                f"{name} has a database on another machine, and a clone is made on a single one",
+                f"{name} can't be cloned here, because it has a database on another server",
                 "to see where it is: ood database list",
             )
 
@@ -156,8 +160,8 @@ class Lifecycle:
             await self._copier.machines.prepare_restore(name)
             if self._copier.sites.has_traces(name) or self._copier.machines.of_deleted(name):
                 raise ConflictError(
-                    f"a deleted app has left its data under the name {name}",
-                    "choose another name; ood delete leaves no data with --purge",
+                    f"the data of a deleted app named {name} still exists",
+                    "choose another name; ood delete keeps an app's data unless you add --purge",
                 )
         if not order.unisolated:
             check_isolated(self._copier.parts.isolation_fault())
@@ -214,8 +218,8 @@ class Lifecycle:
                     await deploy(name, same, progress.continued)
             except OtherSourcesError as error:
                 progress.note(
-                    f"warning: the build of {name} has its original's addresses, and "
-                    f"{error.message}; to replace it: ood deploy {quote(name)} SOURCE"
+                    f"warning: the build of {name} contains the original app's addresses, and "
+                    f"{error.message}; to rebuild it: ood deploy {quote(name)} SOURCE"
                 )
 
     # -- removing

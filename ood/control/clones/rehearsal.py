@@ -67,7 +67,7 @@ class Rehearser:
             except WorkerError as error:
                 raise RehearsalError(
                     f"the rehearsal failed, so {name} was not updated: {_of(names, error.message)}",
-                    "; ".join((*omitted, "fix the cause and try again; see: ood help rehearsals")),
+                    "; ".join((*omitted, "fix the cause and try again; see: ood help staging")),
                     error.log,
                 ) from None
             progress.step("removing the clone")

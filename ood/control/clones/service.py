@@ -68,7 +68,9 @@ class Clones(TaskService):
             )
         except UnisolatedError as error:
             command = f"ood config -a {quote(name)} -s rehearse unisolated"
-            error.suggest(f"to let rehearsals reach all that the app can, mail included: {command}")
+            error.suggest(
+                f"to give rehearsals the app's full network access, including email: {command}"
+            )
             raise
         except ConflictError as error:
             unset = f"to update without a rehearsal: ood config -a {quote(name)} --unset rehearse"
@@ -86,7 +88,7 @@ class Clones(TaskService):
                 with reporting_tasks(self._clock, report) as on_step:
                     return await work(on_step)
             except OSError as error:
-                hint = remedy(error, "check the disk of ood's home")
+                hint = remedy(error, "check the disk that holds the state directory")
                 raise UnavailableError(f"can't clone {name}: {error}", hint, 0) from None
 
         return self.tracked(run)
@@ -108,12 +110,13 @@ class Clones(TaskService):
         return Cloned(app=status, user=password and USER, password=password)
 
     async def _start(self, name: str, progress: DeploymentProgress) -> None:
-        progress.step("starting it")
+        progress.step("starting the clone")
         try:
             await self._controller.start(name)
         except WorkerError as error:
             error.hint = (
-                "the clone was removed. If it needs other variables or outgoing connections, add "
-                "--no-start, and change its settings before you start it; see: ood help staging"
+                "the clone was removed. If it needs other environment variables or outgoing "
+                "connections, add --no-start, and change its settings before you start it; see: "
+                "ood help staging"
             )
             raise

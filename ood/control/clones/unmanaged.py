@@ -55,13 +55,15 @@ async def check_logins(
     catalogs = await copier.databases.unmanaged(blueprints[0].original)
     for failed in (catalog for catalog in catalogs if catalog.fault):
         title = copier.databases.engine(failed.engine).title
-        progress.note(f"warning: can't ask {title} what the clone could reach: {failed.fault}")
+        progress.note(
+            f"warning: can't check which {title} databases the clone could reach: {failed.fault}"
+        )
     catalogs = [catalog for catalog in catalogs if catalog.users and catalog.databases]
     for blueprint in blueprints if catalogs else ():
         if found := await copier.parts.in_thread(_search, copier.apps, blueprint, catalogs):
             risk = (
-                f"{blueprint.original} has a login that ood doesn't manage in {found.place} (user "
-                f"{found.user}), with which a clone can change the real "
+                f"{blueprint.original} has credentials that ood doesn't manage in {found.place} "
+                f"(user {found.user}); a clone could use them to change the live "
                 f"{copier.databases.engine(found.engine).title} database {found.database}"
             )
             if not order.unisolated:
@@ -78,15 +80,15 @@ def _remedy(blueprint: Blueprint, engine: str) -> str:
     attach = f"if that database is in use, attach it: ood database add {quote(app)} --url-file FILE"
     if any(login.engine == engine for login in blueprint.logins):
         remove = f"ood database remove {quote(app)} {quote(engine)}"
-        attach += f" (first, if the app's present one is unused: {remove})"
-    return f"{attach}; otherwise remove the login; {ANYWAY}"
+        attach += f" (if the app's current database is unused, first run: {remove})"
+    return f"{attach}; otherwise remove the credentials; {ANYWAY}"
 
 
 def _search(apps: Path, blueprint: Blueprint, catalogs: Sequence[Catalog]) -> Found | None:
     """Search the clone's settings, and each of the original's files together with them; blocks."""
     settings = msgspec.json.encode(to_plain(blueprint.settings()))
     trees = site_trees(apps, blueprint.original, blueprint.app).values()
-    for place, text in chain([("its variables or commands", b"")], *map(_texts, trees)):
+    for place, text in chain([("its environment variables or commands", b"")], *map(_texts, trees)):
         for catalog in catalogs:
             if login := login_in(settings + b"\n" + text, catalog):
                 return Found(catalog.engine, *login, place)

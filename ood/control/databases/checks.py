@@ -91,7 +91,7 @@ async def unusable_databases(parts: Parts, name: str) -> list[str]:
         try:
             await engine.check(login)
         except OodError as error:
-            found.append(f"its database in {engine.title} can't be used: {error.message}")
+            found.append(f"its {engine.title} database can't be used: {error.message}")
     return found
 
 
@@ -100,6 +100,6 @@ async def empty_databases(parts: Parts, name: str) -> list[str]:
     if await _has_tables(parts, name):
         return []
     return [
-        "its database has no tables so far. Unless the site creates them when it needs them, its "
-        "README may name a command for that; see: ood help run"
+        "its database has no tables yet. If the app doesn't create them itself, look for a setup "
+        "command in its README; see: ood help run"
     ]

@@ -1,4 +1,4 @@
-"""Judges whether a site can use its database, for commands and the list of problems alike."""
+"""Determines whether apps can use their databases, for commands and for monitoring."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from ood.control.databases.checks import (
 from ood.control.databases.log_errors import logged_faults, missed_in_log
 from ood.control.dependencies import Parts
 from ood.control.machines import Machines
-from ood.model.remarks import IN_PART, NOT_READY
+from ood.model.remarks import NOT_READY, about_component
 from ood.model.status import AppStatus
 
 
@@ -38,7 +38,7 @@ class _Verdict(NamedTuple):
 
 
 class Verdicts:
-    """:ivar unready: the cause for each running app that wasn't ready at the last look."""
+    """:ivar unready: the cause for each running app that wasn't ready at the last check."""
 
     def __init__(self, parts: Parts, machines: Machines) -> None:
         self._parts, self._store, self._machines = parts, parts.store, machines
@@ -49,7 +49,7 @@ class Verdicts:
         """Record that no workers of an earlier release, or with other variables, are left."""
         apps = self._store.document.apps
         self._versions = {name: self._versions[name] for name in self._versions if name in apps}
-        for name in self._labels(site):
+        for name in self._local_apps(site):
             app, known = apps[name], self._versions.get(name)
             is_same = known is not None and (known.release, known.env) == (app.release, app.env)
             if not is_same or app.release is None:  # its own directory may have other code now
@@ -62,36 +62,38 @@ class Verdicts:
             self._versions[name] = _Version(app.release, app.env, since)
 
     async def after_start(self, status: AppStatus, *warnings: str) -> AppStatus:
-        """Add the verdict on a site and its parts to its status."""
+        """Add the verdict on an app and its components to its status."""
         found: list[str] = []
-        for name, label in self._labels(status.name).items():
+        for name in self._local_apps(status.name):
             causes = await self.judge(name)
             others = [] if causes else await self._doubts(name)
             others += await unusable_databases(self._parts, name)
             if not (causes or others or warnings):
                 others += await empty_databases(self._parts, name)
-            found += _remarks(label, _Verdict(causes, others))
+            found += _remarks(status.name, name, _Verdict(causes, others))
         return structs.replace(status, trouble=(*status.trouble, *found, *warnings))
 
     async def after_replacement(self, status: AppStatus, *warnings: str) -> AppStatus:
         """The same after a restart or a switch, during which old workers may have logged errors."""
         self.note_version(status.name)
         found: list[str] = []
-        for name, label in self._labels(status.name).items():
+        for name in self._local_apps(status.name):
             if status.running:
-                found += _remarks(label, _Verdict(await self.judge(name), []))
+                found += _remarks(status.name, name, _Verdict(await self.judge(name), []))
             else:
-                found += _remarks(label, _Verdict(await failed_tables(self._parts, name), []))
+                found += _remarks(
+                    status.name, name, _Verdict(await failed_tables(self._parts, name), [])
+                )
         return structs.replace(status, trouble=(*status.trouble, *found, *warnings))
 
     async def of_site(self, site: str) -> _Verdict:
-        """Return why a site or a part is not ready, or else the lesser signs that it can't save."""
+        """Return why an app or its components are not ready; if they are, any warnings."""
         found = _Verdict([], [])
-        for name, label in self._labels(site).items():
+        for name in self._local_apps(site):
             causes = await self.judge(name)
             warnings = [] if causes else await self._doubts(name, with_any=True)
-            found.causes.extend(label + cause for cause in causes)
-            found.warnings.extend(label + warning for warning in warnings)
+            found.causes.extend(_attributed(site, name, causes))
+            found.warnings.extend(_attributed(site, name, warnings))
         return found._replace(warnings=[]) if found.causes else found
 
     async def judge(self, name: str) -> list[str]:
@@ -109,20 +111,24 @@ class Verdicts:
         return [*logged, *await suspected_databases(self._parts, name)]
 
     async def missed(self, name: str) -> list[str]:
-        """Return what an app's present version has missed in its database, if it still would."""
+        """Return the database error that an app's current version logged, if its cause remains."""
         app, known = self._store.document.apps.get(name), self._versions.get(name)
         since = known.since if app and known and known.release == app.release else ""
         return await missed_in_log(self._parts, name, since)
 
-    def _labels(self, site: str) -> dict[str, str]:
-        """Return a site and its parts on this machine, with the words that introduce each."""
+    def _local_apps(self, site: str) -> list[str]:
+        """Return an app and those of its components that run on this server."""
         document = self._store.document
         if site not in document.apps:
-            return {}
+            return []
         here = (p for p in document.parts(site) if self._machines.runs_here(document.apps[p]))
-        return {site: ""} | {part: IN_PART.format(part) for part in here}
+        return [site, *here]
 
 
-def _remarks(label: str, verdict: _Verdict) -> list[str]:
-    causes = [f"{NOT_READY}: {label}{cause}" for cause in verdict.causes]
-    return causes + [label + warning for warning in verdict.warnings]
+def _attributed(site: str, name: str, texts: list[str]) -> list[str]:
+    return texts if name == site else [about_component(name, text) for text in texts]
+
+
+def _remarks(site: str, name: str, verdict: _Verdict) -> list[str]:
+    causes = [f"{NOT_READY}: {cause}" for cause in _attributed(site, name, verdict.causes)]
+    return causes + _attributed(site, name, verdict.warnings)

@@ -18,7 +18,7 @@ from ood.procmon.core.causes import Cause, explain_page, last_error
 from ood.procmon.core.missing import is_still_missing
 from ood.procmon.core.nodeerrors import NO_COLUMN, NO_SQLITE, NO_TABLE
 
-LOGGED = "it runs, but its log shows that"
+LOGGED = "it is running, but its log shows that"
 """Beginning of the warning of an error that an app has survived."""
 IMPLIED = frozenset({"createdat", "updatedat", "deletedat"})
 """Columns that an ORM uses although no model names them."""

@@ -149,7 +149,7 @@ class DatabaseAdmin:
         found = next((one for one in engines if scheme in one.schemes), None)
         try:
             if found is None:
-                raise ValueError("it begins with another scheme")
+                raise ValueError("has the wrong scheme for this engine")
             return parse_url(found.name, found.port, url)
         except ValueError as error:
             allowed = ", ".join(
@@ -161,23 +161,29 @@ class DatabaseAdmin:
         """Say why an app may miss a new database, and which other one it is led away from."""
         app, databases, engine = self._store.document.app(name), facts.databases, login.engine
         if not login.external and (command := replace_part_command(name, to_plain(app))):
-            yield f"warning: this is not the database of {app.part_of}. To use that: {command}"
+            yield (
+                f"warning: this is not the database of {app.part_of}. To use that database: "
+                f"{command}"
+            )
         if other := other_mongodb(databases, login):
             yield f"warning: {'; '.join(other)}"
         elif not login.external or bypasses(databases, login):
             doubts = [*login_suggestions(databases, name, engine, str(login.port), app.env)]
             yield from map(as_note, doubts)
             for part in self._store.document.parts(name) if doubts else ():
-                yield f"if it is its part {part} that needs a database: {add_command(part, engine)}"
+                yield (
+                    f"if the database was meant for the component {part}, run: "
+                    f"{add_command(part, engine)}"
+                )
         if login.external:
             return
         new = [one for one in databases.access(engine).variables if one.name not in app.env]
         hidden = [one.name for one in new if facts.variables.files.get(one.name)]
         if hidden and app.running:
             yield (
-                f"warning: ood's variables now take the place of {', '.join(hidden)} in its "
-                "own file. The database that it has used keeps its data; to bring a dump of "
-                f"that over: ood database load {quote(name)} FILE"
+                f"warning: ood's environment variables now override {', '.join(hidden)} in the "
+                "app's own file. The previous database keeps its data; to import a dump of it: "
+                f"ood database load {quote(name)} FILE"
             )
         elif not env_file_wins(facts):
             remote = (one for one in new if one.remote_host)
@@ -260,7 +266,7 @@ class DatabaseAdmin:
     async def size(self, app: str, engine: str) -> int:
         login, server = self._find(app, engine), self._databases.engine(engine)
         if not IMeasuringEngine.providedBy(server):
-            raise ConflictError(f"ood can't measure databases in {server.title}")
+            raise ConflictError(f"ood can't measure the size of {server.title} databases")
         return await IMeasuringEngine(server).size(login)
 
     async def load(self, app: str, engine: str, path: str, *, overwrite: bool = False) -> Replaced:
@@ -302,7 +308,7 @@ class DatabaseAdmin:
         if found is None:
             self._databases.engine(engine)
             hint = f"to create one: ood database add {quote(app)} {quote(engine)}"
-            raise NotFoundError(f"{app} has no database in {engine}", hint)
+            raise NotFoundError(f"{app} has no {engine} database", hint)
         return found
 
 
@@ -319,8 +325,8 @@ def _with_tables_step(added: Database, app: App, facts: Facts) -> Database:
         note = f"to create its tables: ood run {quoted} -- {command}"
     elif not step and schema.needs_tables and added.engine in SQL and not added.external:
         note = (
-            "it seems to need tables, and ood found nothing in its sources that creates them. Get "
-            f"their SQL from its developer, and apply it: ood database shell {quoted} < FILE"
+            "the app seems to need tables, but nothing in its source code creates them. Ask the "
+            f"developer for the SQL, then run: ood database shell {quoted} < FILE"
         )
     else:
         return added

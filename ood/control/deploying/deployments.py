@@ -137,7 +137,10 @@ class Deployments:
                 await to_the_end(guard.aclose(), final=True)
             for part in (part for part in parts if self._app(part).ref and not self._app(name).ref):
                 unset = join(("ood", "config", "-a", part, "--unset", "ref"))
-                note(f"warning: {part} follows {self._app(part).ref}, unlike its site: {unset}")
+                note(
+                    f"warning: the component {part} still follows {self._app(part).ref}; to "
+                    f"follow the default branch like {name}: {unset}"
+                )
             for text in self._opened(guarded, name, *parts):
                 note(text)
             await to_the_end(guard.succeeded(), final=True)
@@ -210,7 +213,7 @@ class Deployments:
             for part in parts:
                 wanted = matching_release(self.listed(name), self.listed(part))
                 if wanted is None and self._app(name).release and self._app(part).release:
-                    notes.append(f"{part} was not rolled back: it has no release of that time")
+                    notes.append(f"{part} was not rolled back: it has no release from that time")
                 elif wanted not in {None, self._app(part).release}:
                     try:
                         notes += await self._rollback(part, wanted, overwrite=overwrite)
@@ -386,7 +389,11 @@ class Deployments:
             publish("cancelled", f"the {noun} of {name} was cancelled; RELEASE stays in use")
             raise
         app = self._store.document.apps.get(name)
-        text = "runs RELEASE" if app is not None and app.running else "is stopped, and has RELEASE"
+        text = (
+            "runs RELEASE"
+            if app is not None and app.running
+            else "is stopped, and will start with RELEASE"
+        )
         publish("succeeded", f"{name} {text} after a {noun}")
 
     def record(self, name: str, release: str) -> Release:

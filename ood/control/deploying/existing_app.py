@@ -105,7 +105,7 @@ class ExistingApp:
             self.machines.check_here(self.name)  # it may have been moved during the build
             for gap in await self.machines.files_elsewhere(self.name):
                 self.progress.note(
-                    "warning: the release command runs only on this machine, and doesn't reach "
+                    "warning: the release command runs only on this server, and doesn't reach "
                     f"{gap.text} ({gap.hint})"
                 )
 

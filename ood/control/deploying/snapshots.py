@@ -96,7 +96,7 @@ class DataCopies:
         self, name: str, occasion: Occasion, note: Callable[[str], None], *, is_needed: bool = True
     ) -> None:
         assert self.copies is not None, "it has taken the snapshot"
-        with reported(f"can't tidy up the snapshots of {name}", note):
+        with reported(f"can't clean up the snapshots of {name}", note):
             if is_needed:
                 await self.copies.conclude(name, occasion)
             else:

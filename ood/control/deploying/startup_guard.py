@@ -61,15 +61,14 @@ class Starts:
         if not later:
             return []
         back = ("rollback", name, current.release or OWN_DIRECTORY)
-        ways = [
-            f"return: {join(('ood', *(('update', current.part_of) if current.part_of else back)))}"
-        ]
+        undo = join(("ood", *(("update", current.part_of) if current.part_of else back)))
+        ways = [f"undo the rollback: {undo}"]
         copies = self._copies.listed(name)
         if any(copy.release == (earlier.release or "") and not copy.partial for copy in copies):
             command = join(("ood", "rollback", name, earlier.release or OWN_DIRECTORY, "--data"))
-            ways.append(f"go back to its data of that time, too: {command}")
+            ways.append(f"restore the data from that time, too: {command}")
         return [
-            f"warning: the database of {name} keeps the changes of later migrations: "
+            f"warning: later migrations remain applied to the database of {name}: "
             f"{listed(later)}. If this release fails with them, {'; or '.join(ways)}"
         ]
 
@@ -85,10 +84,12 @@ class Starts:
             if not overwrite:
                 raise UnsafeError(f"{risk}, and its snapshot failed: {error.message}") from None
             copy = None
-        way_back = "it has no snapshot"
+        way_back = "there is no snapshot"
         if copy is not None:
             await self._copies.conclude(name, copy, remarks.append)
-            way_back = f"for the data from before the rollback: {rollback_command(name, copy.name)}"
+            way_back = (
+                f"to restore the data from before the rollback: {rollback_command(name, copy.name)}"
+            )
         watch = await self._watch(name, self._store.document.app(name), copy is not None)
         try:
             async with watch.during(START, remarks.append, A_TENTH):
@@ -108,9 +109,9 @@ class Starts:
                 raise
             raise _with_remarks(
                 error,
-                f"warning: if its new migrations have run ({listed(later)}), the previous release "
-                "will refuse to start again, as after a reboot. Complete the update soon, or "
-                "restore the previous data",
+                f"warning: if the new migrations have run ({listed(later)}), the previous release "
+                "will fail at its next start, for example after a reboot. Complete the update "
+                "soon, or restore the previous data",
             ) from None
 
     @asynccontextmanager
@@ -130,14 +131,16 @@ class Starts:
         watch = await self._watch(name, app, False)
         if watch.before and not (watch.has_rows or watch.faults):  # there is nothing to lose yet
             for text in erasing:
-                warn(f"{text}; correct its sources before it has visitors")
+                warn(f"{text}; fix the source code before the app goes live")
             yield
             return
         # The search for SQLite files is bounded, and may have missed this app's.
         is_unseen = app.running and not watch.before and facts.databases.uses_sqlite
         copy, gaps = None, list[str]()
         if expected and app.snapshots != NEVER:
-            with reported("the snapshot before its start failed", warn):  # it must not stay down
+            with reported(
+                "can't take a snapshot before starting the app", warn
+            ):  # it must not stay down
                 copy = await self._snapshot(BEFORE_START, name, gaps.append)
             watch = await self._watch(name, app, copy is not None)  # the snapshot took time
         try:

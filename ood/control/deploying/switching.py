@@ -102,8 +102,8 @@ class Switching:
                 await self._switch(name, None)
                 if shared:
                     remarks.append(
-                        f"{name} now uses the files in its own directory; what releases wrote to "
-                        f"{shared} stays in its data directory"
+                        f"{name} now uses the files in its own directory; the persistent files of "
+                        f"its releases ({shared}) remain in its data directory"
                     )
         return remarks
 
@@ -150,7 +150,10 @@ class Switching:
             await self._store.update(
                 lambda document: document.with_app(name, with_written(document.app(name), new))
             )
-            note(f"{name} has written {', '.join(new)}; now kept in its data directory")
+            note(
+                f"{name} has written to {', '.join(new)}; these files are now kept in its data "
+                "directory"
+            )
 
     async def switch_with_data(self, name: str, release: Release, order: Order | None) -> None:
         """Activate ``release``; end the old workers first if it gets a copy of their data."""

@@ -148,7 +148,7 @@ class UpdateGuard:
     async def succeeded(self) -> None:
         await self._conclude(UPDATE, "the update")
         if self.has_losses and (own := self._own(self._site)):
-            self._offer("if that wasn't intended, get the earlier data back", own)
+            self._offer("if that wasn't intended, restore the previous data", own)
         elif self.has_losses:
             self._note(NO_SNAPSHOT)
 
@@ -156,14 +156,14 @@ class UpdateGuard:
         """Say what the old releases now lack, and how to get the data back."""
         gone = [name for watch in self.watches.values() for name in (await watch.changes()).gone]
         if self.is_applied:
-            self._note("the migration was applied, and the failure doesn't undo it")
+            self._note("the migration was applied, and has not been rolled back")
         if gone:
             self.begin_migration()  # a start may have run it
             self.has_losses = True
             self._record(gone=listed(gone))
             self._note(
                 f"warning: {listed(gone)} {'are' if gone[1:] else 'is'} gone from the database, "
-                "so the release that stays in use may be broken"
+                "so the current release may be broken"
             )
         has_migrated = self._has_migrated
         has_run = self._has_data and (has_migrated or self._has_started)
@@ -177,26 +177,26 @@ class UpdateGuard:
         if own := self._own(self._site):
             actor = "the update" if has_migrated else "the new release"
             verb = "has" if self.has_losses else "may have"
-            self._offer_first(f"{actor} {verb} changed its data", own)
+            self._offer_first(f"{actor} {verb} changed the app's data", own)
 
     def _offer_first(self, lead: str, own: KeptCopy) -> None:
         """Name the snapshot from before the first of a series of failed updates."""
         first = before_failures(self._copies.listed(self._site), own)
         what = "the data from before the first failed update"
         if first.doubtful:
-            what = "the data as an earlier failed update without a snapshot has left it"
+            what = "the data as it was after an earlier failed update, which had no snapshot"
         elif first is own:
             what = "the previous data"
         self._offer(f"{lead}; to restore {what}", first)
         if first.fuller:
             command = rollback_command(self._site, first.fuller)
-            self._note(f"for the first snapshot that has more: {command}")
+            self._note(f"to restore the next, more complete snapshot: {command}")
         for part in self._parts:
             same = self._own(part)
             oldest = before_failures(self._copies.listed(part), same) if same else first
             if oldest.name < first.name:
                 command = rollback_command(part, oldest.name)
-                self._note(f"an update of {part} had failed before; to undo that next: {command}")
+                self._note(f"an earlier update of {part} also failed; to undo that next: {command}")
 
     def _offer(self, lead: str, copy: KeptCopy) -> None:
         self._note(f"{lead}: {rollback_command(self._site, copy.name)}")

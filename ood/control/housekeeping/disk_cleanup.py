@@ -121,7 +121,7 @@ class Freeing:
         with suppress(OodError):
             await self._nodes.prune()
         for version in sorted(before - set(self._parts.nodes.present())):
-            yield f"the unused Node {version}"
+            yield f"the unused Node.js {version}"
 
     async def _rotated_logs(self) -> AsyncIterator[str]:
         for name in await self._in_thread(_remove_rotated, self._home.logs):

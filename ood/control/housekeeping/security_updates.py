@@ -45,7 +45,7 @@ class SecurityUpdates:
     @property
     def _audits(self) -> IAudits:
         if self._parts.audits is None:
-            raise UnavailableError("this ood doesn't check for known holes")
+            raise UnavailableError("vulnerability scans are not available in this service")
         return self._parts.audits
 
     async def audit(self, name: str, *, now: bool) -> AuditReport:
@@ -92,11 +92,11 @@ class SecurityUpdates:
             await self._deployments.deploy(name, order, progress.continued)
             for update in self._updates(name, fixes):  # a roll-back must not be undone
                 self._count(name, update, ATTEMPTS_MAX)
-            after = await self._checked(name, progress, "it is not confirmed that the fix works")
+            after = await self._checked(name, progress, "the patch is unverified")
         keys = {hole.key for hole in wanted}
         for hole in wanted:
             if all(other.key != hole.key for other in after.holes if other.is_open):
-                progress.note(f"closed: {hole.advisory} in {hole.package} ({hole.title})")
+                progress.note(f"patched: {hole.advisory} in {hole.package} ({hole.title})")
         if has_malware:
             progress.note(f"warning: malware was installed, so {after_malware(name)}")
         remaining = [hole for hole in after.holes if hole.is_open]
@@ -104,16 +104,18 @@ class SecurityUpdates:
             if hole.is_urgent or hole.key in keys or (alone and not wanted):
                 raise _still_open(name, hole)
         if remaining:
-            progress.note(f"lesser holes remain; to see them: ood audit {quote(name)}")
+            progress.note(
+                f"vulnerabilities of lower severity remain; to list them: ood audit {quote(name)}"
+            )
         elif not wanted:
-            progress.note(f"there is nothing to update: {name} has no open holes")
+            progress.note(f"there is nothing to update: {name} has no open vulnerabilities")
 
     async def _checked(self, name: str, progress: DeploymentProgress, outcome: str) -> AuditReport:
-        progress.step("checking for known holes")
+        progress.step("scanning for vulnerabilities")
         found = await self.audit(name, now=True)
         if found.fault:
-            reason = f"{name} can't be checked for known holes, so {outcome}: {found.fault}"
-            raise UnavailableError(reason, f"to check again: ood audit {quote(name)}")
+            reason = f"the vulnerability scan of {name} failed, so {outcome}: {found.fault}"
+            raise UnavailableError(reason, f"to scan again: ood audit {quote(name)}")
         return found
 
     # -- without a command
@@ -147,8 +149,9 @@ class SecurityUpdates:
         app = self._parts.releases.placed(name, self._parts.store.document.app(name))
         with suppress(UnavailableError):  # the next check asks again
             if app.is_program and (version := await self._parts.nodes.patch_for(app)):
-                what = f"the update to Node {version}"
-                await self._attempt(name, [what], what, lambda: self._nodes.update(name))
+                key = f"the update to Node {version}"  # stored with the number of attempts
+                what = f"the update to Node.js {version}"
+                await self._attempt(name, [key], what, lambda: self._nodes.update(name))
 
     async def _attempt(
         self,
@@ -167,7 +170,7 @@ class SecurityUpdates:
         try:
             await work()
         except OodError as error:
-            text = f"{name}: {what} has failed: {error}"
+            text = f"{name}: {what} failed: {error}"
             self._parts.events.publish("security", text, name, outcome="failed")
         else:
             self._parts.events.publish(
@@ -193,10 +196,11 @@ def _is_closed_by(hole: Hole, fixes: Sequence[Fix]) -> bool:
 
 def _still_open(name: str, hole: Hole) -> ReleaseError:
     quoted = quote(name)
-    why = hole.remedy or f"A developer has to bring it to {hole.fixed_in}"
+    why = hole.remedy or f"A developer has to upgrade it to {hole.fixed_in}"
     return ReleaseError(
-        f"{hole.package} {hole.version} still has a {hole.severity} hole: {hole.title}. {why}",
-        f"until then you can close the site (ood maintenance {quoted} on) or protect it (ood "
-        f"password {quoted} NAME); if the hole doesn't concern it: ood audit {quoted} "
-        f"--acknowledge {quote(hole.advisory)}",
+        f"{hole.package} {hole.version} still has a {hole.severity}-severity vulnerability: "
+        f"{hole.title}. {why}",
+        f"until then you can take the app offline (ood maintenance {quoted} on) or protect it "
+        f"(ood password {quoted} NAME); if the vulnerability doesn't affect it: ood audit "
+        f"{quoted} --acknowledge {quote(hole.advisory)}",
     )

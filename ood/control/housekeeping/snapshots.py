@@ -35,19 +35,21 @@ class SnapshotAdmin:
     @property
     def _sites(self) -> ISiteCopies:
         if self._copies.copies is None:
-            raise UnavailableError("this service takes no snapshots")
+            raise UnavailableError("this service doesn't support snapshots")
         return self._copies.copies
 
     @deferred
     async def take(self, name: str) -> KeptCopy:
         document = self._store.document
         if document.app(name).type == PROXY:
-            raise ConflictError(f"{name} is of type {PROXY}: it has no data on this machine")
+            raise ConflictError(f"{name} is of type {PROXY}: it has no data on this server")
         self._machines.check_here(name)
         parts = [part for part in document.parts(name) if document.apps[part].type != PROXY]
         apps = [name, *(part for part in parts if self._machines.runs_here(document.apps[part]))]
         gaps = [
-            Gap(app=part, text="it runs elsewhere", hint=f"ood snapshots take {quote(part)}")
+            Gap(
+                app=part, text="it runs on another server", hint=f"ood snapshots take {quote(part)}"
+            )
             for part in parts
             if part not in apps
         ]

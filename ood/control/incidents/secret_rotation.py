@@ -92,7 +92,7 @@ class SecretRenewal:
         generated = {app: generated_variables(document.app(app)) for app in names}
         known = sorted({variable for variables in generated.values() for variable in variables})
         for variable in (variable for variable in keep if variable not in known):
-            problem = f"{variable} is not a variable that ood has generated for {name}"
+            problem = f"{variable} is not an environment variable that ood generated for {name}"
             raise InvalidError([Fault("keep", problem, ", ".join(known))])
         async with self._controller.locked(*names):
             self._files.begin_renewal(name)
@@ -102,7 +102,7 @@ class SecretRenewal:
             for app in dict.fromkeys(progress.stale):
                 await self._restart(app, progress)
             self._files.end_renewal(name)
-            with progress.step("copies of passwords can't be looked for"):
+            with progress.step("can't check whether other apps use the passwords"):
                 variables_by_app = await self._variables()
                 progress.notes += self._locked_out(progress.replaced, variables_by_app)
                 progress.notes += self._borrowed(names, variables_by_app)
@@ -113,11 +113,11 @@ class SecretRenewal:
         )
 
     async def _renew(self, name: str, variables: Collection[str], progress: _Progress) -> None:
-        with progress.step(f"{name} keeps its webhook's secret"):
+        with progress.step(f"can't rotate the webhook secret of {name}"):
             self._files.renew_push(name)
             await self._push_renewed(name)
             if self._store.document.app(name).has_webhook:
-                progress.renewed.append(f"{name}: the secret of its webhook")
+                progress.renewed.append(f"{name}: webhook secret")
                 progress.notes.append(
                     "Pushes are refused until the repository's webhook has the new secret. To "
                     f"show it: ood deploy {quote(name)} --on-push"
@@ -129,7 +129,7 @@ class SecretRenewal:
                 f"the database of {name} is on {remote.machine}: repeat the command there"
             )
         if variables:
-            with progress.step(f"{name} keeps its variables"):
+            with progress.step(f"can't rotate the environment variables of {name}"):
                 await self._renew_variables(name, variables, progress)
 
     async def _renew_variables(
@@ -147,26 +147,28 @@ class SecretRenewal:
         )
         if ACTIONS_KEY in variables:
             progress.notes.append(
-                f"Next.js builds {ACTIONS_KEY} into the site, so forms may fail until: "
-                f"ood deploy {quote(name)}"
+                f"Next.js reads {ACTIONS_KEY} at build time, so forms may fail until you run: ood "
+                f"deploy {quote(name)}"
             )
 
     async def _renew_password(self, name: str, login: Login, progress: _Progress) -> None:
-        with progress.step(f"{name} keeps its password for {login.engine}"):
+        with progress.step(f"can't rotate the {login.engine} password of {name}"):
             title = self._databases.engine(login.engine).title
             if login.external:
                 if all(login.password != made.password for _, made in self._made()):
                     progress.notes.append(
-                        f"ood didn't make the password of {name} for {title} on {login.host}: "
-                        "change that yourself."
+                        f"ood doesn't manage the {title} password of {name} on {login.host}; "
+                        "change it yourself."
                     )
                 return
             others = self._databases.sharing(name, login)
             progress.stale += (name, *others)
             password = await self._databases.renew_password(name, login.engine)
-            progress.renewed.append(f"{name}: its password for {title}")
+            progress.renewed.append(f"{name}: {title} password")
             progress.replaced.append((name, login))
-            with progress.step(f"variables still have the previous password for {title}"):
+            with progress.step(
+                f"environment variables still contain the previous {title} password"
+            ):
                 await self._store.update(
                     lambda document: _with_password(document, login.password, password)
                 )
@@ -184,9 +186,8 @@ class SecretRenewal:
             title = self._databases.engine(login.engine).title
             for app in (app for app, env in variables.items() if has_login(env, login)):
                 yield (
-                    f"{app} still has the previous password for {title} in its .env, where it no "
-                    f"longer works. Give it the new one, which this shows: ood run {quote(owner)} "
-                    "-- env"
+                    f"{app} still has the previous {title} password in its .env, which no longer "
+                    f"works. To show the new password: ood run {quote(owner)} -- env"
                 )
 
     def _borrowed(
@@ -201,8 +202,8 @@ class SecretRenewal:
                 ):
                     title = self._databases.engine(login.engine).title
                     yield (
-                        f"{name} also has the password of {owner} for {title}, which is unchanged. "
-                        f"To renew it: ood renew-secrets {quote(owner)}"
+                        f"{name} also has the {title} password of {owner}, which is unchanged. To "
+                        f"rotate it: ood rotate-secrets {quote(owner)}"
                     )
 
     async def _restart(self, name: str, progress: _Progress) -> None:
@@ -228,7 +229,7 @@ def interrupted_renewal(files: SiteSecrets, name: str) -> Iterable[Finding]:
             kind=INTRUSION,
             subject="secrets",
             since=files.interrupted[name],
-            cause="the renewal of its secrets was interrupted, so it may be unable to reach its "
+            cause="secret rotation was interrupted, so the app may be unable to reach its "
             "databases.",
-            command=f"ood renew-secrets {quote(name)}",
+            command=f"ood rotate-secrets {quote(name)}",
         )

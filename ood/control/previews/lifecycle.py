@@ -133,7 +133,9 @@ class Previews:
             await self.clones.clone(original, order, lambda _: None)
         except UnisolatedError as error:
             command = f"ood config -a {quote(name)} -s previewUnisolated true"
-            error.suggest(f"to let previews reach all that the app can, mail included: {command}")
+            error.suggest(
+                f"to give previews the app's full network access, including email: {command}"
+            )
             raise
         return preview
 
@@ -171,7 +173,7 @@ class Previews:
             size += sum(use.bytes for use in uses if use.kind in kinds)
         if size > (limit := self._document.app(name).preview_size):
             raise TooLargeError(
-                f"it needs {size >> 20} MiB of disk space, and may use {limit >> 20} MiB",
+                f"it needs {size >> 20} MiB of disk space, but the limit is {limit >> 20} MiB",
                 f"to allow more: ood config -a {quote(name)} -s previewSize SIZE",
             )
 

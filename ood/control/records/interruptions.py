@@ -192,8 +192,8 @@ def _trouble(name: str, unfinished: Unfinished, back: str) -> Trouble:
     cause = f"A deployment of {name} was interrupted"
     if unfinished.gone:
         cause = (
-            f"An update of {name} failed after it had removed {unfinished.gone} from the database, "
-            "so the release that stays in use may be broken."
+            f"An update of {name} failed after it had removed {unfinished.gone} from the "
+            "database, so the current release may be broken."
         )
     elif unfinished.migrated:
         cause += " after its migration had begun, so the old code may run on the new data."
@@ -202,8 +202,8 @@ def _trouble(name: str, unfinished: Unfinished, back: str) -> Trouble:
     else:
         cause += " before it changed anything; the old release stays in use."
     if back and (unfinished.migrated or unfinished.started):
-        again = "Correct and repeat it" if unfinished.gone else "Repeat it"
-        cause += f" {again}, or return to the data from before it ({back})."
+        again = "Fix and repeat the update" if unfinished.gone else "Repeat the deployment"
+        cause += f" {again}, or restore the previous data ({back})."
     return Trouble(
         kind="deployment",
         subject=name,

@@ -16,7 +16,7 @@ def notes(before: Document, after: Document, rename: Rename) -> Iterator[str]:
     lost = {*earlier.hosts(old)} - ({*app.hosts(new)} - {*app.redirected_hosts})
     lost -= {*earlier.redirected_hosts}
     if old in lost and old not in app.redirects:
-        yield f"{old} no longer answers. To redirect it, see: ood help domains"
+        yield f"{old} is no longer served. To redirect it, see: ood help domains"
     for name, other in after.apps.items():
         for host in sorted(lost):
             mentions = re.compile(rf"(?<![\w@.-])\.?{re.escape(host)}(?![\w.-])").search

@@ -108,12 +108,14 @@ class Renames(TaskService):
         old, new, app = rename.old, rename.new, self.store.document.app(rename.old)
         if self.is_member:
             raise ConflictError(
-                f"{old} can't be renamed in a cluster: its machines can't all rename their files "
+                f"{old} can't be renamed in a cluster: the members can't all rename their files "
                 "and databases in one step",
-                "you can change its domain without that; see: ood help domains",
+                "you can change its domain without renaming it; see: ood help domains",
             )
         if redirect and not (app.is_site and "." in old and "." in new):
-            reason = f"{old} can't redirect to {new}: both have to be a site's domains"
+            reason = (
+                f"{old} can't redirect to {new}: both names must be domains that the app serves"
+            )
             raise ConflictError(reason, "leave out --redirect")
         if self.journal.unfinished or self.backups.is_busy or self.is_cloning():
             reason = f"{old} can't be renamed during a backup, restore, clone or other rename"
@@ -126,8 +128,8 @@ class Renames(TaskService):
         self._renamed(self.store.document, rename, redirect)
         if self.files.has_data(new) or self.databases.of(new):
             raise ConflictError(
-                f"a deleted app has left its data under the name {new}",
-                "choose another name; ood delete leaves no data with --purge",
+                f"the data of a deleted app named {new} still exists",
+                "choose another name; ood delete keeps an app's data unless you add --purge",
             )
 
     def _renamed(self, document: Document, rename: Rename, redirect: bool) -> Document:

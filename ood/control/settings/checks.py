@@ -73,7 +73,7 @@ def check_has_workers(name: str, app: App) -> None:
     """
     if not app.has_workers:
         reason = f"{name} is of type {app.type} and has no workers"
-        raise ConflictError(reason, "only apps of type node and worker do")
+        raise ConflictError(reason, "only apps of type node or worker have workers")
 
 
 def check_has_files(name: str, app: App) -> None:
@@ -82,7 +82,7 @@ def check_has_files(name: str, app: App) -> None:
     :raises ConflictError: its servers are elsewhere.
     """
     if app.type == PROXY:
-        reason = f"{name} is of type {app.type}: ood doesn't run its servers"
+        reason = f"{name} is of type {app.type}: ood doesn't run its upstream servers"
         raise ConflictError(reason, "deploy it on those servers")
 
 
@@ -145,7 +145,7 @@ def check_index(before: App, after: App) -> None:
     if before.type == after.type == STATIC and _has_index(before) and not _has_index(after):
         names = sorted(userfiles.names_in(after.cwd))[:FILES_NAMED_MAX]
         problem = f"there is no {after.index} in the new release, only {', '.join(names)}"
-        allowed = "the site's own directory, or its archive"
+        allowed = "the app's own directory, or its archive"
         raise InvalidError([Fault("source", problem, allowed)], "the previous release stays in use")
 
 
@@ -209,5 +209,5 @@ def scaling_advice(
 def single_machine_reason(app: App, facts: RuntimeFacts) -> str:
     """Return why an app can run on one machine only; empty if it can run on several."""
     if app.type == JOB:
-        return "a job would run on each of them"
+        return "a job would run once on every server"
     return sharing(facts.packages).local if app.is_program else ""

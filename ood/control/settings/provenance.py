@@ -331,11 +331,11 @@ def notes(name: str, release: Release, overruled: tuple[str, ...]) -> Iterator[s
         where = release.config_file if key.partition(".")[0] in release.config else "the release"
         if isinstance(key, Loosening):
             yield (
-                f"{key} from {where} is not used where it could loosen your own settings (to "
+                f"{key} from {where} is ignored where it could loosen your own settings (to "
                 f"change them: ood config -a {quote(name)} -s {quote(key)} VALUE)"
             )
             continue
         yield (
-            f"{key} stays as you set it; {where} has another value (to use that: ood config "
-            f"-a {quote(name)} --unset {quote(key)})"
+            f"{key} keeps the value that you set; {where} has a different one (to use it: ood "
+            f"config -a {quote(name)} --unset {quote(key)})"
         )

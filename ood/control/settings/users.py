@@ -30,8 +30,8 @@ async def choose_user(data: IAppData, name: str, app: App) -> str | None:
     if os.geteuid() != 0:
         if app.user is None:
             return None
-        problem = "is new, and only root can create users"
-        raise InvalidError([Fault("user", problem, "nothing, for ood's own user")])
+        problem = "is new, but only root can create users"
+        raise InvalidError([Fault("user", problem, "unset, to run as ood's own user")])
     if app.user is None:
         owner = directory_owner(app.cwd) if app.is_program else None
         if owner is not None or not app.is_program:

@@ -47,8 +47,8 @@ LINES_SHOWN = 10
 """Lines of the app's log in an error, which usually contain a stack trace."""
 DISTRUSTS = re.compile(r'"trustProxyHeaders" was not set up')
 NOT_RENDERED = (
-    "Angular doesn't trust ood's proxy headers, so its pages may lack their rendered text. In the "
-    "sources, give AngularNodeAppEngine the option trustProxyHeaders: true"
+    "Angular doesn't trust ood's proxy headers, so its pages may lack their rendered text. In "
+    "the source code, give AngularNodeAppEngine the option trustProxyHeaders: true"
 )
 
 
@@ -60,8 +60,8 @@ class AskPage(Protocol):
 
 def _redirect_loop(name: str) -> str:
     return (
-        "its home page redirects to itself, even over HTTPS, so browsers can't open it. Tell the "
-        "app that a proxy does its HTTPS: turn off its own redirect, or have it trust "
+        "its home page redirects to itself, even over HTTPS, so browsers can't open it. ood "
+        "terminates HTTPS, so turn off the app's own redirect, or have it trust "
         f"X-Forwarded-Proto. Then: ood restart {quote(name)}"
     )
 
@@ -76,8 +76,9 @@ def _missing_frontend(name: str, directory: str) -> list[str]:
         return []
     where = "" if directory == "." else f" in {directory}"
     return [
-        f"{name} has no home page (404), although its sources have a front end{where}. That wasn't "
-        "built, or the server doesn't send it: see the app's README, and ood help projects"
+        f"{name} has no home page (404), although its source code has a front end{where}. The "
+        "front end wasn't built, or the app doesn't serve it; see the app's README, and ood help "
+        "projects"
     ]
 
 
@@ -219,14 +220,14 @@ class FirstStart:
 
     async def _raise_page(self, name: str, placed: App, status: int) -> None:
         lines = await self._logs.tail(name, LINES_READ)
-        message = f"{name} runs, but its home page is an error: GET / returned {status}"
+        message = f"{name} is running, but its home page fails: GET / returned {status}"
         log = tuple(line.text for line in lines if line.stream != "ood")
         hint, cause = f"see its log: ood log {quote(name)}", self.logged_cause(name, placed, log)
         if cause is not None:
             message, hint = f"{message}, because {cause.text}", cause.advice
         elif status == UNAVAILABLE:
             hint += (
-                "; if the 503 is intended, name a page that works: "
-                f"ood config -a {quote(name)} -s healthPath /PATH"
+                f"; if the 503 is intended, choose a page that works: ood config -a {quote(name)} "
+                "-s healthPath /PATH"
             )
         raise WorkerError(message, hint, log[-LINES_SHOWN:])

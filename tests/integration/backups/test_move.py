@@ -138,7 +138,7 @@ class MoveTests(MoveCase):
         said = self.old.ood("move", HOST, f"other:{self.new.home}")
         self.assertIn("Its part pages is still on this machine", said)
         refused = self.old.run("delete", HOST, "--purge")
-        self.assertIn("its part pages", refused.stderr)
+        self.assertIn("its component pages", refused.stderr)
         self.old.ood("config", "-a", "pages", "--unset", "partOf")
         self.old.ood("delete", HOST, "--purge")
 

@@ -82,7 +82,7 @@ class PreviewTests(PreviewCase):
         self.git("update-ref", "refs/pull/1/head", "main")
         self.announce("pull/1/head", "couldn't find remote ref")
         self.set("previewSize", "16M")
-        self.push("large", {"large.txt": "x" * (17 << 20)}, "may use 16 MiB")
+        self.push("large", {"large.txt": "x" * (17 << 20)}, "the limit is 16 MiB")
         self.assertEqual([*self.previews(), *self.leftovers("large"), *self.leftovers("pull")], [])
         self.assertIn(taken, self.leftovers("taken"))
 

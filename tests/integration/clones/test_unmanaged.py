@@ -47,7 +47,7 @@ class UnmanagedTests(ShopCase):
 
         self.staging += "2"
         clone = self.clone("--unisolated")
-        self.assertIn("can change the real PostgreSQL database", self.notes)
+        self.assertIn("to change the live PostgreSQL database", self.notes)
         (mail,) = free_ports(1)
         with socket.create_server(("127.0.0.1", mail)):
             self.assertEqual(clone.do("connect", mail), "ECONNREFUSED")

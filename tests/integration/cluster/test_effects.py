@@ -106,7 +106,7 @@ class RollingUpgradeTests(MachinesCase):
         (site / "package.json").write_text('{"name": "shop", "version": "1.0.0"}')
         (site / "server.js").write_text(SERVER)
         added = " ".join(self.new.ood("init", "shop", str(site), "--domain", HOST).split())
-        self.assertIn("is NOT confined: the ood on server1 is too old", added)
+        self.assertIn("is NOT sandboxed, because ood on server1 is too old", added)
         self.new.ood("config", "-a", "shop", "-s", "cache", "true")
         self.new.ood("start", "shop")
         self.check_list_of_released_keys()

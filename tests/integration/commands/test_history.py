@@ -102,8 +102,8 @@ class HistoryTests(SynchronousTestCase):
             [
                 ("Deploy docs", "ann", "done"),
                 ("Deploy docs", "ann", "failed"),
-                ("Set where backups are kept", "ann", "done"),
-                ("Make a backup", "ann", "done"),
+                ("Set the backup repository", "ann", "done"),
+                ("Create a backup", "ann", "done"),
                 ("Restore docs from a backup", "ann", "done"),
             ],
         )

@@ -136,7 +136,7 @@ class PipeTests(CommandCase):
         self.service.ood("init", "pages", "--static", str(pages))
         for arguments, status, text in (
             (("run", "missing", "true"), 1, "there is no app"),
-            (("shell", "pages"), 1, "it has no program"),
+            (("shell", "pages"), 1, "it has no Node.js"),
             (("run", self.name), 2, "the command is missing"),
             (("run", self.name, "--host", "other", "id"), 1, "ssh -t other 'ood run"),
         ):

@@ -148,7 +148,7 @@ class NewDatabaseTests(HintCase):
         "if it has one elsewhere",
         "this is probably {}: start it. If",
         "ood database add {app}",
-        "its README may name a command",
+        "a setup command in its README",
     )
     def test_hints_add_a_database_and_its_tables(self) -> None:
         self.add_site("needy", "client password must be a string", '{"dependencies": {"pg": "8"}}')

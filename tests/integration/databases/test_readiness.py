@@ -125,12 +125,12 @@ class ReadinessTests(SiteCase):
         self.update()
         output = self.ood("rollback", HOST)
         self.assertIn("later migrations: migrations/2.sql.", output)
-        self.follow(output.replace("--data", "--data --yes"), "of that time, too")
+        self.follow(output.replace("--data", "--data --yes"), "from that time, too")
         self.assertEqual(self.users(), ["ada"])
 
     def test_site_is_not_ready_while_its_api_lacks_a_database(self) -> None:
         output = self.init(site_with_part())
-        cause = f"not ready: its part {HOST.replace('.', '-')}-api: it needs PostgreSQL"
+        cause = f"{HOST} is not ready: the component {HOST.replace('.', '-')}-api needs PostgreSQL"
         self.assertIn("PostgreSQL", output)
         self.assertIn(cause, self.ood("start", HOST, status=3))
         self.assertIn(cause, self.update(status=3))
@@ -188,9 +188,9 @@ class StartTests(SiteCase):
         files["server.js"] += "sql('CREATE TABLE IF NOT EXISTS users (name text)');"
         self.start(files | {"migrations/1.js": ""})
         self.write({"server.js": f"throw 'broken'; {files['server.js']}"})
-        self.assertNotIn("refuse to start", self.update(status=1))
+        self.assertNotIn("fail at its next start", self.update(status=1))
         self.write({"migrations/2.js": ""})
-        self.assertIn("refuse to start", self.update(status=1))
+        self.assertIn("fail at its next start", self.update(status=1))
 
     def test_schema_is_created_if_the_settings_name_it(self) -> None:
         files = plain_site()

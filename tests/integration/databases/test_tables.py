@@ -191,7 +191,9 @@ class TablesTests(SiteCase):
         output = self.update()
         self.assertIn("users (from 2 to 1)", output)
         self.update()  # its copy lacks the row
-        self.follow(output.replace("--snapshot", "--yes --snapshot"), "earlier data back")
+        self.follow(
+            output.replace("--snapshot", "--yes --snapshot"), "intended, restore the previous data"
+        )
         self.assertEqual(self.users(), ["demo", "ada"])
 
     def test_rows_that_the_build_drops_are_named_with_the_way_back(self) -> None:
@@ -200,7 +202,9 @@ class TablesTests(SiteCase):
         self.users("ada")
         output = self.update()
         self.assertIn("users (from 2 to 1)", output)
-        self.follow(output.replace("--snapshot", "--yes --snapshot"), "earlier data back")
+        self.follow(
+            output.replace("--snapshot", "--yes --snapshot"), "intended, restore the previous data"
+        )
         self.assertEqual(self.users(), ["demo", "ada"])
 
     def test_command_that_replaces_as_many_rows_as_it_drops_is_named_too(self) -> None:
@@ -211,10 +215,12 @@ class TablesTests(SiteCase):
         self.write(plain_site(build=seed))
         output = self.update()
         self.assertIn("Each build seems to drop or empty tables", output)
-        self.follow(output.replace("--snapshot", "--yes --snapshot"), "earlier data back")
+        self.follow(
+            output.replace("--snapshot", "--yes --snapshot"), "intended, restore the previous data"
+        )
         self.assertEqual(self.users(), ["ada"])
         self.write({**plain_site(), "Procfile": f"release: {seed}\n"})
-        self.assertIn("earlier data back", self.update())
+        self.assertIn("intended, restore the previous data", self.update())
 
     def test_install_script_that_migrates_and_fails_can_be_undone(self) -> None:
         self.init(plain_site(**{"db:setup": CREATE}), "--database", "postgres")

@@ -59,4 +59,4 @@ class FirstReleaseTests(SynchronousTestCase):
         in_release = service.home / "apps" / HOST / "data/data/count"
         self.assertEqual(self.count(), int(in_release.read_text()))
         self.assertLess(int((site / "data/count").read_text()), int(in_release.read_text()))
-        self.assertIn("stays in its data directory", service.ood("rollback", HOST, "cwd"))
+        self.assertIn("remain in its data directory", service.ood("rollback", HOST, "cwd"))

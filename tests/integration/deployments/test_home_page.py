@@ -35,7 +35,7 @@ class HomePageTests(SynchronousTestCase):
         return self.service.ood("start", mode)
 
     def test_only_a_redirect_that_never_ends_is_reported(self) -> None:
-        self.assertIn("a proxy does its HTTPS", self.start("always"))
+        self.assertIn("ood terminates HTTPS", self.start("always"))
         self.assertNotIn("redirects", self.start("trust") + self.start("cookie"))
 
     def test_unavailable_home_page_is_accepted_with_a_health_check(self) -> None:

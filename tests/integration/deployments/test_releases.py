@@ -224,6 +224,6 @@ class ReleasesTests(SynchronousTestCase):
         self.service.ood("delete", HOST)
         self.assertEqual(len(self.directories()), 3)
         added = self.service.run("init", HOST, "--cwd", str(self.site), "--script", "server.js")
-        self.assertIn("ran releases", " ".join((added.stdout + added.stderr).split()))
+        self.assertIn("was deployed from a source", " ".join((added.stdout + added.stderr).split()))
         self.service.ood("delete", HOST, "--purge")
         self.assertFalse((self.service.home / "apps" / HOST).exists())

@@ -104,7 +104,7 @@ class RenameTests(ShopCase):
         self.assertIn("no backup of", self.refused("restore", self.name, "--yes"))
         self.assertIn("already exists", self.refused("rename", self.new, self.name))
         self.ood("delete", self.name, "--yes")
-        self.assertIn("left its data", self.refused("rename", self.new, self.name))
+        self.assertIn("the data of a deleted app", self.refused("rename", self.new, self.name))
         self.init(self.name)
 
     def test_kill_before_or_after_the_commit_leaves_one_whole_app(self) -> None:

@@ -214,7 +214,7 @@ class SiteVariableTests(SynchronousTestCase):
             "frontend/index.html": "Board",
         }
         self.init({**root("npm start -w backend"), **members}, "--directory", "backend")
-        self.assertIn("its sources have a front end in frontend", self.said("start", NAME))
+        self.assertIn("its source code has a front end in frontend", self.said("start", NAME))
         self.write(root("npm run build -w frontend && npm start -w backend"))
         self.said("update", NAME)
         self.assertEqual(self.page(), "Board")

@@ -238,7 +238,7 @@ class UpdateTests(AuditTestCase):
         self.assertEqual(self.served(), FIXED)
         self.assertIn('"web": "15.1.9" in dependencies of package.json', output)
         self.assertIn('"parser@1.2.0": "1.2.6" in overrides of package.json', output)
-        self.assertIn(f"closed: {REACT2SHELL}", output)
+        self.assertIn(f"patched: {REACT2SHELL}", output)
         self.assertEqual(self.findings(), {})
         self.assertIn("nothing to update", self.secure())
 
@@ -275,7 +275,7 @@ class UpdateTests(AuditTestCase):
         self.service.ood("config", "-a", self.name, "-s", "partOf", site)
         holes.publish_holes(self.registry)
         shown = self.service.ood("update", site, "--security")
-        self.assertIn(f"{self.name}: closed: {REACT2SHELL}", shown)
+        self.assertIn(f"{self.name}: patched: {REACT2SHELL}", shown)
         self.assertEqual(self.served(), FIXED)
 
     def test_changed_directory_is_not_published_as_a_security_update(self) -> None:
@@ -304,7 +304,7 @@ class UpdateTests(AuditTestCase):
         self.deploy()
         publish(self.registry, "web", "15.1.9")
         self.registry.advise("web", REACT2SHELL, "critical", "<15.1.9")
-        self.assertIn("web 15.1.0 still has a critical hole", self.refusal())
+        self.assertIn("web 15.1.0 still has a critical-severity vulnerability", self.refusal())
 
     def test_app_in_its_own_directory_gets_a_release_and_can_return(self) -> None:
         self.run_in_source("npm", "install", "--no-audit")

@@ -72,7 +72,7 @@ class FullDiskTests(SynchronousTestCase):
         self.assertTrue(self.is_full())
         self.service.ood("stop", "filler")  # the earlier stop couldn't be saved
         self.assertIn(
-            "can't save that the app is stopped", self.service.run("status", "filler").stdout
+            "the stopped state can't be saved", self.service.run("status", "filler").stdout
         )
 
         (self.disk / "data").unlink()

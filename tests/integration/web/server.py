@@ -46,7 +46,7 @@ class Server(WebPageCase):
     def test_first_page_shows_the_server(self) -> None:
         self.show("#/")
         self.page.get_by_role("heading", name=socket.gethostname(), level=1).wait_for()
-        for label, figure in (("Disk", "free"), ("Memory", "free"), ("Load", "processor")):
+        for label, figure in (("Disk", "free"), ("Memory", "free"), ("Load", "CPU")):
             self.page.locator(".tile", has_text=label).get_by_text(figure).first.wait_for()
         self.page.locator(".tile", has_text="Last backup").get_by_role("link").wait_for()
 
@@ -92,5 +92,5 @@ class Server(WebPageCase):
         self.show("#/events", page)
         page.get_by_label("Search the history").fill("tina page")
         page.locator(".feed li").nth(1).wait_for(state="detached")
-        line = page.locator(".feed li", has_text=re.compile(r"Restart shop\s*tina · web page"))
+        line = page.locator(".feed li", has_text=re.compile(r"Restart shop\s*tina · web interface"))
         line.wait_for()

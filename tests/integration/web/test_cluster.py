@@ -42,7 +42,7 @@ class MachinesPageTests(SynchronousTestCase):
 
     def test_page_shows_all_machines_and_flags_one_that_goes_down(self) -> None:
         """The page shows all machines' workers, logs and events, and flags one that goes down."""
-        self.page.locator("nav").get_by_text("Machines").click()
+        self.page.locator("nav").get_by_text("Cluster").click()
         self.page.locator("tbody tr", has_text="server3").get_by_text("online").wait_for()
         self.show(f"#/apps/{APP}/workers")
         self.assertEqual(self.page.locator("tbody tr", has_text="server2").count(), 2)

@@ -230,7 +230,7 @@ class FormTests(WebPageCase):
         self.api("/apps/twice", "PATCH", {"env.OLD": "kept"})
         self.labelled("Database").select_option("redis")
         self.button("Install and start").click()
-        self.page.get_by_text("twice already exists, without a database in redis").first.wait_for()
+        self.page.get_by_text("twice already exists, without a redis database").first.wait_for()
         self.button("Add a variable").click()
         self.labelled("Name").last.fill("KEY")
         self.labelled("Value").fill("given")

@@ -14,7 +14,7 @@ class NotificationsTests(WebPageCase):
         server.refusals = ["554 no relaying"]
         self.api("/settings", "PATCH", {"notify": []})
         self.show("#/notifications")
-        self.button("Add notification").click()
+        self.button("Add channel").click()
         self.dialog().get_by_label("Address").fill("ann")
         self.button("Test and add").click()
         self.dialog().get_by_text("is not an email address").wait_for()
@@ -23,7 +23,7 @@ class NotificationsTests(WebPageCase):
         self.button("Test and add").click()
         self.dialog().get_by_text("554 no relaying").wait_for()
         self.button("Test and add").click()
-        self.said("see whether it arrives")
+        self.said("check your inbox")
         self.page.get_by_role("cell", name=f"{ADDRESS} (through").wait_for()
         self.assertEqual(len(server.matching("is a test")), 1)
 

@@ -88,7 +88,7 @@ class AppTests(TeamCase):
         for command in ("sleep 600", "true"):
             self.button("Add background worker").click()
             self.submit("Add", name="mailer", command=command)
-        self.dialog().get_by_text("exists already").wait_for()
+        self.dialog().get_by_text("already exists").wait_for()
         self.submit("Cancel")
         self.row("mailer").get_by_text("online").wait_for()
         self.check_view()
@@ -206,7 +206,7 @@ class CloneTests(TeamCase):
             self.button("Rehearse").click()
             self.submit("Rehearse", ref=ref)
             self.said(f"Rehearsal: {outcome}")
-        self.assertEqual(self.fact("New release").inner_text(), "blog/ answers 200")
+        self.assertEqual(self.fact("New release").inner_text(), "blog/ returns 200")
         self.assertEqual(self.ask("/", "blog"), "old")
         self.check_view()
 
@@ -299,7 +299,7 @@ class LimitedAccessTests(TeamCase):
         self.submit("Roll back")
         self.said("blog now runs")
         self.check_view()
-        allowed = {"Open site", "Restart", "Restart blog", "Deploy", "Roll back", "Output"}
+        allowed = {"Open app", "Restart", "Restart blog", "Deploy", "Roll back", "Output"}
         allowed |= {"Add a variable", "Reset", "Add cron job", "Add background worker"}
         self.assertEqual(self.controls(), allowed | {"Show", "Run now", "Change", "Remove"})
 
@@ -309,7 +309,7 @@ class LimitedAccessTests(TeamCase):
         self.submit("Change")
         self.row("viewer of blog").wait_for()
         self.page = self.log_in("dev")
-        self.assertEqual(self.controls(), {"Open site"})
+        self.assertEqual(self.controls(), {"Open app"})
         self.check_view()
 
     def test_token_works_until_it_is_revoked(self) -> None:

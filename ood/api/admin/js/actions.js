@@ -82,13 +82,13 @@ export function confirmStop(name) {
 }
 
 export function dismissSigns(name) {
-  const expected = field("expected", "These programs are the site's own; never report them", h("input", { type: "checkbox" }));
+  const expected = field("expected", "These programs belong to the app; never report them", h("input", { type: "checkbox" }));
   dialog({
-    title: `Dismiss the signs of a break-in on ${name}?`, ok: "Dismiss", fields: [expected],
-    body: h("p", "If you know no reason for them, stop the site and follow “If a site was broken into” in the manual's page on security first."),
+    title: `Dismiss the intrusion alerts of ${name}?`, ok: "Dismiss", fields: [expected],
+    body: h("p", "If you can't explain them, stop the app first, and see: ood help incident-response"),
     submit: async () => {
       await post(name, "dismiss", { expected: expected.control.checked })();
-      toast(`Signs on ${name} dismissed`);
+      toast(`Intrusion alerts of ${name} dismissed`);
     },
   });
 }
@@ -126,13 +126,13 @@ function lastSiteWarning(name) {
   const [last, ...more] = sites.filter((app) => !gone.includes(app.name));
   if (!last || more.length || sites.length === 1) return "";
   const isInternal = last.urls.every((url) => [`${last.name}.localhost`, "127.0.0.1"].includes(new URL(url).hostname));
-  return isInternal ? ` ${last.name} will be the only site, so anybody can reach it, under any host name.` : "";
+  return isInternal ? ` ${last.name} will be the only app, so anybody can reach it, under any host name.` : "";
 }
 
 export function remove(name) {
   const confirmation = field("name", `Type ${name} to confirm`, textInput());
   const purge = field("purge", "Also remove its releases, data and logs", h("input", { type: "checkbox" }),
-    "This includes its databases. ood keeps no snapshot, so it can't be undone.");
+    "This includes its databases. ood takes no snapshot, so it can't be undone.");
   dialog({
     title: `Delete ${name}?`, ok: "Delete", tone: "danger", fields: [confirmation, purge],
     body: h("p", "This stops the app and removes its settings. The files in its directory are kept. So are its releases, data, databases and logs, unless you remove them too: add it again under this name to get them back.", h("strong", lastSiteWarning(name))),

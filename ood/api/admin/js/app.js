@@ -74,11 +74,11 @@ export function appView(root, name, wantedTab = "", moment = "") {
   const scaler = h("div.scaler", { role: "group", "aria-label": "Number of workers" }, fewer, workerCount, more);
   const deploy = h("a.btn.develop", { href: appLink(name, "releases") }, "Deploy");
   const maintenance = button("", () => actions.maintain(name, apps.get(name).maintenance));
-  const dismiss = button("Dismiss break-in warning", () => actions.dismissSigns(name));
+  const dismiss = button("Dismiss intrusion alerts", () => actions.dismissSigns(name));
   const remove = button("Delete", () => actions.remove(name), { class: "btn danger" });
   const restartProgress = progress(name);
   const trouble = attention(name);
-  const site = siteLink("btn", "Open site");
+  const site = siteLink("btn", "Open app");
   const body = h("div.tab");
   const links = Object.entries(TABS).filter(([key]) => key !== "all").map(([key, [title]]) =>
     [key, h("a", { href: appLink(name, key), "aria-current": key === (tab === "all" ? "settings" : tab) ? "page" : null }, title)]);

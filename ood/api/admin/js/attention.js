@@ -10,9 +10,9 @@ const SHOWN_AT_FIRST = 5;
 const SILENCES = [[3600, "1 hour"], [4 * 3600, "4 hours"], [86400, "1 day"], [7 * 86400, "1 week"], [30 * 86400, "30 days"]];
 /** Where to look by kind of problem: a view, or a tab of the app. */
 const PLACES = {
-  crash: ["See why", "deaths"], upstream: ["See its servers", "workers"], hole: ["See security holes", "releases"],
+  crash: ["See why", "deaths"], upstream: ["See its servers", "workers"], hole: ["See vulnerabilities", "releases"],
   task: ["See its jobs", "jobs"], backup: ["See backups", "#/backups"], certificate: ["See certificates", "#/certificates"],
-  balancer: ["See the load balancer", "#/services"], cluster: ["See machines", "#/machines"], machine: ["See machines", "#/machines"],
+  balancer: ["See the load balancer", "#/services"], cluster: ["See the cluster", "#/machines"], machine: ["See the cluster", "#/machines"],
 };
 
 function placeOf({ kind, apps: affected }) {
@@ -25,7 +25,7 @@ const silencePath = (id) => `/problems/${encodeURIComponent(id)}/silence`;
 
 function silence({ id, cause }) {
   const time = field("seconds", "Silence for", h("select", SILENCES.map(([value, label]) => h("option", { value }, label))),
-    "It stays on this page, but nobody is reminded of it in that time.");
+    "The problem stays listed, but no notifications are sent for it.");
   dialog({
     title: "Silence this problem?", ok: "Silence", body: h("p", cause), fields: [time],
     submit: async () => {
@@ -58,7 +58,7 @@ function problemRow(first) {
       text(command, problem.command);
       show(run, problem.command);
       text(since, `Began ${ago(problem.since)}${onMachine(problem)}${problem.silencedUntil ? ` · silenced until ${dateTime(problem.silencedUntil)}` : ""}`);
-      text(toggle, problem.silencedUntil ? "End silence" : "Silence");
+      text(toggle, problem.silencedUntil ? "Unsilence" : "Silence");
       setLink(look, ...placeOf(problem));
     },
   };

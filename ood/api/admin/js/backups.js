@@ -8,9 +8,9 @@ import { reloadOn } from "./live.js";
 import { badge, button, customCell, dialog, empty, field, grid, heading, showError, textInput, toast } from "./ui.js";
 
 const DESCRIPTIONS = {
-  good: "Backups are made each night.",
+  good: "Backups run every night.",
   waiting: "The first backup hasn't run yet.",
-  none: "No backups are made, because restic is not installed. On the server, run: sudo ood backup",
+  none: "Backups can't run, because restic is not installed. On the server, run: sudo ood backup",
   off: "Backups are off.",
   late: "The last good backup is too old.",
   failed: "The last backup, or its test, has failed.",
@@ -24,7 +24,7 @@ const facts = (status) => [
   ["Last attempt", status.tried && status.tried !== status.good && dateTime(status.tried)],
   ["Last restore test", status.checked && dateTime(status.checked)],
   ["Next", status.next && dateTime(status.next)],
-  ["Location", `${status.place}${status.sameMachine ? " (lost if this machine fails)" : ""}`],
+  ["Repository", `${status.place}${status.sameMachine ? " (lost if this server fails)" : ""}`],
 ].filter(([, value]) => value);
 
 const described = ({ app, text: what, hint }) => `${app || "the settings"}: ${what}${hint ? ` (${hint})` : ""}`;
@@ -32,7 +32,7 @@ const gapText = (gap) => `Not in the backup: ${described(gap)}`;
 
 const restoredLines = ({ times, otherParts, gaps, unrestored, results }) => [
   ...Object.entries(times).map(([name, time]) => `${name} is restored as of ${dateTime(time)}.`),
-  ...Object.entries(otherParts).map(([name, parts]) => `The parts of ${name} keep their present data: ${parts.join(", ")}.`),
+  ...Object.entries(otherParts).map(([name, parts]) => `The components of ${name} keep their current data: ${parts.join(", ")}.`),
   ...gaps.map(gapText),
   ...unrestored.map((gap) => `Not restored: ${described(gap)}`),
   ...Object.values(results).flatMap(({ notes, undo }) => [...notes, ...(undo ? [`To undo that: ${undo}`] : [])]),
@@ -50,8 +50,8 @@ export async function backupsView(root) {
   const table = grid("Backups", "", [
     ["Backup", "name", (item) => item.name],
     ["Time", "", (item) => dateTime(item.time)],
-    ["Machine", "optional", (item) => item.machine],
-    ["Sites", "whole", (item) => item.sites.map(({ name }) => name).join(", ") || "settings only"],
+    ["Server", "optional", (item) => item.machine],
+    ["Apps", "whole", (item) => item.sites.map(({ name }) => name).join(", ") || "settings only"],
     ["Size", "n", (item) => bytes(item.sites.reduce((sum, site) => sum + site.bytes, 0))],
     ["", "acts", customCell((item) => {
       const restoreButton = button("Restore", () => restore(item), { class: "btn changes", "aria-label": `Restore from ${item.name}` });
@@ -71,7 +71,7 @@ export async function backupsView(root) {
     for (const item of [backUp, test]) item.disabled = false;
     await load();
   };
-  const backUp = button("Back up now", () => run("/backups", undefined, ({ gaps }) => (gaps.length ? toast("Backup made, but it is not complete", "bad") : toast("Backup complete"))), { class: "btn primary" });
+  const backUp = button("Back up now", () => run("/backups", undefined, ({ gaps }) => (gaps.length ? toast("Backup created, but it is incomplete", "bad") : toast("Backup complete"))), { class: "btn primary" });
   const test = button("Test latest backup", () => run("/backups/check", undefined, () => toast("The latest backup can be restored")));
 
   /** The result stays on the page, because it may contain things to do. */
@@ -96,7 +96,7 @@ export async function backupsView(root) {
   });
 
   function restore({ name, time, machine, sites }) {
-    const site = field("site", "Site", h("select", sites.map((item) => h("option", item.name))), `It goes back to ${dateTime(time)}. Its current data is saved first; its parts keep theirs.`);
+    const site = field("site", "App", h("select", sites.map((item) => h("option", item.name))), `ood takes a snapshot, then restores the app as of ${dateTime(time)}. Its components are not restored.`);
     dialog({
       title: `Restore from ${name}`, ok: "Restore", tone: "danger", fields: [site],
       submit: async () => {
@@ -107,15 +107,15 @@ export async function backupsView(root) {
   }
 
   function changeLocation() {
-    const place = field("place", "Location", textInput("sftp://backup@nas/ood"), "A directory, sftp://USER@HOST/PATH, s3:HOST/BUCKET or rclone:REMOTE:PATH.");
-    const key = field("key", "Recovery key", h("input", { type: "password", autocomplete: "off" }), "Only needed if the location already contains backups.");
+    const place = field("place", "Repository", textInput("sftp://backup@nas/ood"), "A directory, sftp://USER@HOST/PATH, s3:HOST/BUCKET or rclone:REMOTE:PATH.");
+    const key = field("key", "Recovery key", h("input", { type: "password", autocomplete: "off" }), "Only needed if the repository already contains backups.");
     dialog({
-      title: "Change the backup location", ok: "Change", fields: [place, key],
-      body: h("p", "ood makes a backup there at once. Earlier backups stay where they are."),
+      title: "Change the backup repository", ok: "Change", fields: [place, key],
+      body: h("p", "ood creates a backup there immediately. Earlier backups stay where they are."),
       allowed: () => place.control.value.trim() !== "",
       submit: async () => {
         const status = await request("PUT", "/backups/place", { place: place.control.value.trim(), key: key.control.value });
-        toast("Backup location changed", "ok", "Keep a copy of the recovery key off this machine: sudo ood backup key");
+        toast("Backup repository changed", "ok", "Keep a copy of the recovery key off this server: sudo ood backup key");
         load();
         if (status.state !== "off") backUp.click();
       },
@@ -142,7 +142,7 @@ export async function backupsView(root) {
       showError(problem);
     }
   }
-  root.append(heading("Backups", button("Change location", changeLocation, { class: "btn changes" }), test, backUp),
+  root.append(heading("Backups", button("Change repository", changeLocation, { class: "btn changes" }), test, backUp),
     h("div.card.stack", h("div.heading", state.node, description, running), reason, gapList, factList), outcome, none, table.node);
   const unsubscribe = reloadOn("backup", null, load);
   await load();

@@ -62,7 +62,7 @@ const rowActions = (load) => customCell(({ name }) => {
   }, { "aria-label": `Renew ${name}` });
   const revoke = button("Revoke", () => dialog({
     title: `Revoke the certificate ${name}?`, ok: "Revoke", tone: "danger",
-    body: h("p", "Do this if somebody else may have its key. ood first gets a new one with another key."),
+    body: h("p", "Do this if somebody else may have its key. ood first obtains a new certificate with a new key."),
     submit: async () => {
       await request("POST", path(name, "revoke"));
       toast(`Old certificate of ${name} revoked`);

@@ -41,6 +41,6 @@ export function changesOf({ key, parts, base, theirs, before, mine }) {
 export function withChanges(theirs, base, before, mine) {
   const names = differing(before, mine);
   const clashes = names.filter((name) => !same(theirs[name], base[name]) && !same(theirs[name], mine[name]));
-  if (clashes.length) throw new Error(`Not saved: somebody else has changed ${clashes.join(", ")}. Cancel, and look at it again.`);
+  if (clashes.length) throw new Error(`Not saved: somebody else has changed ${clashes.join(", ")}. Cancel, and review the new values.`);
   return { ...theirs, ...Object.fromEntries(names.map((name) => [name, mine[name]])) };
 }

@@ -9,7 +9,7 @@ import { redraw } from "./live.js";
 import { badge, toast } from "./ui.js";
 
 const BADGES = { "": ["launching", "running"], succeeded: ["online", "succeeded"] };
-const LOST = { message: "The connection to ood was lost", hint: "The history says how this ended" };
+const LOST = { message: "The connection to ood was lost", hint: "See the history for the result" };
 
 /** The last operation by API path. ood keeps no result, so it has to outlast its view. */
 const jobs = new Map();

@@ -15,7 +15,7 @@ const OUTCOMES = {
 };
 
 function who({ via, name }) {
-  return { page: [name || "admin", "web page"], command: [name, "command line"], api: name ? [name, "API token"] : ["API token"], push: ["git push"] }[via] ?? ["ood", "automatic"];
+  return { page: [name || "admin", "web interface"], command: [name, "command line"], api: name ? [name, "API token"] : ["API token"], push: ["git push"] }[via] ?? ["ood", "automatic"];
 }
 
 /** Link the app's name, but only where it isn't part of a longer one, such as a host name. */

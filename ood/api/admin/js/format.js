@@ -76,8 +76,8 @@ export function day(text) {
 /** Return " on MACHINE" for a worker, crash or event in a cluster. */
 export const onMachine = ({ machine }) => (machine ? ` on ${machine}` : "");
 
-export function count(amount, noun) {
-  return `${whole(amount)} ${noun}${amount === 1 ? "" : "s"}`;
+export function count(amount, noun, plural = `${noun}s`) {
+  return `${whole(amount)} ${amount === 1 ? noun : plural}`;
 }
 
 export const lastRun = (run) => (run ? `${run.outcome}, ${dateTime(run.started)}, ${run.durationMs < 10000 ? ms(run.durationMs) : duration(run.durationMs)}` : "");

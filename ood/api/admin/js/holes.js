@@ -11,21 +11,21 @@ import { button, grid, showError } from "./ui.js";
 const PENDING_MS = 2000;
 
 function summary({ fault, checked, packages, holes, skipped }) {
-  if (fault) return `Not checked ${checked ? `since ${dateTime(checked)}` : "yet"}: ${fault}.`;
+  if (fault) return `Not scanned ${checked ? `since ${dateTime(checked)}` : "yet"}: ${fault}.`;
   const open = holes.filter((hole) => !hole.development && !hole.acknowledged).length;
-  const rest = skipped.length ? ` Not checked: ${skipped.join(", ")}.` : "";
-  return `${count(open, "open hole")} in ${count(packages, "package")}, as of ${dateTime(checked)}.${rest}`;
+  const rest = skipped.length ? ` Not scanned: ${skipped.join(", ")}.` : "";
+  return `${count(open, "open vulnerability", "open vulnerabilities")} in ${count(packages, "package")}, as of ${dateTime(checked)}.${rest}`;
 }
 
 export function holeList(name) {
   const state = h("p.summary", { role: "status" });
-  const check = button("Check now", () => load("POST"));
-  const close = button("Close holes", () => deploy(name, appPath(name, "deploy"), { security: true }).catch(showError), { class: "btn develop" });
-  const table = grid("Known holes", "", [["Package", "name", (hole) => `${hole.package} ${hole.version}`],
+  const check = button("Scan now", () => load("POST"));
+  const close = button("Patch vulnerabilities", () => deploy(name, appPath(name, "deploy"), { security: true }).catch(showError), { class: "btn develop" });
+  const table = grid("Known vulnerabilities", "", [["Package", "name", (hole) => `${hole.package} ${hole.version}`],
     ["Severity", "", (hole) => (hole.acknowledged ? "acknowledged" : hole.malware ? "malware" : hole.severity)],
     ["Advisory", "source", (hole) => `${hole.advisory}: ${hole.title}`], ["Fixed in", "", (hole) => hole.fixedIn || hole.remedy]],
   (hole) => `${hole.package} ${hole.version} ${hole.advisory}`);
-  const node = show(h("section.stack", h("div.heading", h("h2", "Known security holes"), h("div.actions", check, close)), state, table.node), false);
+  const node = show(h("section.stack", h("div.heading", h("h2", "Vulnerabilities"), h("div.actions", check, close)), state, table.node), false);
   let shown = null;
   let staleAt = Infinity;
   async function load(method) {

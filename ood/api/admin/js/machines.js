@@ -1,4 +1,4 @@
-// The Machines view of a cluster.
+// The Cluster view: members and floating IPs.
 
 import { request } from "./api.js";
 import { h, show, text } from "./dom.js";
@@ -16,7 +16,7 @@ function withWorkers(machine) {
 /** Show a dash for witnesses, which run nothing, and for machines that don't respond. */
 const ifRunning = (format) => (row) => (row.answers && !row.witness ? format(row) : "–");
 const COLUMNS = [
-  ["Machine", "name", (row) => row.name],
+  ["Server", "name", (row) => row.name],
   ["State", "", stateCell((row) => (row.answers ? "online" : "down"), (row) => (row.answers ? row.witness && "witness: votes only" : "not responding") || "")],
   ["Address", "", (row) => row.address],
   ["Workers", "n", ifRunning((row) => row.workers)],
@@ -31,9 +31,9 @@ async function invite() {
   try {
     const { host, token, expires } = await request("POST", "/cluster/invitations");
     dialog({
-      title: "Add a machine", ok: "Done", submit: async () => {},
-      body: h("div.stack", h("p", "Install ood on the new machine, then run:"), h("pre.log.output", { tabindex: "0", role: "region", "aria-label": "Command" }, `sudo ood cluster join ${host} --token ${token}`),
-        h("p.doc", `The token is valid for one machine, until ${dateTime(expires)}.`)),
+      title: "Add a server", ok: "Done", submit: async () => {},
+      body: h("div.stack", h("p", "Install ood on the new server, then run:"), h("pre.log.output", { tabindex: "0", role: "region", "aria-label": "Command" }, `sudo ood cluster join ${host} --token ${token}`),
+        h("p.doc", `The token is valid for one server, until ${dateTime(expires)}.`)),
     });
   } catch (problem) {
     showError(problem);
@@ -51,28 +51,28 @@ const removeButton = (name, warning, path, done) => button("Remove", () => dialo
 }), { class: "btn danger", "aria-label": `Remove ${name}` });
 
 const removeCell = customCell(({ name }) => {
-  const remove = removeButton(name, "Do this only if the machine is gone for good. The others continue without it.", `/cluster/machines/${encodeURIComponent(name)}`);
+  const remove = removeButton(name, "Do this only if the server is permanently gone. The other members continue without it.", `/cluster/machines/${encodeURIComponent(name)}`);
   return [[remove], (row) => show(remove, !row.answers)];
 });
 
-/** Floating addresses, which move to another machine when theirs fails. */
+/** Floating IPs, which move to another machine when theirs fails. */
 function addresses() {
-  const table = grid("Floating addresses", "", [
+  const table = grid("Floating IPs", "", [
     ["Address", "name", (row) => row.address],
-    ["Machine", "", (row) => row.machines.join(", ") || "none"],
+    ["Server", "", (row) => row.machines.join(", ") || "none"],
     ["Problems", "", (row) => Object.entries(row.troubles).map(([name, { reason }]) => `${name}: ${reason}`).join("; ") || "–"],
     ["", "acts", customCell(({ address }) => [[removeButton(address, "The address is taken down, so visitors who use it get no response.",
       `/cluster/addresses/${encodeURIComponent(address)}`, load)], null])],
   ], (row) => row.address);
-  const add = button("Add address", () => {
-    const address = field("address", "IP address", textInput("203.0.113.10"), "It must not belong to any machine. It moves when the machine that holds it fails.");
-    dialog({ title: "Add a floating address", ok: "Add", fields: [address], submit: async () => {
+  const add = button("Add floating IP", () => {
+    const address = field("address", "IP address", textInput("203.0.113.10"), "It must not belong to any server. It moves when the server that holds it fails.");
+    dialog({ title: "Add a floating IP", ok: "Add", fields: [address], submit: async () => {
       await request("POST", "/cluster/addresses", { address: address.control.value.trim() });
-      toast("Address added");
+      toast("Floating IP added");
       load();
     } });
   }, { class: "btn changes" });
-  const node = h("section", { hidden: true }, h("div.heading", h("h2", "Floating addresses"), h("div.actions", add)), table.node);
+  const node = h("section", { hidden: true }, h("div.heading", h("h2", "Floating IPs"), h("div.actions", add)), table.node);
   async function load() {
     try {
       table.update((await request("GET", "/cluster/addresses")).addresses);
@@ -86,15 +86,15 @@ function addresses() {
 }
 
 export function machinesView(root) {
-  const table = grid("Machines", "", [...COLUMNS, ["", "acts", removeCell]], (row) => row.name);
+  const table = grid("Cluster", "", [...COLUMNS, ["", "acts", removeCell]], (row) => row.name);
   const none = empty();
-  root.append(heading("Machines", button("Add machine", invite, { class: "btn primary", picture: "plus" })), none, table.node, addresses());
+  root.append(heading("Cluster", button("Add server", invite, { class: "btn primary", picture: "plus" })), none, table.node, addresses());
   return {
-    title: "Machines",
+    title: "Cluster",
     draw() {
       table.update(cluster.machines.map(withWorkers));
       const noMajority = cluster.machines.length && !cluster.majority;
-      text(none, noMajority ? "No majority of the machines is reachable: sites keep running, but jobs wait and changes are refused." : "This machine is not in a cluster.");
+      text(none, noMajority ? "The cluster has no quorum: apps keep running, but jobs wait and changes are refused." : "This server is not in a cluster.");
       show(none, noMajority || !cluster.machines.length);
     },
   };

@@ -8,10 +8,10 @@ import { button, customCell, dialog, empty, field, grid, heading, showError, tex
 
 const TARGETS = "/notify/targets";
 const KINDS = {
-  email: { title: "E-mail", label: "Address", example: "ann@example.org", doc: "" },
+  email: { title: "Email", label: "Address", example: "ann@example.org", doc: "" },
   webhook: { title: "Chat", label: "Webhook", example: "https://hooks.slack.com/services/…", doc: "The URL that Slack, Discord or Mattermost gives you." },
   apprise: { title: "Telegram, ntfy, Teams and others", label: "Apprise URL", example: "tgram://TOKEN/CHAT", doc: "Needs the package apprise on this server." },
-  heartbeat: { title: "Heartbeat", label: "Heartbeat URL", example: "https://hc-ping.com/…", doc: "ood calls it while it is well. healthchecks.io or Uptime Kuma tells you when the calls stop." },
+  heartbeat: { title: "Heartbeat", label: "Heartbeat URL", example: "https://hc-ping.com/…", doc: "ood pings this URL while it is healthy. healthchecks.io or Uptime Kuma alerts you when the pings stop." },
   command: { title: "Program on this server", label: "Program", example: "/usr/local/bin/page --urgent", doc: "It gets the event as JSON." },
 };
 const CHOICES = { attention: "problems and deployments", "problem,outage": "only problems", all: "everything" };
@@ -21,7 +21,7 @@ const select = (options) => h("select", options.map(([value, label]) => h("optio
 const valueOf = (item) => item.control.value.trim();
 
 function mailFields() {
-  const server = field("smtp", "Mail server", textInput("smtp.example.org:587"), "Leave it empty to send like the other addresses, or through this server's own mail system.");
+  const server = field("smtp", "Mail server", textInput("smtp.example.org:587"), "Leave empty to use the same one as the other addresses, or this server's own mail system.");
   const user = field("user", "User name", textInput(""));
   const password = field("password", "Password", h("input", { type: "password", autocomplete: "new-password" }));
   const sender = field("sender", "Sender", textInput("optional"));
@@ -38,7 +38,7 @@ function add(added) {
   const kind = field("kind", "Kind", select(Object.entries(KINDS).map(([name, { title }]) => [name, title])));
   const addresses = Object.entries(KINDS).map(([name, { label, example, doc }]) => field(name, label, textInput(example), doc));
   const mail = mailFields();
-  const events = field("events", "Tell about", select(Object.entries(CHOICES)));
+  const events = field("events", "Notify about", select(Object.entries(CHOICES)));
   const app = field("apps", "Apps", select([["", "all apps, and the server"], ...[...apps.keys()].sort().map((name) => [name, name])]));
   const arrange = () => {
     const chosen = valueOf(kind);
@@ -58,11 +58,11 @@ function add(added) {
       for (const fault of problem.faults ?? []) Object.assign(fault, { key: fault.problem.includes("mail server") ? "smtp" : chosen, allowed: "" });
       throw problem;
     }
-    toast(chosen === "email" ? "Added. The mail server has taken a test message: see whether it arrives, also among spam" : "Added. The test has worked");
+    toast(chosen === "email" ? "Added. The mail server accepted a test message: check your inbox and spam folder" : "Added. The test succeeded");
     await added();
   };
   const fields = [kind, ...addresses, mail.server, ...mail.login, mail.sender, events, app];
-  dialog({ title: "Add a notification", ok: "Test and add", fields, submit }).addEventListener("input", arrange);
+  dialog({ title: "Add a notification channel", ok: "Test and add", fields, submit }).addEventListener("input", arrange);
   arrange();
 }
 
@@ -80,13 +80,13 @@ export async function notificationsView(root) {
     return [[cell], (row) => text(cell, state(row))];
   });
   const table = grid("Notifications", "", [
-    ["Target", "name", ({ target, via }) => (via ? `${target} (through ${via})` : target)],
-    ["Told about", "", ({ kind, events }) => (kind === "heartbeat" ? "signs of life" : EVENTS[events.join(",")] ?? events.join(", "))],
+    ["Channel", "name", ({ target, via }) => (via ? `${target} (through ${via})` : target)],
+    ["Notified about", "", ({ kind, events }) => (kind === "heartbeat" ? "heartbeats" : EVENTS[events.join(",")] ?? events.join(", "))],
     ["Apps", "", ({ kind, apps: names }) => (kind === "heartbeat" ? "–" : names.join(", ") || "all")],
     ["Last attempt", "", result],
     ["", "acts", rowActions],
   ], ({ id }) => id);
-  const none = empty("Nobody is told of problems yet. Add your e-mail address, or the webhook of your team's chat.");
+  const none = empty("Nobody is notified of problems yet. Add your email address, or the webhook of your team's chat.");
   const test = button("Send a test message", async () => {
     test.disabled = true;
     try {
@@ -94,14 +94,14 @@ export async function notificationsView(root) {
       for (const { id, error } of results) tested[error ? "delete" : "add"](id);
       await load();
       const failed = results.filter(({ error }) => error).length;
-      if (!results.length) toast("There are no notification targets yet");
-      else toast(failed ? `${failed} of ${count(results.length, "target")} not reached` : `Sent to ${count(results.length, "target")}`, failed ? "bad" : "ok");
+      if (!results.length) toast("There are no notification channels yet");
+      else toast(failed ? `${failed} of ${count(results.length, "channel")} not reached` : `Sent to ${count(results.length, "channel")}`, failed ? "bad" : "ok");
     } catch (problem) {
       showError(problem);
     }
     test.disabled = false;
   });
-  root.append(heading("Notifications", test, button("Add notification", () => add(load), { class: "btn primary", picture: "plus" })), table.node, none);
+  root.append(heading("Notifications", test, button("Add channel", () => add(load), { class: "btn primary", picture: "plus" })), table.node, none);
   async function load() {
     const { targets } = await request("GET", TARGETS);
     table.update(targets);

@@ -151,7 +151,7 @@ export async function overview(root) {
     table.update(found);
     show(none, !found.length);
     text(none, !link.loaded ? "Loading …" : query ? `No app matches ${query}.`
-      : rights.isLimited ? "You have access to no app. Ask the server's administrator." : "No apps yet. Add one here, or run: ood init NAME SOURCE");
+      : rights.isLimited ? "You don't have access to any apps. Ask the server's administrator." : "No apps yet. Add one here, or run: ood init NAME SOURCE");
     const online = allApps.filter((app) => ["online", "scheduled"].includes(shownState(app))).length;
     const asleep = allApps.filter((app) => app.state === "asleep").length;
     const stopped = allApps.filter((app) => !app.running).length;

@@ -23,7 +23,7 @@ function configure(name, { values, save }) {
     branches,
     field("previewFrom", "Clone them from", h("select", [...originals].map((app) => h("option", { value: app === name ? "" : app }, app)))),
     checkField("previewData", "Copy its files and databases", values.previewData),
-    checkField("previewSecrets", "Copy its variables and secrets", values.previewSecrets, "Whoever can push can read everything in a preview."),
+    checkField("previewSecrets", "Copy its environment variables and secrets", values.previewSecrets, "Anyone who can push can read everything in a preview."),
     domain,
   ];
   const token = field("forgeToken", "Token for commit statuses", h("input", { type: "password", autocomplete: "new-password", placeholder: values.forgeToken ? "unchanged" : "none" }),

@@ -8,7 +8,7 @@ import { checkField, dialog, field, textInput, toast } from "./ui.js";
 
 export function rename(name) {
   const newName = field("name", "New name", textInput(), "A name with a dot is also the app's domain.");
-  const redirect = checkField("redirect", `Redirect ${name} to the new domain`, false, "Otherwise the old domain stops answering.");
+  const redirect = checkField("redirect", `Redirect ${name} to the new domain`, false, "Otherwise the old domain is no longer served.");
   dialog({
     title: `Rename ${name}`, ok: "Rename", fields: name.includes(".") ? [newName, redirect] : [newName],
     body: h("p", "It keeps its data, releases, logs and backups. The app restarts, and its visitors wait meanwhile."),

@@ -16,7 +16,7 @@ export function accessFields({ apps = null, readOnly = false } = {}, { alwaysLim
   const scope = field("scope", "Access", h("select", !alwaysLimited && h("option", { value: "" }, "The whole server"),
     h("option", { value: "apps", selected: Boolean(apps) }, "Only some apps")));
   const choices = h("div", h("div.choices", { role: "group", "aria-label": "Apps" }, boxes.map((box) => h("label.inline", box, box.value))),
-    h("p.doc", "A developer deploys, restarts, and sets variables and commands, so can read all of an app's data."));
+    h("p.doc", "A developer can deploy, restart, and set environment variables and commands, and can therefore read all of an app's data."));
   const viewer = checkField("readOnly", "Read-only: can't see settings or change anything", readOnly);
   const showChoices = () => show(choices, scope.control.value);
   scope.control.addEventListener("change", showChoices);

@@ -33,13 +33,13 @@ function machineFigures({ disks, memoryBytes, freeMemoryBytes, load, cores, cpuP
   return [
     ...disks.filter((disk) => disk.totalBytes).map((disk) => room(disks.length > 1 ? `Disk ${disk.path}` : "Disk", disk.freeBytes, disk.totalBytes)),
     room("Memory", freeMemoryBytes, memoryBytes),
-    { label: "Load", share: cpuPercent / 100, value: load[0].toFixed(2), detail: `${count(cores, "processor")}, ${Math.round(cpuPercent)} % busy` },
+    { label: "Load", share: cpuPercent / 100, value: load[0].toFixed(2), detail: `${count(cores, "CPU")}, ${Math.round(cpuPercent)} % busy` },
   ];
 }
 
 function backupFigure({ state, good, running, sameMachine, gaps = [] }) {
   const detail = {
-    off: "backups are turned off", none: "restic is not installed", failed: "the last try, or its test, has failed", late: "the next one is overdue",
+    off: "backups are turned off", none: "restic is not installed", failed: "the last backup, or its test, has failed", late: "the next one is overdue",
   }[state] ?? `${gaps.length ? "not complete; " : ""}kept on ${sameMachine ? "this server only" : "another server"}`;
   return {
     label: "Last backup", href: "#/backups", value: good ? ago(good) : "none", detail: running ? `${running} …` : detail,

@@ -11,7 +11,7 @@ const FORWARDERS = { g: "routed", i: "tunnel", m: "NAT", r: "relayed" };
 const SCHEDULERS = { wlc: "the least busy server", wrr: "each server in turn", sh: "the same server for each client address", fo: "the first server that is up" };
 const CHECKS = { "": "none", tcp: "TCP connection", http: "HTTP request", https: "HTTPS request" };
 
-const NONE = "No load-balanced services yet. A service passes the TCP or UDP connections to one address on to several servers. Sites need none.";
+const NONE = "No load-balanced services yet. A service passes the TCP or UDP connections to one address on to several servers. Apps don't need one.";
 
 const path = (id, ...rest) => ["/services", encodeURIComponent(id), ...rest].join("/");
 const numberInput = (value, min = 1, max = 65535) => h("input", { type: "number", min, max, value });
@@ -24,7 +24,7 @@ const options = (labels) => h("select", Object.entries(labels).map(([value, labe
  */
 function serviceFields(current = { scheduler: "wlc" }) {
   const checkType = current.check ? current.check.type ?? "tcp" : "";
-  const host = field("host", "Address", textInput("203.0.113.10"), "An address of this machine; 0.0.0.0 means all of them.");
+  const host = field("host", "Address", textInput("203.0.113.10"), "An address of this server; 0.0.0.0 means all of them.");
   const port = field("port", "Port", numberInput(current.port ?? ""));
   const scheduler = field("scheduler", "Connections go to", options({ [current.scheduler]: current.scheduler, ...SCHEDULERS }));
   const check = field("check", "Health check", options({ [checkType]: checkType, ...CHECKS }));
@@ -69,7 +69,7 @@ async function changeService(id, load) {
 
 function addServer(id, load) {
   const sites = [...apps.values()].filter((app) => isSite(app) && app.port).map((app) => app.name).sort();
-  const app = field("app", "Server", h("select", h("option", { value: "" }, "another machine"), sites.map((name) => h("option", name))));
+  const app = field("app", "Server", h("select", h("option", { value: "" }, "another server"), sites.map((name) => h("option", name))));
   const host = field("host", "Address", textInput("10.0.0.11"));
   const port = field("port", "Port", numberInput(""));
   const weight = field("weight", "Weight", numberInput(1, 0), "Its share of the connections; 0 gets no new ones.");

@@ -13,7 +13,7 @@ export const cautions = (snapshot) => [
   ...snapshot.gaps.map((gap) => `Not in that snapshot: ${gap.text}.`),
   snapshot.excluded.length && `Excluded from that snapshot, and left unchanged: ${snapshot.excluded.join(", ")}.`,
   snapshot.inProgress && "That snapshot is still in progress; the restore waits for it.",
-  snapshot.fuller && `The snapshot ${snapshot.fuller}, from a later attempt, has more.`,
+  snapshot.fuller && `The snapshot ${snapshot.fuller}, from a later attempt, is more complete.`,
   snapshot.doubtful && "An earlier failed update, which had no snapshot, may have changed that data.",
 ].filter(Boolean);
 
@@ -31,10 +31,10 @@ const confirmRestore = (name, snapshot) => dialog({
 });
 
 const confirmRemoval = (name, snapshot, reload) => dialog({
-  title: "Remove this snapshot for good?", ok: "Remove", tone: "danger",
+  title: "Remove this snapshot permanently?", ok: "Remove", tone: "danger",
   body: h("div", h("p", `It is from ${dateTime(snapshot.time)}, ${occasion(snapshot)}.`),
     (snapshot.kind === "replaced" || snapshot.hasLosses) && h("p", "It may have data that exists nowhere else."),
-    snapshot.previous && h("p", "It is the one that a rollback with data returns to.")),
+    snapshot.previous && h("p", "A rollback with data would restore this snapshot.")),
   submit: async () => {
     await request("DELETE", appPath(name, "copies", snapshot.name));
     toast("Snapshot removed");

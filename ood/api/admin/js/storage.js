@@ -8,7 +8,7 @@ import { grid } from "./ui.js";
 
 /** ood answers from its cache, so asking is cheap. */
 const RELOAD_MS = 5000;
-const KINDS = { data: "Data", directory: "Its directory", databases: "Databases", releases: "Releases", snapshots: "Snapshots", caches: "Build caches", logs: "Logs" };
+const KINDS = { data: "Data", directory: "App directory", databases: "Databases", releases: "Releases", snapshots: "Snapshots", caches: "Build caches", logs: "Logs" };
 const BACKUP_NOTES = { failed: "; the last attempt failed", late: "; the next one is overdue", off: "; backups are off" };
 
 function largest(use) {
@@ -18,7 +18,7 @@ function largest(use) {
 
 function total({ uses, measured, measuring }) {
   if (!measured) return measuring ? "Being measured …" : "Not measured yet";
-  return `${bytes(uses.reduce((sum, use) => sum + use.bytes, 0))} in all, measured ${ago(measured)}`;
+  return `${bytes(uses.reduce((sum, use) => sum + use.bytes, 0))} in total, measured ${ago(measured)}`;
 }
 
 /** Only for administrators: others may not see the names of the app's directories. */

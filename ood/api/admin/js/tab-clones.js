@@ -14,7 +14,7 @@ function clone(original) {
   const name = field("name", "Name", textInput(original.includes(".") ? `staging.${original}` : `${original}-staging`));
   const ref = field("ref", "Branch, tag or commit", textInput("the current release"));
   const data = checkField("data", "Copy its files and databases", true);
-  const secrets = checkField("secrets", "Copy its variables and secrets", true, "Replace production's keys before you give somebody access to the clone.");
+  const secrets = checkField("secrets", "Copy its environment variables and secrets", true, "Replace production's keys before you give somebody access to the clone.");
   dialog({
     title: `Clone ${original}`, ok: "Clone", fields: [name, ref, data, secrets],
     body: h("p", `The clone has a password, runs no jobs, gets no backups, and can't connect to other servers. ${original} keeps serving.`),
@@ -45,7 +45,7 @@ export async function clonesTab(root, original) {
     stateColumn,
     ["", "acts", customCell(({ name }) => [button("Refresh", () => refresh(original, name), { class: "btn changes", "aria-label": `Refresh ${name}` })])],
   ], (app) => app.name);
-  const none = empty(rights.isLimited ? "You have access to no clone of this app." : "No clones yet. A clone is an isolated copy of the app and its data, such as for staging.");
+  const none = empty(rights.isLimited ? "You don't have access to any clones of this app." : "No clones yet. A clone is an isolated copy of the app and its data, such as for staging.");
   const add = button("Clone", () => clone(original), { picture: "plus" });
   root.append(h("div.heading", h("h2", "Clones"), h("div.actions", add)), job.node, table.node, none, previews.node);
   return {

@@ -49,8 +49,8 @@ function load(database) {
   });
   dialog({
     title: `Replace everything in ${databaseName(database)}?`, ok: "Load", tone: "danger", fields: [file],
-    body: h("p", database.external ? "ood keeps a snapshot of the present contents, and asks first if it can't promise a way back."
-      : "The dump is loaded and checked beside the live database; if that fails, nothing changes. ood keeps a snapshot of the present contents, so you can undo this."),
+    body: h("p", database.external ? "ood keeps a snapshot of the current contents, and asks first if the change can't be undone."
+      : "The dump is loaded and checked beside the live database; if that fails, nothing changes. ood keeps a snapshot of the current contents, so you can undo this."),
     allowed: () => file.control.files.length > 0,
     submit: async () => void run(app, "Uploading", `${file.control.files[0].name} was not loaded`, () => send(file.control.files[0])),
   });
@@ -62,9 +62,9 @@ function remove(database) {
   const confirmation = field("name", `Type ${app} to confirm`, textInput());
   dialog({
     title: `${verb} ${name}?`, ok: verb, tone: "danger", fields: [confirmation],
-    body: h("div", h("p", external ? `ood forgets the login. The data stays on ${database.host}.`
-      : `${app} loses this database with all its data. ood keeps a snapshot first.`),
-    h("p", "Variables with its login are removed, except those that came with the app's release: they stay, but lead to no database.")),
+    body: h("div", h("p", external ? `ood forgets the credentials. The data stays on ${database.host}.`
+      : `${app} loses this database with all its data. ood takes a snapshot first.`),
+    h("p", "Environment variables with its credentials are removed. Those that came with the app's release remain, but stop working.")),
     allowed: () => confirmation.control.value === app,
     submit: async () => void run(app, "Removing the database", `${name} was not removed`, async () => replaced(`${external ? "Forgot" : "Removed"} ${name}`, "Not in the snapshot",
       await actions.unlessUnsafe(verb, (overwrite) => request("POST", path(database, "remove"), { overwrite })))),
@@ -81,7 +81,7 @@ function add(app, taken, done) {
       outcomes.delete(app);
       if (needsRelease) deploy(app, appPath(app, "deploy"), { repeat: true }).catch(showError);
       const next = needsRelease ? "The app is being deployed again to create its tables." : "Restart the app to use it.";
-      toast(`Database added to ${app}`, "ok", [variables.length ? next : "Its usual variables were set already, so the app doesn't use it yet.", ...notes].join(" "));
+      toast(`Database added to ${app}`, "ok", [variables.length ? next : "The usual environment variables were already set, so the app doesn't use it yet.", ...notes].join(" "));
       await done();
     },
   });
@@ -98,7 +98,7 @@ function card(database) {
   return {
     node: h("section.card.stack", { "aria-label": name }, h("div.heading", h("h3", name), h("div.actions", buttons)),
       h("dl.facts", fact("Size", size), fact("Server", h("dd", `${database.machine || database.host}${database.port ? `:${database.port}` : ""}${database.external ? ", not managed by ood" : ""}`)),
-        fact("Login is in", variables))),
+        fact("Credentials in", variables))),
     update(latest) {
       for (const item of buttons) ariaDisable(item, actions.work.has(database.app));
       if (latest === current) return;
@@ -119,7 +119,7 @@ function outcomeCard(app, { title, tone, errors, notes = [], copy, undo }) {
   return h("section", { class: `card stack outcome is-${tone}`, "aria-label": "Result" },
     h("div.heading", h("h3", title), h("div.actions", copy && undo ? button("Undo", confirmUndo) : null, button("Dismiss", () => outcomes.delete(app) && redraw(), { class: "btn quiet" }))),
     errors.map((line) => h("p.error", line)), notes.length ? h("ul.notes", notes.map((line) => h("li", line))) : null,
-    undo ? h("p.doc", "To undo it later, restore the snapshot under Releases, or run: ", h("code", undo)) : null);
+    undo ? h("p.doc", "To undo it later, restore the snapshot under Deployments, or run: ", h("code", undo)) : null);
 }
 
 export async function databaseTab(root, app) {

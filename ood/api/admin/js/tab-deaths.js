@@ -29,7 +29,7 @@ const death = (name) => (item) => {
       item.advice && h("p.advice", item.advice),
       h("p", h("a", { href: logLink(name, item.time) }, "Log at that time")),
       h("p.doc", facts.filter(Boolean).join(" · ")),
-      block("Requests it was working on", requests), block("Stack trace", [...item.stack]), block("Last output", [...item.log])),
+      block("Requests in progress", requests), block("Stack trace", [...item.stack]), block("Last output", [...item.log])),
   };
 };
 
@@ -40,7 +40,7 @@ export async function deathsTab(root, name) {
   const resizeList = h("ul");
   const resizeCard = h("details.card", { hidden: true }, h("summary", "Scaling history"), resizeList);
   const refusalList = h("ul");
-  const refusalCard = h("section.card", { hidden: true }, h("h3", "What the app was not allowed to do"), refusalList);
+  const refusalCard = h("section.card", { hidden: true }, h("h3", "Blocked by the sandbox"), refusalList);
   const faultList = h("ul");
   const faultCard = h("section.card", { hidden: true }, h("h3", "Why the app may fail"), faultList);
   root.append(h("h2.sr-only", "Crashes"), pattern, faultCard, refusalCard, list, none, resizeCard);

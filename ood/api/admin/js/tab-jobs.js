@@ -9,7 +9,7 @@ import { veiled } from "./secrets.js";
 import { button, customCell, dialog, empty, field, grid, showError, stateCell, textInput, toast } from "./ui.js";
 
 const total = ({ workers }, key) => workers.reduce((sum, worker) => sum + (worker[key] ?? 0), 0);
-const commandField = (example) => field("command", "Command", textInput(example), "A shell command. It runs in the app's release, with its user, variables and data.");
+const commandField = (example) => field("command", "Command", textInput(example), "A shell command. It runs in the app's release, with its user, environment variables and data.");
 
 /** `toFields` and `toEntry` convert between an entry of the setting and the values of the fields. */
 const KINDS = [{
@@ -48,7 +48,7 @@ function edit({ setting, noun, example, fields: makeFields, toFields, toEntry },
     allowed: () => chosenName() && fields.every((item) => item.name === "timezone" || item.control.value.trim()),
     submit: async () => {
       const task = chosenName(), key = `${setting}.${task}`;
-      if (!existing && Object.hasOwn(config.values[setting], task)) throw new Error(`The ${noun} ${task} exists already.`);
+      if (!existing && Object.hasOwn(config.values[setting], task)) throw new Error(`The ${noun} ${task} already exists.`);
       const values = Object.fromEntries(fields.map((item) => [item.name, item.control.value.trim()]));
       await config.save({ [key]: toEntry(values), ifUnchanged: { [key]: stored } }).catch((problem) => {
         // The rest of a fault describes the setting's JSON, which this form hides.

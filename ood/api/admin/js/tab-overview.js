@@ -98,7 +98,7 @@ function errorShare({ requests, errors }) {
 /** Requests and errors of today and of the week, and the paths that fail most. */
 function requestTotals(name) {
   const source = polled(() => appPath(name, "traffic"), TRAFFIC_MS);
-  const figures = [["today", " today", "since the server's midnight"], ["week", ", 7 days", "today and the six days before"]].flatMap(([key, when, span]) =>
+  const figures = [["today", " today", "since midnight, server time"], ["week", ", 7 days", "today and the six days before"]].flatMap(([key, when, span]) =>
     [[`Requests${when}`, key, "requests", () => span], [`Errors${when}`, key, "errors", errorShare]])
     .map(([label, key, kind, explain]) => ({ label, key, kind, explain, value: h("p"), detail: h("small") }));
   const table = grid("Paths that fail most", "failing", FAILING_COLUMNS, (row) => `${row.status} ${row.path}`);
@@ -146,7 +146,7 @@ export async function overviewTab(root, name) {
   const charts = CHARTS.map(([title, lines, format, minimum, kinds, unit]) => ({ ...chart(title, lines, format, minimum, unit, (at) => { location.hash = logLink(name, at); }), kinds }));
   const urls = h("dd.urls");
   let known = "";
-  const values = Object.fromEntries(["Repository", "Source", "Commit", "Node.js", "Machines", "Directory", "Port", "User", "Schedule", "Next run", "Last run", "Databases", "Last good backup", "HTTPS", "Requests pass through ood"].map((label) => [label, h("dd")]));
+  const values = Object.fromEntries(["Repository", "Source", "Commit", "Node.js", "Servers", "Directory", "Port", "User", "Schedule", "Next run", "Last run", "Databases", "Last good backup", "HTTPS", "Requests pass through ood"].map((label) => [label, h("dd")]));
   const pairs = Object.entries(values).map(([label, node]) => h("div", h("dt", label), node));
   let databases = "";
   if (!rights.isLimited) request("GET", "/databases").then((known) => {
@@ -182,7 +182,7 @@ export async function overviewTab(root, name) {
         urls.replaceChildren(...siteUrls(app).map((url) => h("a", { href: url, target: "_blank", rel: "noopener noreferrer" }, url)));
         if (!joined) urls.append("–");
       }
-      const facts = { Machines: app.machines?.map(({ name, online, wanted, state }) => `${name} ${wanted ? `${online}/${wanted}` : state}`).join(", "), Directory: app.cwd, Port: app.type === "node" ? app.port : "", User: app.user, HTTPS: https(app.certificate),
+      const facts = { Servers: app.machines?.map(({ name, online, wanted, state }) => `${name} ${wanted ? `${online}/${wanted}` : state}`).join(", "), Directory: app.cwd, Port: app.type === "node" ? app.port : "", User: app.user, HTTPS: https(app.certificate),
         Schedule: app.job?.schedule, "Next run": app.job?.nextRun && dateTime(app.job.nextRun), "Last run": lastRun(app.job?.lastRun), Databases: databases,
         ...codeFacts(app, releases.get(app.release)?.releases.find(({ current }) => current)),
         "Last good backup": storage.lastBackup(),

@@ -23,15 +23,15 @@ function rehearse(name, typedRef) {
 
 function rehearsalReport({ migrationMs, responses, gone, columns, rows, unchecked, oldReleaseFault }) {
   const warning = (items) => items.length > 0 && h("b.warn", items.join(", "));
-  const statuses = Object.entries(responses).map(([page, status]) => `${page} answers ${status}`).join(", ");
+  const statuses = Object.entries(responses).map(([page, status]) => `${page} returns ${status}`).join(", ");
   return h("dl.facts", factRows({
     Migration: migrationMs === null ? "no release command ran" : ms(migrationMs),
-    "Tables and columns gone": warning(gone) || "none",
+    "Tables and columns dropped": warning(gone) || "none",
     "Columns converted": warning(columns.filter((text) => !gone.some((column) => text.startsWith(`${column} (`)))),
-    "Rows gone": warning(rows) || "none",
+    "Rows deleted": warning(rows) || "none",
     "Not checked": warning(unchecked),
-    "New release": statuses || "not started, because it is no server",
-    "Old release": statuses && (oldReleaseFault ? h("b.bad", `fails on the new schema: ${oldReleaseFault}`) : "answers on the new schema"),
+    "New release": statuses || "not started, because it doesn't serve requests",
+    "Old release": statuses && (oldReleaseFault ? h("b.bad", `fails on the new schema: ${oldReleaseFault}`) : "works on the new schema"),
   }));
 }
 
@@ -40,7 +40,7 @@ function deployForm(name) {
     "A git URL, or the path of a directory or archive on the server.");
   const ref = field("ref", "Branch, tag or commit", textInput(), "For git repositories; a commit's short ID is enough.");
   const build = field("build", "Run the package's build script", h("input", { type: "checkbox" }));
-  const skip = field("snapshot", "Take no snapshot of its data first", h("input", { type: "checkbox" }));
+  const skip = field("snapshot", "Skip the snapshot", h("input", { type: "checkbox" }));
   const file = archive(source);
   const progress = h("span.summary", { role: "status" });
   const fields = [source, ref, file, build, skip];

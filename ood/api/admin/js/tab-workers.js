@@ -6,7 +6,7 @@ import { bytes, duration, ms, number, percent } from "./format.js";
 import { cluster } from "./live.js";
 import { button, dialog, empty, field, grid, stateCell, toast } from "./ui.js";
 
-const WAYS = { guard: "directly", cluster: "through Node's cluster", port: "on its port" };
+const WAYS = { guard: "directly", cluster: "through the Node.js cluster module", port: "on its port" };
 const STATE = ["State", "", stateCell((row) => row.state, (row) => row.reason)];
 const WORKER_COLUMNS = [
   ["Worker", "n", (row) => row.instance],
@@ -46,7 +46,7 @@ function signal(name) {
 }
 
 export function workersTab(root, name) {
-  const columns = cluster.machines.length ? [["Machine", "name", (row) => row.machine], ...WORKER_COLUMNS] : WORKER_COLUMNS;
+  const columns = cluster.machines.length ? [["Server", "name", (row) => row.machine], ...WORKER_COLUMNS] : WORKER_COLUMNS;
   const workers = grid("Workers", "", columns, (row) => `${row.machine} ${row.instance} ${row.pid}`);
   const upstreams = grid("Servers", "", UPSTREAM_COLUMNS, (row) => row.address);
   const none = empty();

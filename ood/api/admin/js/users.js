@@ -13,7 +13,7 @@ const PASSWORD_HINT = "At least 8 characters.";
 
 async function checkIsNew(user) {
   const { users } = await request("GET", "/users");
-  if (users.some((known) => known.name === user)) throw new Error(`${user} exists already. To change the password or the access, use the buttons in the list.`);
+  if (users.some((known) => known.name === user)) throw new Error(`${user} already exists. To change the password or the access, use the buttons in the list.`);
 }
 
 /** Create an invitation, and show its link. */
@@ -92,7 +92,7 @@ export async function usersView(root) {
     ["Access", "source", accessText],
     ["", "acts", rowActions(() => load())],
   ], (user) => user.name);
-  const none = empty("No users yet: logging in takes the token or a link from ood web. Add a user for each colleague.");
+  const none = empty("No users yet: logging in requires the token or a link from ood web. Add a user for each colleague.");
   const tokens = tokenList();
   root.append(heading("Users", button("Invite", () => inviteNew(load)), button("Add user", () => add(load), { class: "btn primary", picture: "plus" })), table.node, none, tokens.node);
   async function load() {
