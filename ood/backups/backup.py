@@ -54,11 +54,11 @@ async def make(context: BackupContext, progress: Progress) -> None:
     :raises OodError: the backup is incomplete.
     """
     if context.place == OFF:
-        raise BackupError("backups are off", "to create some: ood backup --to PLACE")
+        raise BackupError("backups are off", "to turn them on: ood backup --to REPOSITORY")
     if context.is_out():
         raise BackupError(
-            "this machine was removed from its cluster, and has no sites to save",
-            "to get back those that it had, with their data: sudo ood cluster leave --force",
+            "this server was removed from its cluster and has no apps to back up",
+            "to recover its apps and their data: sudo ood cluster leave --force",
         )
     record, now = context.record, context.wall().replace(microsecond=0)
     if record.record.tried is not None and now <= record.record.tried < now + 60 * SECOND:
@@ -68,7 +68,7 @@ async def make(context: BackupContext, progress: Progress) -> None:
     failures, names = Failures(), context.local_apps
     try:
         with disk_errors():
-            progress("opening the place")
+            progress("opening the backup repository")
             restic = await _open(context)
             await _Backup(context, restic, now, failures).run(progress, interrupted=interrupted)
     except OodError as error:
@@ -175,7 +175,9 @@ class _Backup:
         gaps = {**record.record.gaps, **{site: self._gaps.get(site, ()) for site in listed}}
         record.change(gaps={site: gaps[site] for site in ("", *sites) if gaps.get(site)})
         self._note_saved(present, (record.record.saved or {}).keys() - listed)
-        lost = BackupError(f"its snapshot isn't in {self._context.place}", "look at that place")
+        lost = BackupError(
+            f"its backup is missing from {self._context.place}", "check the backup repository"
+        )
         errors = {
             name: known.setdefault(name, lost)
             for site, name in ((site, site or SETTINGS) for site in ("", *sites))
@@ -262,7 +264,7 @@ class _Backup:
 
     async def _send(self, directory: Path, tags: tuple[str, ...], size: int) -> None:
         tags += member_tags(self._context.member)
-        with metered("saving copies", total_bytes=size) as meter:
+        with metered("sending data", total_bytes=size) as meter:
             on_line = partial(note_status, meter)
             await self._space.watch(lambda: self._restic.save(directory, self._time, tags, on_line))
 
@@ -304,7 +306,11 @@ def _incomplete(errors: Mapping[str, OodError], saved: int) -> OodError:
     """Return the error of a backup in which ``saved`` sites succeeded."""
     text = "; ".join(f"{name}: {error.message}" for name, error in errors.items())
     if saved:
-        text += "; the other site is saved" if saved == 1 else f"; {saved} others are saved"
+        text += (
+            "; the other app was backed up"
+            if saved == 1
+            else f"; {saved} other apps were backed up"
+        )
     first = next(iter(errors.values()))
     return (NoRoomError if isinstance(first, NoRoomError) else IncompleteError)(text, first.hint)
 

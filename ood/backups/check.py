@@ -35,7 +35,7 @@ async def check(context: BackupContext, progress: Progress) -> None:
         The record, which read-only users see, doesn't.
     """
     if context.place == OFF:
-        raise BackupError("backups are off", "to create some: ood backup --to PLACE")
+        raise BackupError("backups are off", "to turn them on: ood backup --to REPOSITORY")
     try:
         with disk_errors():
             await _check_all(context, progress)
@@ -63,7 +63,7 @@ async def check_again(context: BackupContext, progress: Progress) -> None:
         try:
             await check_unattended(context, progress)
         except BackupError as error:
-            message = f"the new backup fails its test, too: {error.message}"
+            message = f"the new backup also failed its test: {error.message}"
             raise BackupError(message, error.hint) from None
 
 
@@ -95,7 +95,7 @@ async def _check_all(context: BackupContext, progress: Progress) -> None:
         texts.append(f"there is no backup of {', '.join(missing)}")
     if errors or texts:
         passed = sum(snapshot.site not in errors for snapshot in found.sites)
-        texts += [f"{passed} of {len(found.sites) + len(missing)} sites passed"] if passed else []
+        texts += [f"{passed} of {len(found.sites) + len(missing)} apps passed"] if passed else []
 
         def message(reason: Callable[[OodError], str]) -> str:
             lines = (

@@ -163,7 +163,9 @@ class BackupContext:
         if snapshot.site not in self.apps:
             return ()
         site = msgspec.json.decode((directory / SITE_FILE).read_bytes(), type=_Links)  # noqa: TID251 - ood's own record
-        links = (Gap(app=snapshot.site, text=f"it has a link to {path}") for path in site.outside)
+        links = (
+            Gap(app=snapshot.site, text=f"the target of a symlink, {path}") for path in site.outside
+        )
         return (*await self.data.gaps(snapshot.site), *links)
 
     def stranded_databases(self) -> list[Gap]:
@@ -171,9 +173,9 @@ class BackupContext:
         return [
             Gap(
                 app=name,
-                text=f"its database in {TITLES.get(engine, engine)}, because it doesn't run on "
-                f"{self.member}, where that is",
-                hint=f"add {self.member} to its setting machines, or save a dump yourself: "
+                text=f"its {TITLES.get(engine, engine)} database, which is on {self.member}, "
+                "where the app doesn't run",
+                hint=f"add {self.member} to the app's machines setting, or save a dump yourself: "
                 f"ood database dump {quote(name)} FILE",
             )
             for name, app in self.apps.items()
@@ -197,10 +199,10 @@ class BackupContext:
         return tuple(
             Gap(
                 app=site,
-                text=f"its database in {TITLES.get(engine, engine)}, which only the backups of "
-                f"{machine} have",
-                hint=f"ood restore {quote(site)} --machine {quote(machine)}, with --from PLACE if "
-                "they are kept elsewhere",
+                text=f"its {TITLES.get(engine, engine)} database, which is only in the backups of "
+                f"{machine}",
+                hint=f"ood restore {quote(site)} --machine {quote(machine)}, with --from "
+                "REPOSITORY if they are kept elsewhere",
             )
             for engine, machine in sorted(machines.items())
             if all(dump.engine != engine for dump in dumps.databases)

@@ -32,11 +32,14 @@ _DAMAGED = re.compile(
     r"ciphertext verification failed|Load\(<data/.*(?:no such file|ReadFull: unexpected EOF)"
 )
 HINTS: Mapping[str, str] = {
-    "Host key verification failed": "connect once by hand, as the user that ood runs as, to accept "
-    "its key: sudo ssh USER@HOST",
-    "Permission denied (": "give that server this machine's key: sudo ssh-copy-id USER@HOST",
+    "Host key verification failed": (
+        "connect once as the user that ood runs as, to accept the host key: sudo ssh USER@HOST"
+    ),
+    "Permission denied (": (
+        "install this server's SSH key on the backup server: sudo ssh-copy-id USER@HOST"
+    ),
     "Permission denied": "specify a directory that ood can write to",
-    "Access Key Id": "write the place's access key into ~/.aws/credentials of ood's user",
+    "Access Key Id": "add the repository's access key to ~/.aws/credentials of ood's user",
     "request signature": "check the secret key in ~/.aws/credentials of ood's user",
     "rclone": "install and set up rclone: sudo apt install rclone && sudo rclone config",
 }
@@ -44,8 +47,8 @@ HINTS: Mapping[str, str] = {
 
 
 BY_HAND = (
-    "check that the server accepts this machine's key: sudo ssh USER@HOST; to install the key: "
-    "sudo ssh-copy-id USER@HOST"
+    "check that the backup server accepts this server's SSH key: sudo ssh USER@HOST; to install "
+    "the key: sudo ssh-copy-id USER@HOST"
 )
 """Advice for SSH failures: restic may exit before it shows ssh's message."""
 
@@ -53,22 +56,26 @@ HELPERS = ("subprocess ssh: ", "rclone: ")
 """Prefixes of output from restic's subprocesses, which gives the real cause of an error."""
 
 
-SILENT_HINT = "check that it is running, and the network"
+SILENT_HINT = "check that the backup server is running and reachable"
 
 
 def error_of(result: CommandResult, place: str) -> BackupError:
     """Return the error of a restic that has failed, from its last lines without :data:`NOISE`."""
     text = "\n".join(result.lines)
     if "wrong password or no key found" in text:
-        hint = "check the recovery key: ood backup key shows it on the machine that made them"
+        hint = (
+            "to show the right key, run this on the server that created the backups: ood backup key"
+        )
         return WrongKeyError(f"this recovery key doesn't open the backups in {place}", hint)
     if "Is there a repository at the following location" in text and _MISSING.search(text):
-        return NoRepositoryError(f"there are no backups in {place}", "is this the right place?")
+        return NoRepositoryError(
+            f"there are no backups in {place}", "check the repository's path or URL"
+        )
     if "repository is already locked" in text:
         return LockedError(f"{place} is in use")
     unreadable = [item for item in map(_unreadable, result.lines) if item]
     if unreadable:
-        return BackupError(f"can't read {', '.join(unreadable)}", "look at the disk")
+        return BackupError(f"can't read {', '.join(unreadable)}", "check the disk")
     if _FULL.search(text):
         local = None if is_elsewhere(place) else Path(place)
         return NoRoomError(f"there is no space left in {place}", "free some space there", local)
@@ -80,18 +87,18 @@ def error_of(result: CommandResult, place: str) -> BackupError:
 def _other_error(result: CommandResult, place: str, text: str) -> BackupError:
     """Return an error that no caller treats specially."""
     if "read-only file system" in text:
-        return BackupError(f"{place} is on a read-only disk", "look at that disk")
+        return BackupError(f"{place} is on a read-only disk", "check how the disk is mounted")
     if _DAMAGED.search(text):
         return BackupError(
             f"data in {place} is damaged, and new backups there would reuse it",
-            "keep that place for what is still sound, and continue in a new one: "
-            "ood backup --to PLACE",
+            "keep this repository for its undamaged backups, and switch to a new one: ood backup "
+            "--to REPOSITORY",
         )
     for pattern, hint in HINTS.items():
         if pattern in text:
             return BackupError(f"can't use {place}: {_reason(result)}", hint)
     hint = BY_HAND if place.startswith("sftp:") else ""
-    return BackupError(f"restic failed with {place}: {_reason(result)}", hint)
+    return BackupError(f"restic failed on {place}: {_reason(result)}", hint)
 
 
 def _reason(result: CommandResult) -> str:

@@ -52,7 +52,7 @@ class Mounts:
                 )
                 return result
             self._hanging.add(directory)
-        raise SilentError(f"the disk of {directory} doesn't respond", "look at its mount")
+        raise SilentError(f"the disk of {directory} doesn't respond", "check its mount")
 
 
 class DiskSpace:
@@ -124,7 +124,8 @@ def _room_for_backups(place: Path, scratch: Path) -> float:
 def _no_room(directory: Path, free: float) -> NoRoomError:
     size = f"{free / 1e9:.1f} GB" if free >= 1e9 else f"{max(free, 0) / 1e6:.0f} MB"
     return NoRoomError(
-        f"the disk of {directory} has too little space: {size} besides the reserve for the sites",
-        "free some space there, or keep backups elsewhere: ood backup --to PLACE",
+        f"the disk of {directory} has too little space: {size} free, not counting the reserve for "
+        "apps",
+        "free some space there, or keep backups elsewhere: ood backup --to REPOSITORY",
         directory,
     )

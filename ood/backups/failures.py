@@ -23,7 +23,7 @@ def disk_errors() -> Iterator[None]:
         yield
     except OSError as error:
         reason = f"can't use {error.filename or 'the disk'}: {error.strerror}"
-        raise BackupError(reason, remedy(error, "look at the disk")) from None
+        raise BackupError(reason, remedy(error, "check the disk")) from None
 
 
 class Failures:
@@ -47,5 +47,5 @@ class Failures:
             self.errors[name] = error
         except Exception as error:
             self.log.failure("unexpected error with {name}", name=name)
-            reason = f"ood has failed with {type(error).__name__}"
+            reason = f"internal error: {type(error).__name__}"
             self.errors[name] = BackupError(reason, "see the service's log")

@@ -1,4 +1,4 @@
-"""Runs restic with few privileges, and ends it if its repository stops responding."""
+"""Runs restic with few privileges, and stops it if its repository stops responding."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ class ResticProcesses:
         """:param may_skip: whether a backup succeeds even if some files can't be read."""
         restic = shutil.which("restic")
         if restic is None:
-            raise BackupError("restic, which keeps backups, is not installed", INSTALL)
+            raise BackupError("backups need restic, which is not installed", INSTALL)
         account = accounts.find(None, None)
         remote = is_elsewhere(self._place)
         argv = (

@@ -72,7 +72,7 @@ class Repositories:
         elif not self.key(place):
             raise KeyNeededError(
                 f"the backups in {place} need their recovery key",
-                "ood backup key shows it on the machine that made them",
+                "to show the key, run this on the server that created the backups: ood backup key",
             )
         return self._restic(place, file)
 
@@ -92,7 +92,7 @@ class Repositories:
         except WrongKeyError as error:
             if known:
                 raise
-            hint = "give their key with --key-file, or choose another directory"
+            hint = "pass their recovery key with --key-file, or choose another directory"
             raise KeyNeededError(f"there are already other backups in {place}", hint) from error
         except NoRepositoryError:
             file = recovery_key(self._home, place)
@@ -136,5 +136,5 @@ def _write(file: Path, key: str) -> None:
 
 
 def _unusable(path: Path, error: OSError) -> OodError:
-    hint = remedy(error, "specify a location that ood can write to: ood backup --to PLACE")
+    hint = remedy(error, "specify a location that ood can write to: ood backup --to REPOSITORY")
     return OodError(f"can't write {path}: {error.strerror}", hint)

@@ -237,8 +237,8 @@ class Restic:
             else:
                 return
         raise UnavailableError(
-            f"another machine has been using {self._place} for a long time",
-            "the next backup tries again",
+            f"another server has been using {self._place} for a long time",
+            "the next backup will try again",
         )
 
     async def _remove_stale_locks(self) -> bool:

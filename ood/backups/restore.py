@@ -1,4 +1,4 @@
-"""Restores sites from a backup, and keeps a copy of what they replace."""
+"""Restores sites from a backup, and keeps a snapshot of the replaced data."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ async def restore(order: RestoreOrder, context: BackupContext, progress: Progres
 
     :raises OodError: there is no such backup, or the only requested site failed.
     """
-    progress("looking at the backups")
+    progress("reading the backups")
     with disk_errors():
         work = await _prepare(order, context)
         if order.path:
@@ -52,7 +52,9 @@ async def restore(order: RestoreOrder, context: BackupContext, progress: Progres
 
 async def _prepare(order: RestoreOrder, context: BackupContext) -> _Restore:
     if order.directory and len(order.sites) != 1:
-        raise InvalidError([Fault("sites", "are not one site", "one, for a directory")])
+        raise InvalidError(
+            [Fault("sites", "must name exactly one app", "one app, if directory is set")]
+        )
     if order.path and (order.directory or len(order.sites) != 1 or "\0" in order.path):
         raise InvalidError(
             [Fault("path", "can't be restored", "one app's path, without directory")]
@@ -173,7 +175,7 @@ class _Restore:
         async with context.locked(name):
             gaps = tuple(await context.files_elsewhere(name))
             result = await context.with_room(attempt)
-        progress("waiting for the app to answer")
+        progress("waiting for the app to respond")
         return Restored(
             time=time,
             sites=(name,),
@@ -206,7 +208,7 @@ class _Restore:
                 await context.configure(None, {"backupTo": self._place})
                 context.adopt(self._place)
                 context.record.change(wanted=True, since=context.wall())
-        progress("waiting for the sites to answer")
+        progress("waiting for the apps to respond")
         back = [saved.site for saved in self._back]
         return self._result(await context.unanswering([*self._results, *back]))
 
@@ -260,7 +262,7 @@ class _Restore:
             missing = context.missing_databases(name, directory)
             if missing and not overwrite:
                 error = UnsafeError(f"this backup of {name} lacks {missing[0].text}")
-                error.hint = f"{missing[0].hint}; for its files alone, add --overwrite"
+                error.hint = f"{missing[0].hint}; to restore only the files, add --overwrite"
                 raise error
             missing += tuple(await context.files_elsewhere(name))
             self._results[name] = await context.data.load(
@@ -273,8 +275,9 @@ class _Restore:
         earlier = [found for found in self._found.machine.snapshots if found.time < saved.time]
         if saved.is_partial and (whole := last_whole(earlier, saved.site)):
             raise UnsafeError(
-                f"this backup of {saved.site} lacks its directory; to get both that and the newer "
-                f"data, restore it with --at {quote(name_of(whole.time))} first, and then this one"
+                f"this backup of {saved.site} lacks the app's directory; to get both the "
+                f"directory and the newer data, restore with --at {quote(name_of(whole.time))} "
+                "first, then restore this backup"
             )
 
     async def _restore_settings(self, saved: Snapshot) -> None:
@@ -298,13 +301,17 @@ class _Restore:
                     lambda present: msgspec.structs.replace(present, services=document.services)
                 )
             elif document.services and document.services != context.store.document.services:
-                self._notes.append("The balancer keeps this machine's services; see: ood lb")
+                self._notes.append(
+                    "Kept this server's load balancer services. To list them: ood lb"
+                )
             users, present_users = directory / USERS_FILE, context.home / USERS_FILE
             if users.exists() and not present_users.exists():
                 replace_file(present_users, users.read_bytes())
                 context.users_changed()
             elif users.exists() and users.read_bytes() != present_users.read_bytes():
-                self._notes.append("The web page keeps this machine's users; see: ood user list")
+                self._notes.append(
+                    "Kept this server's web interface users. To list them: ood user list"
+                )
             self._note_done(saved, await context.gaps_in(saved, directory))
 
     def _note_done(self, saved: Snapshot, gaps: Sequence[Gap]) -> None:
@@ -333,7 +340,7 @@ class _Restore:
             time=stamp(self._found.time),
             sites=tuple(results),
             failed={
-                **dict.fromkeys(self._found.missing, "there is no backup of it"),
+                **dict.fromkeys(self._found.missing, "no backup was found"),
                 **{name: str(error) for name, error in errors.items()},
             },
             replaced=tuple(name for name in results if name in self._existing),
@@ -366,8 +373,8 @@ def _make_directory(directory: Path) -> None:
     """
     try:
         if userfiles.owner_of(directory.parent) != os.geteuid():
-            hint = "specify a directory that only ood's user can change, such as /root/site"
-            raise BackupError(f"others could redirect what is written to {directory}", hint)
+            hint = "specify a directory that only ood's user can change, such as /root/restored"
+            raise BackupError(f"other users could redirect the files written to {directory}", hint)
         directory.mkdir(mode=0o700)
     except OSError as error:
         raise BackupError(f"can't write {directory}: {error.strerror}") from None

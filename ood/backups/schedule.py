@@ -104,7 +104,7 @@ class Schedule:
         try:
             await self._make()
         except OodError as error:
-            self.log.warn("the backup has failed: {error}", error=str(error))
+            self.log.warn("the backup failed: {error}", error=str(error))
             self._retry_later()
             # The other sites are saved, and are tested once a night.
             if not isinstance(error, IncompleteError) or self._file.record.failures > 1:
@@ -113,7 +113,7 @@ class Schedule:
             try:
                 await self._check()
             except OodError as error:
-                self._report_failure(f"The test of the last backup has failed: {error.message}")
+                self._report_failure(f"The test of the last backup failed: {error.message}")
 
     def _retry_later(self) -> None:
         """Schedule another attempt; after the last one, notify the user."""
@@ -123,7 +123,7 @@ class Schedule:
             pause = plan.RETRY_SECONDS[failures - 1]
             self._retry = self._clock.callLater(pause, self._begin)
             return
-        self._report_failure(f"The backup has failed: {record.error}")
+        self._report_failure(f"The backup failed: {record.error}")
 
     def _cancel_retry(self) -> None:
         if self._retry is not None and self._retry.active():
@@ -135,7 +135,11 @@ class Schedule:
         record = self._file.record
         times = {"good": record.good, "tried": record.tried, "checked": record.checked}
         known = {kind: stamp(time) for kind, time in times.items() if time is not None}
-        last = f"The last good one is from {known['good'][:10]}" if record.good else "There is none"
+        last = (
+            f"The last good backup is from {known['good'][:10]}"
+            if record.good
+            else "There is no good backup"
+        )
         self._events.publish("backup", f"{text}. {last}.", outcome="failed", **known)
 
     def report_recovery(self) -> None:
@@ -143,4 +147,4 @@ class Schedule:
         record = self._file.record
         if record.notified and not (record.error or record.fault):
             self._file.change(notified=False)
-            self._events.publish("backup", "Backups work again.", outcome="recovered")
+            self._events.publish("backup", "Backups are working again.", outcome="recovered")

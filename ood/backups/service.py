@@ -197,7 +197,7 @@ class Backups(TaskService):
             (record.error, record.hint) if record.error else (record.fault, record.fault_hint)
         )
         if not installed:
-            error, hint = "restic, which keeps backups, is not installed", INSTALL
+            error, hint = "backups need restic, which is not installed", INSTALL
         following = self._schedule.next if installed else None
         is_new = record.place and place not in {OFF, record.place}  # nothing is saved there yet
         if is_new and not error:

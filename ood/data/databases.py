@@ -1,4 +1,4 @@
-"""The databases of all sites, in ``databases.json`` of ood's home."""
+"""The databases of all sites, in ``databases.json`` in the state directory."""
 
 from __future__ import annotations
 
@@ -114,7 +114,7 @@ class Databases(Service):
             try:
                 self._known = msgspec.json.decode(path.read_bytes(), type=_Record)  # noqa: TID251 - ood's own record
             except (OSError, msgspec.MsgspecError) as error:
-                reason = f"can't read the sites' databases {path}: {error}"
+                reason = f"can't read the apps' databases {path}: {error}"
                 raise StartupError(reason, "restore the file from a backup") from None
 
     @cached_property
@@ -184,7 +184,7 @@ class Databases(Service):
         try:
             await engine.check(login)  # only its creator has its password
         except OodError as error:
-            self.log.info("{database} is not there: {why}", database=login, why=str(error))
+            self.log.info("{database} doesn't exist: {why}", database=login, why=str(error))
             return False
         return True
 
@@ -221,7 +221,7 @@ class Databases(Service):
             known = ", ".join(sorted(self._makers))
             hint = f"there: {known}"
             if "sqlite" in name.lower():
-                hint = "leave it out: ood keeps a site's SQLite files with its other data"
+                hint = "SQLite needs no setup: ood keeps an app's SQLite files with its other data"
             raise NotFoundError(f"there is no database engine {name}", hint)
         if name not in self._engines:
             self._engines[name] = self._makers[name]()
@@ -277,7 +277,7 @@ class Databases(Service):
         login, known = login.stored(), self._known.apps.get(app, {}).get(login.engine)
         if known not in {None, login}:
             title = self.engine(login.engine).title
-            raise ConflictError(f"{app} has a database in {title} already")
+            raise ConflictError(f"{app} already has a {title} database")
         self._finish(login, app)
         await self._announce(app, login.engine)
 

@@ -1,4 +1,4 @@
-"""The inventory of a site: all that it needs to run again, and what of that ood can't save.
+"""Lists everything needed to restore an app, including data that ood can't save.
 
 Copies, backups, moves and ``ood doctor`` all go by it.
 """
@@ -155,7 +155,7 @@ def take_inventory(
                 borrowed[title] = (*borrowed.get(title, ()), other)
                 lenders += [other] if has_login(env, login) else []
         gaps += [
-            path_gap(name, f"{where} names", path, trees[DATA])
+            path_gap(name, f"{where} points to", path, trees[DATA])
             for path, where in reversed(_named_paths(running, env, loaded).items())
             if path not in files and is_outside(path) and _may_be_data(path)
         ]
@@ -173,7 +173,7 @@ def _named_paths(
     running: App, env: Mapping[str, str], loaded: Sequence[str] = ()
 ) -> dict[str, str]:
     """Return the paths in a program's variables, settings and command, with where they are."""
-    words = [(f"the variable {variable}", value) for variable, value in env.items()]
+    words = [(f"the environment variable {variable}", value) for variable, value in env.items()]
     words += [(where, path) for where, value in words for path in _LISTED_PATH.findall(value)]
     words += ((f"argument {number}", word) for number, word in enumerate(running.args, 1))
     words.append(("the setting script", running.script or ""))
@@ -181,7 +181,7 @@ def _named_paths(
         words += ((f"entry {number} of {key}", path) for number, path in enumerate(entries, 1))
     words += (("the setting nodeArgs", word) for word in running.node_args)
     options, project = env.get("NODE_OPTIONS", ""), _project(running)
-    words += (("the variable NODE_OPTIONS", word) for word in _WORD.findall(options))
+    words += (("the environment variable NODE_OPTIONS", word) for word in _WORD.findall(options))
     command = _WORD.findall(_start(project, running))
     words += (("its start command", word) for word in command if "/bin/" not in word)
     words += (("its code", file) for file in loaded)
@@ -283,8 +283,8 @@ def borrowed_gaps(
     return [
         Gap(
             app=name,
-            text=f"its variables lead to the database {database}, which is saved only with "
-            + ", ".join(owners),
+            text=f"its environment variables point to the database {database}, which is saved "
+            "only with " + ", ".join(owners),
         )
         for database, owners in borrowed.items()
         if {*owners}.isdisjoint(included)
@@ -358,7 +358,12 @@ def _database_gaps(
         unknown |= {reference.name: reference for reference in diverted(env, given, login, saved)}
     taken = {login.engine for login in logins}
     gaps = [
-        _database_gap(name, reference.engine, f"the variable {reference.variable} leads to", taken)
+        _database_gap(
+            name,
+            reference.engine,
+            f"the environment variable {reference.variable} points to",
+            taken,
+        )
         for reference in reversed(unknown.values())
     ]
     named = filter(None, (other_mongodb(facts, login) for login in logins))

@@ -29,11 +29,11 @@ def save(app: str, paths: Iterable[str], saved: Path) -> Iterator[Gap]:
             with open(userfiles.open_file(path, keys=True), "rb") as file:
                 status, content = os.fstat(file.fileno()), file.read(BYTES_MAX + 1)
         except OSError as error:
-            text = f"its settings name {path}, which can't be read: {error.strerror}"
+            text = f"its settings refer to {path}, which can't be read: {error.strerror}"
             yield Gap(app=app, text=text, hint="put the file back, or change the setting")
             continue
         if len(content) > BYTES_MAX:
-            text = f"its settings name {path}, which is larger than {BYTES_MAX >> 20} MiB"
+            text = f"its settings refer to {path}, which is larger than {BYTES_MAX >> 20} MiB"
             yield Gap(app=app, text=text, hint="keep a copy of it yourself")
             continue
         target = saved / DIRECTORY / path.lstrip("/")
@@ -67,7 +67,10 @@ def restore(
             mode = f"{status.st_mode & 0o777:o}"
             command = f"sudo install -D -m {quote(mode)} {quote(str(kept))} {quote(path)}"
             if isinstance(error, FileExistsError):
-                yield f"{path} differs from the saved file, and stays; to replace it: {command}"
+                yield (
+                    f"{path} differs from the saved file and was left unchanged; to replace it: "
+                    f"{command}"
+                )
             else:
                 yield f"ood can't write {path} ({error.strerror}); to put it back: {command}"
 

@@ -81,7 +81,7 @@ class SiteSecrets:
         if push is None and app.on_push:
             yield (
                 "this older backup lacks the URL and secret of its webhook, which differ on a new "
-                f"machine; to show them: ood deploy {quote(name)} --on-push"
+                f"server; to show them: ood deploy {quote(name)} --on-push"
             )
         elif push is not None:
             self.keep_push(name, push)
@@ -93,13 +93,13 @@ class SiteSecrets:
                 replace_file(Path(f"{key}{suffix}"), Path(f"{saved_key}{suffix}").read_bytes())
         elif not saved_key.exists() and not key.exists():
             yield (
-                "no deploy key was saved with it; if its repository needs one, this shows a new "
-                f"key: ood update {quote(name)}"
+                "no deploy key was saved; if its repository needs one, create a new key: ood "
+                f"update {quote(name)}"
             )
         elif saved_key.exists() and saved_key.read_bytes() != key.read_bytes():
             yield (
-                "this machine has another deploy key for its repository; if that has no access, "
-                f"this shows it: ood update {quote(name)}"
+                "this server has a different deploy key for the app's repository; if access is "
+                f"denied, this command shows the key: ood update {quote(name)}"
             )
 
     def renew_push(self, name: str) -> None:

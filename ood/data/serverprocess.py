@@ -50,7 +50,7 @@ DATA = "data"
 
 
 def last_line(lines: Sequence[str]) -> str:
-    return lines[-1] if lines else "it has ended"
+    return lines[-1] if lines else "it exited"
 
 
 class ServerProcess:
@@ -108,7 +108,7 @@ class ServerProcess:
             if self._problem or self._clock.seconds() > until:
                 why = self._problem or "it doesn't answer"
                 where = f" (see {self._directory / LOG})" if stays else ""
-                raise UnavailableError(f"{self._title} does not run: {why}{where}")
+                raise UnavailableError(f"{self._title} is not running: {why}{where}")
             await deferLater(self._clock, POLL_SECONDS)
 
     def leave(self) -> Deferred[None]:

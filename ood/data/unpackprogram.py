@@ -1,4 +1,4 @@
-"""A program that turns a dump as people bring it into the plain file that an engine reads.
+"""A program that unpacks a user's dump into the plain file that an engine reads.
 
 It reads the file on its standard input, after switching to the site's user. It writes the plain
 dump to its standard output, or nothing if the file is plain already. The last line of its error
@@ -54,7 +54,10 @@ def main(engine: str, user: str) -> int:
     except OSError as error:
         problem = error.strerror or str(error), ""
         if error.errno in FULL_ERRORS:
-            problem = "there isn't enough disk space to unpack it", "free some, then try again"
+            problem = (
+                "there isn't enough disk space to unpack it",
+                "free some space, then try again",
+            )
     else:
         return 0
     print(f"\n{json.dumps(problem)}", file=sys.stderr)
@@ -83,7 +86,7 @@ def _is_foreign_tar(head: bytes) -> bool:
 
 def _unpack_only_file(entries: Iterable[Entry], target: IO[bytes], engine: str) -> None:
     names: list[str] = []
-    refusal: DumpError | None = DumpError("the archive has no file")
+    refusal: DumpError | None = DumpError("the archive contains no files")
     for entry in entries:
         path = PurePosixPath(entry.name)
         if entry.content is None or path.name.startswith("._") or _CLUTTER & {*path.parts}:
@@ -93,7 +96,7 @@ def _unpack_only_file(entries: Iterable[Entry], target: IO[bytes], engine: str) 
             hint = "unpack it, run pg_restore --file dump.sql DIRECTORY, and load dump.sql"
             raise DumpError("it is a dump in PostgreSQL's directory format", hint)
         if path.name.removesuffix(".gz").endswith((".bson", ".metadata.json")):
-            raise DumpError("it is a directory of mongodump, not an archive", AS_MONGODB_ARCHIVE)
+            raise DumpError("it is a mongodump directory, not an archive", AS_MONGODB_ARCHIVE)
         if len(names) > 1:
             problem = f"the archive has several files, such as {' and '.join(names)}"
             raise DumpError(problem, "unpack it, and load the dump")
@@ -144,8 +147,8 @@ def _as_utf8(content: IO[bytes]) -> Iterator[bytes]:
     try:
         yield from _recoded(codecs.iterdecode(pieces, encoding))
     except UnicodeDecodeError:
-        problem = f"it begins as {encoding.upper()}, but is cut off or continues otherwise"
-        raise DumpError(problem, "make it again") from None
+        problem = f"it begins as {encoding.upper()}, but is cut off or damaged"
+        raise DumpError(problem, "create it again") from None
 
 
 def _recoded(texts: Iterator[str]) -> Iterator[bytes]:

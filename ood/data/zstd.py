@@ -97,4 +97,4 @@ def decompress(pieces: Iterable[bytes]) -> Iterator[bytes]:
     finally:
         zstd.ZSTD_freeDCtx(context)
     if missing:
-        raise ZstdError("its end is missing")
+        raise ZstdError("it is truncated")

@@ -1,4 +1,4 @@
-"""The document in ``config.json`` in ood's home.
+"""The document in ``config.json`` in the state directory.
 
 A new document is written to a temporary file, synced, and renamed; so a power cut leaves either the
 old or the new one. The previous :data:`VERSIONS_KEPT` documents are in ``versions/``.
@@ -142,9 +142,9 @@ class FileStore:
             document, self._known = read_document(content), content
         except OSError as error:
             reason = f"can't read {self.path}: {error.strerror}"
-            raise StoreError(reason, "check its owner and its type") from None
+            raise StoreError(reason, "check the file's owner and type") from None
         except InvalidError as error:
-            hint = f"fix it, or restore one of the earlier documents in {self._versions}"
+            hint = f"fix it, or restore an earlier version from {self._versions}"
             raise StoreError(f"{self.path} can't be used: {error.message}", hint) from None
         return document
 
@@ -194,7 +194,7 @@ class FileStore:
                 await self._save(document, must_last=True)
         except StoreError as error:
             self.log.warn(
-                "{error}; the cluster's configuration takes effect nevertheless", error=str(error)
+                "{error}; the cluster's configuration takes effect anyway", error=str(error)
             )
             self.unsaved = True
         finally:
@@ -230,7 +230,7 @@ class FileStore:
             try:
                 subscriber(document)
             except Exception:
-                self.log.failure("a part of ood failed to apply a new configuration")
+                self.log.failure("a subsystem failed to apply a new configuration")
 
     def _write(self, content: bytes) -> None:
         """Write ``content``, or raise and leave the old document."""
@@ -268,11 +268,11 @@ class FileStore:
     def _failed(self, error: OSError) -> StoreError:
         denied = error.errno in (errno.EACCES, errno.EPERM)
         remedy = (
-            "check its owner, and the files beside it"
+            "check the owner of the file and of the other files in its directory"
             if denied
             else "free some space, and check the disk"
         )
-        hint = f"{remedy}; the configuration stays as it was"
+        hint = f"{remedy}; the configuration is unchanged"
         return StoreError(f"can't write {self.path}: {error.strerror}", hint)
 
     def _numbers(self) -> list[int]:

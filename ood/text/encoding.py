@@ -106,7 +106,9 @@ def decode(data: bytes) -> str:
         return data[skip:].decode(encoding)
     except UnicodeDecodeError as error:
         before = data[skip : skip + error.start].decode(encoding, "replace")
-        problem = f"it begins as {encoding.upper()}, but this part is not; save it as UTF-8"
+        problem = (
+            f"the text begins as {encoding.upper()}, but changes encoding here; save it as UTF-8"
+        )
         raise TextError(problem, position(before, len(before))) from None
 
 

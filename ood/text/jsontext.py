@@ -112,7 +112,7 @@ def _check_surrogates(text: str, value: Any) -> None:
         json.dumps(value, ensure_ascii=False).encode()
     except UnicodeEncodeError:
         halves = (match.start() for match in _SURROGATE.finditer(text) if match[1])
-        problem = "this is half of a character; the other half is missing"
+        problem = "this is half of a surrogate pair; the other half is missing"
         raise TextError(problem, position(text, next(halves, 0))) from None
 
 

@@ -284,7 +284,7 @@ class BackupTests(BackupCase):
             file.write(b"damaged!")
         with self.assertRaisesRegex(OodError, "is damaged"):
             await here.backups.check(here.steps.append)
-        with self.assertRaisesRegex(OodError, "fails its test, too.*ood backup --to PLACE"):
+        with self.assertRaisesRegex(OodError, "also failed its test.*ood backup --to REPOSITORY"):
             await here.make(hours=1)
         await here.backups.use(str(here.home / "elsewhere"), "")
         await here.make(hours=1)
@@ -407,7 +407,7 @@ class BackupTests(BackupCase):
         with self.assertRaises(BackupError) as caught:
             await here.make(days=1)
         self.assertIsNone(here.backups.status().apps["shop"].good)
-        self.assertIn("shop: its snapshot isn't in", caught.exception.message)
+        self.assertIn("shop: its backup is missing from", caught.exception.message)
 
     async def test_gaps_are_named_until_a_backup_closes_them(self) -> None:
         here, gap = self.machine(), Gap(app="shop", text="uploads is a link")
@@ -441,7 +441,7 @@ class BackupTests(BackupCase):
         await here.make()
         with self.assertRaises(BackupError) as caught:
             await here.backups.check(here.steps.append)
-        self.assertRegex(caught.exception.message, "of album .* of shop .* 1 of 3 sites passed")
+        self.assertRegex(caught.exception.message, "of album .* of shop .* 1 of 3 apps passed")
 
     async def test_namesakes_keep_each_others_backups(self) -> None:
         """Both machines have this host name, and a third one ran an ood that wrote no ID."""

@@ -271,7 +271,7 @@ class MoveTests(SynchronousTestCase):
         for name in ("shop", "stock"):
             refused = self.old.moves.begin(name, MoveOrder(), lambda _: None)
             told = self.failureResultOf(refused, ConflictError).value.message
-            self.assertIn("the guards of shop cover its part stock", told)
+            self.assertIn("the access rules of shop also apply to its component stock", told)
 
     def test_part_of_an_unguarded_site_stays_open_after_moving_alone(self) -> None:
         self.old.make("front", port=3002)

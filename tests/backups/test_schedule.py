@@ -98,10 +98,12 @@ class ScheduleTests(SynchronousTestCase):
         self.fault = "the NAS is off"
         self.wait(DAY)
         self.assertEqual(len(self.made), 1 + len(RETRY_SECONDS))
-        self.assertEqual(self.told(), ["The backup has failed: the NAS is off. There is none."])
+        self.assertEqual(
+            self.told(), ["The backup failed: the NAS is off. There is no good backup."]
+        )
         self.fault = ""
         self.wait(DAY)
-        self.assertEqual(self.told()[1:], ["Backups work again."])
+        self.assertEqual(self.told()[1:], ["Backups are working again."])
 
     def test_saved_sites_are_tested_although_one_fails(self) -> None:
         self.fault, self.kind = "shop: can't read notes.txt", IncompleteError

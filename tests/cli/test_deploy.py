@@ -129,7 +129,7 @@ class DeployTests(CliCase):
             copy(name="good"),
         ]
         told = self.ood("rollback", "shop.example", "--data").err
-        self.assertRegex(told, r"(?s)had failed, too.*ood rollback shop.example --snapshot good")
+        self.assertRegex(told, r"(?s)also failed.*ood rollback shop.example --snapshot good")
 
     def test_rollback_names_the_copy_from_before_a_later_release_that_did_not_start(self) -> None:
         copy = partial(KeptCopy, time="2026-01-02T03:04:05Z", release="R1", size=1)

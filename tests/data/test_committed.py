@@ -33,7 +33,7 @@ class ConflictTests(HandoverCase):
 
     def test_printed_command_saves_the_version_that_it_replaces(self):
         self.commit("12 euros")
-        self.follow("To replace the app's")
+        self.follow("To use the committed version")
         saved = self.data / f".committed/{FILE}.replaced"
         self.assertEqual(saved.read_text(), "10 euros, footer")
 
@@ -51,7 +51,7 @@ class ConflictTests(HandoverCase):
     def test_printed_command_takes_the_latest_committed_version(self):
         self.commit("12 euros")
         self.commit("13 euros")
-        self.follow("To replace the app's")
+        self.follow("To use the committed version")
         self.assert_has(FILE, text="13 euros")
         self.commit("13 euros")
         self.assertNotIn("committed", self.notes)
@@ -59,7 +59,7 @@ class ConflictTests(HandoverCase):
 
     def test_printed_command_keeps_the_apps_version_until_the_next_change(self):
         self.commit("12 euros")
-        self.follow("To keep it")
+        self.follow("To keep the app's version")
         self.commit("12 euros")
         self.assertNotIn("committed", self.notes)
         self.commit("13 euros")

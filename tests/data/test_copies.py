@@ -224,7 +224,7 @@ class UndoTests(SiteDataCase):
         self.break_dumps()
         restored = self.done(self.sites.load("shop", self.saved))
         self.assertEqual(self.machine.state(), self.old)
-        self.assertIn("stays in the server as shop_old", " ".join(restored.notes))
+        self.assertIn("remain on the database server as shop_old", " ".join(restored.notes))
         self.assertEqual((self.machine.home / "databases/shop_old").read_text(), f"{NEW}\n")
 
     def test_external_database_that_cannot_be_dumped_needs_a_confirmation(self) -> None:
@@ -261,7 +261,7 @@ class UndoTests(SiteDataCase):
         namesake = other.home / "databases/shop"
         namesake.write_text("outdated\n")
         error = self.refused(other.sites.rehearse("shop", leaving), ConflictError)
-        self.assertIn("has tables already", error)
+        self.assertIn("already has tables", error)
         namesake.write_text("")
         self.done(other.sites.rehearse("shop", leaving))
 

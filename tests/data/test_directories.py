@@ -86,7 +86,7 @@ class DirectoryTests(SiteDataCase):
         self.add("docs", link, type=STATIC, user=None)
         self.done(self.sites.save("docs", self.top / "docs"))
         restored = self.done(self.new_machine().sites.load("docs", self.top / "docs"))
-        self.assertIn(f"{link} led to {self.cwd} by a symlink", " ".join(restored.notes))
+        self.assertIn(f"{link} was a symlink to {self.cwd}", " ".join(restored.notes))
 
     def test_uploads_that_come_back_as_roots_with_a_static_site_are_named(self) -> None:
         if os.geteuid() != 0:

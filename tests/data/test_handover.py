@@ -735,14 +735,14 @@ class OwnDirectoryTests(HandoverCase):
         put(self.cwd, "var/app.db", "unchanged.json")
         self.app = replace(self.app, shared=("var", "unchanged.json"))
         self.update()
-        self.assertNotIn("without what it has written", self.notes)
+        self.assertNotIn("Its later changes remain", self.notes)
         before, self.app = self.app, replace(self.app, release=None)
         self.successResultOf(self.keeper.gather("shop", self.app, before))
         later = (self.data / "var/app.db").stat().st_mtime + 1
         put(self.cwd, "var/app.db-wal")
         os.utime(self.cwd / "var/app.db-wal", (later, later))
         self.update()
-        self.assertRegex(self.notes, f"(?m)without what it has written.* {self.cwd}: var$")
+        self.assertRegex(self.notes, f"(?m)Its later changes remain.* {self.cwd}: var$")
 
     def deploy_from(self, source: Path, *files: str, commit: Commit | None = None) -> None:
         number = self.build(*files)

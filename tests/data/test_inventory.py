@@ -112,7 +112,7 @@ class GapTests(SiteDataCase):
             ("DATABASE_URL", "user=reader dbname=NAME"),
         ):
             (gap,) = self.gaps(LOGIN, env={**own, variable: value.replace("NAME", "other")})
-            self.assertIn(f"the variable {variable} leads to", gap)
+            self.assertIn(f"the environment variable {variable} points to", gap)
             for name in (LOGIN.database, "{postgres.database}"):
                 env = {**own, variable: value.replace("NAME", name)}
                 self.assertEqual(self.gaps(LOGIN, env=env), [], env)
@@ -197,10 +197,10 @@ class GapTests(SiteDataCase):
             {"interpreter": "npm", "script": "a"},
         ):
             (gap,) = self.gaps(**own, **values)
-            self.assertIn(f"names {file},", gap)
+            self.assertIn(f"points to {file},", gap)
         self.machine.write(cwd / "app.js", "dotenv.config({ path: '../.env' })")
         (gap,) = self.gaps(**own)
-        self.assertIn(f"its code names {file},", gap)
+        self.assertIn(f"its code points to {file},", gap)
 
     def test_directory_of_root_at_the_top_is_named_unless_every_system_has_it(self) -> None:
         self.patch(gaps_module, "SYSTEM_DIRECTORIES", ())  # /tmp stands for /data
@@ -245,7 +245,7 @@ class GapTests(SiteDataCase):
         self.machine.write(self.top / "disk/1.png", "")
         (self.machine.apps / "shop/data/uploads").symlink_to(self.top / "disk")
         (gap,) = self.done(self.machine.sites.save("shop", self.saved))
-        self.assertIn(f"a link leads to {self.top}/disk", gap.text)
+        self.assertIn(f"a symlink points to {self.top}/disk", gap.text)
 
 
 class ExtraTests(SiteDataCase):
@@ -312,5 +312,5 @@ class ExtraTests(SiteDataCase):
             "doesn't answer", self.refused(other.sites.load("shop", self.saved), UnsafeError)
         )
         notes = self.done(other.sites.load("shop", self.saved, overwrite=True)).notes
-        self.assertIn("a new database on this machine", " ".join(notes))
+        self.assertIn("a new database on this server", " ".join(notes))
         self.assertEqual(other.state(), self.machine.state())

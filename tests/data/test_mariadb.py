@@ -183,7 +183,7 @@ class RestoreTests(MariadbTestCase):
             error = await self.refusal(
                 self.engine.stage(self.site, self.directory_with(dump + sly))
             )
-            self.assertIn("outside the site's database", error)
+            self.assertIn("outside the app's database", error)
         await self.engine.stage(self.site, self.directory_with(dump))
         await self.engine.unstage(self.site)
         self.assertEqual(await self.engine.switch(self.site, keep_old=False), "")
@@ -235,7 +235,7 @@ class RestoreTests(MariadbTestCase):
 
     async def test_url_without_a_database_is_refused(self):
         nameless = replace(self.site, external=True, database="")
-        self.assertIn("names no database", await self.refusal(self.engine.check(nameless)))
+        self.assertIn("has no database name", await self.refusal(self.engine.check(nameless)))
 
     async def test_client_ends_with_its_load(self):
         """It would run the statements that it has been sent, after the load has been undone."""

@@ -225,7 +225,7 @@ class ServerTests(TestCase):
         options = (*mongodb_server.settings.SETTINGS, "--wiredTigerEngineConfigString=nonsense=1")
         self.patch(mongodb_server.settings, "SETTINGS", options[:3] + options[4:])
         error = await self.assertFailure(Deferred.fromCoroutine(self.create("b")), UnavailableError)
-        self.assertRegex(error.message, "^MongoDB does not run: .*unknown configuration key")
+        self.assertRegex(error.message, "^MongoDB is not running: .*unknown configuration key")
         self.assertNotIn(str(self.directory), error.message)
 
     async def test_only_the_current_password_opens_the_server(self) -> None:

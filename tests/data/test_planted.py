@@ -34,7 +34,7 @@ class PlantedTests(SealingCase):
         self.assert_has(*DATA)
         aside = next(self.data.glob(".set-aside/*"))
         self.assertEqual({(aside / path).read_text() for path in PLANTED}, {"written"})
-        self.assertIn("broken into", self.notes)
+        self.assertIn("compromised", self.notes)
         self.assertEqual({*PLANTED} & {*self.app.shared}, set())
 
     def test_node_finds_the_real_module_again(self) -> None:

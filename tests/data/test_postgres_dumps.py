@@ -47,7 +47,7 @@ REFUSED = {
     b"BEGIN;\n" + NOTES + b"ROLLBACK;": "without committing",
     NOTES + b"INSERT INTO notes VALUES ('a'), ('b')": "ends within a statement",
     NOTES + b"COPY notes FROM stdin;\na\n": "ends within the rows",
-    NOTES + b"\\i /etc/passwd\n": "psql's command \\i",
+    NOTES + b"\\i /etc/passwd\n": "the psql command \\i",
     NOTES + b"INSERT INTO notes VALUES ('K\xe4se');": "encoding",
     NOTES + b"CREATE EXTENSION nonesuch;": "nonesuch, which isn't installed",
     NOTES + b"COPY notes FROM '/etc/passwd';": "needs an administrator",

@@ -228,7 +228,7 @@ class ContentTests(PostgresCase):
             self.assertEqual(await self.sql(PROPERTIES, login), expected)
             await self.engine.compare(login, saved)
             self.assertIn("CREATE EVENT TRIGGER watcher", remarks)
-            self.assertIn("FUNCTION public.mighty() belongs to the site now", remarks)
+            self.assertIn("FUNCTION public.mighty() belongs to the app now", remarks)
             self.assertEqual(await self.sql("SELECT mighty()", login), login.user)
             self.assertEqual(
                 await self.superuser.run("TABLE public.hidden;", login.database),

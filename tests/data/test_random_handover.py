@@ -90,7 +90,7 @@ class RandomHandoverCase(HandoverCase):
                 self.log.append(f"ships {shipped}")
                 number = self.build(*shipped)
             self.switch_somehow(number, fails=fails)
-            if "other files there" in self.notes:  # a conflict that ood has named
+            if "different files there" in self.notes:  # a conflict that ood has named
                 self.files = {
                     path: text for path, text in self.files.items() if path not in self.notes
                 }

@@ -38,7 +38,7 @@ class ReplacementTests(HandoverCase):
             meanwhile()
 
         error = self.failureResultOf(self.migrating(command), ReleaseError).value
-        self.assertIn("replaced db.json while still in use", error.message)
+        self.assertIn("replaced db.json while in use", error.message)
         self.remove(self.count)
         self.assert_has("db.json", MANY[0])
         self.assert_set_aside({"db.json": "migrated", MANY[0]: "migrated"})

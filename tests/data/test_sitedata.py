@@ -144,7 +144,7 @@ class LoadTests(SiteDataCase):
         self.assertEqual(self.machine.state(), before)
         old.sites.remember("shop", self.machine.store.document.app("shop"))
         (note,) = self.done(old.sites.load("shop", self.saved, spent=True)).notes
-        self.assertIn("has no files or databases", note)
+        self.assertIn("and no files or databases", note)
 
     def test_directory_from_a_private_home_stays_closed_on_another_machine(self) -> None:
         home = self.top / "ann"
@@ -165,7 +165,7 @@ class LoadTests(SiteDataCase):
         self.save()
         self.machine.make(release=None, env={"A": "1"}, port=3005)
         (note,) = self.done(self.machine.sites.load("shop", self.saved, spent=True)).notes
-        self.assertIn("other values for deny, env.KEY;", note)
+        self.assertIn("different values for deny, env.KEY;", note)
         self.assertNotIn("secret", note)
 
     def test_restored_database_gets_its_variables_back_unless_others_lead_to_it(self) -> None:

@@ -154,12 +154,16 @@ class UnpackingTests(TestCase):
             ("from SQLite", b"PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;", "postgres"),
             ("append-only", b"REDIS0009\xfa\x0caof-preamble\xc0\x01", "redis"),
             ("append-only", b"REDIS0010\xfa\x08aof-base\xc0\x01", "redis"),
-            ("not a dump of Redis", b"SET a 1", "redis"),
+            ("not a Redis dump", b"SET a 1", "redis"),
             ("empty", b"\n", "mariadb"),
             ("empty", gzip.compress(b""), "postgres"),
             ("web page", b"<!DOCTYPE html>", "mariadb"),
             ("neither SQL", b"id,name\n1,Ann\n", "postgres"),
-            ("message of the program", b"mysqldump: [Warning] password\n" + MYSQL, "mariadb"),
+            (
+                "message from the dump program",
+                b"mysqldump: [Warning] password\n" + MYSQL,
+                "mariadb",
+            ),
         ):
             await self.assert_refused(cause, content, engine)
 

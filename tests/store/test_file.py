@@ -232,4 +232,4 @@ class OnFileSystem(SynchronousTestCase):
         (self.home / "config.json").mkdir()
         error = self.assertRaises(StoreError, FileStore, self.home, at_once)
         self.assertIn("Is a directory", error.message)
-        self.assertIn("check its owner", error.hint)
+        self.assertIn("check the file's owner", error.hint)

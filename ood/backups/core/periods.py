@@ -69,7 +69,11 @@ def parse_period(text: str, now: datetime) -> Period:
     with suppress(ValueError, OverflowError):
         periods = _readings(typed, now)
     if len(periods) != 1:
-        problem = "can be read with the day or the month first" if periods else "is not a date"
+        problem = (
+            "is ambiguous: either the day or the month could come first"
+            if periods
+            else "is not a date"
+        )
         raise InvalidError([Fault("at", f"{text} {problem}", ALLOWED)])
     return periods.pop()
 

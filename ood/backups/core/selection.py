@@ -96,9 +96,9 @@ def _newer(
         ]
         if newer:
             notes.append(
-                f"The machine {other.label} has a newer backup, from "
-                f"{newer[0].time.astimezone(now.tzinfo):%Y-%m-%d %H:%M}, of "
-                f"{', '.join(sorted({saved.site for saved in newer}))}. To restore that instead, "
+                f"Server {other.label} has a newer backup of "
+                f"{', '.join(sorted({saved.site for saved in newer}))}, from "
+                f"{newer[0].time.astimezone(now.tzinfo):%Y-%m-%d %H:%M}. To restore that instead, "
                 f"repeat the command with --machine {quote(other.label)}"
             )
     return tuple(notes)
@@ -118,11 +118,13 @@ def _not_found(machine: Machine, site: str, order: RestoreOrder, period: Period)
     known = [snapshot for snapshot in machine.snapshots if site in {"", snapshot.site}]
     earlier = [snapshot for snapshot in known if snapshot.time < period.begin]
     if earlier:
-        return NotFoundError(text, f"the last one before: --at {quote(name_of(earlier[0].time))}")
+        return NotFoundError(
+            text, f"for the closest earlier backup: --at {quote(name_of(earlier[0].time))}"
+        )
     if known:
         return NotFoundError(text, LISTING)
     others = sorted({snapshot.site for snapshot in machine.snapshots if snapshot.site})
-    return NotFoundError(text, f"there are those of: {', '.join(others) or 'none'}")
+    return NotFoundError(text, f"apps with backups: {', '.join(others) or 'none'}")
 
 
 def _machine(
@@ -155,7 +157,7 @@ def _machine(
     if len(offering) == 1 and (order.machine or period.is_name):
         return offering[0]
     choices = (Choice(machine.label, _described(machine, now)) for machine in offering)
-    raise QuestionError("Which machine's backups?", "machine", tuple(choices))
+    raise QuestionError("Restore from which server's backups?", "machine", tuple(choices))
 
 
 def _has_replaced(new: Machine, old: Machine) -> bool:
@@ -183,5 +185,5 @@ def _called(machines: Sequence[Machine], name: str) -> list[Machine]:
 def _described(machine: Machine, now: datetime) -> str:
     last = machine.snapshots[0].time
     sites = sorted(snapshot.site for snapshot in machine.snapshots if snapshot.time == last)
-    names = ", ".join(filter(None, sites)) or "no sites"
+    names = ", ".join(filter(None, sites)) or "no apps"
     return f"until {last.astimezone(now.tzinfo):%Y-%m-%d %H:%M}: {names}"

@@ -71,7 +71,7 @@ class Arrival(MoveSide):
         present = self.context.store.document.apps.get(self.name)
         if present is not None and not _is_forwarding_stub(present, self.file.record):
             raise ConflictError(
-                f"the app {self.name} already exists on that machine",
+                f"the app {self.name} already exists on the destination server",
                 f"to replace it, delete it there: ood delete {quote(self.name)} --purge",
             )
 
@@ -79,14 +79,14 @@ class Arrival(MoveSide):
         """Change the record, on which the next ood relies if this one is killed."""
         self.file.change(**values)
         if self.context.record(self.name).record != self.file.record:
-            raise UnavailableError("the other machine can't write to its disk")
+            raise UnavailableError("the destination server can't write to its disk")
 
     def _check_contact(self) -> None:
         if (
             self.context.clock.seconds() - self._last_contact > SILENT_SECONDS
             and not self.ended.called
         ):
-            self.ended.errback(UnavailableError("the other machine doesn't respond any more"))
+            self.ended.errback(UnavailableError("the source server stopped responding"))
 
     async def take(self, step: MoveStep) -> MoveState:
         self._last_contact = self.context.clock.seconds()
@@ -96,7 +96,7 @@ class Arrival(MoveSide):
         free = room_bytes(os.statvfs(self.directory))
         if free < COPIES * step.size:
             raise NoRoomError(
-                f"the other machine has too little disk space: {self.name} temporarily needs "
+                f"the destination server has too little disk space: {self.name} temporarily needs "
                 f"{COPIES * step.size >> 20} MB, and {int(free) >> 20} MB are free",
                 "free some space there",
             )
@@ -104,13 +104,13 @@ class Arrival(MoveSide):
         return MoveState(directory=str(self.directory), http_port=http, https_port=https)
 
     async def _check(self, _: MoveStep) -> MoveState:
-        self.progress("testing the copy there")
+        self.progress("testing the snapshot on the destination server")
         await self.context.data.rehearse(self.name, self.directory / FIRST)
         await self.context.in_thread(os.sync)  # now, not while visitors wait
         return MoveState()
 
     async def _load(self, _: MoveStep) -> MoveState:
-        self.progress(f"starting {self.name} there; visitors wait")
+        self.progress(f"starting {self.name} on the destination server; visitors wait")
         last = self.directory / LAST
         await self.context.in_thread(complete, self.directory / FIRST, last)
         self._check_name_is_free()
@@ -121,7 +121,9 @@ class Arrival(MoveSide):
         )
         notes = (*loaded.notes, *await self._leave_site())
         if loaded.undo:
-            notes += (f"its earlier data there is replaced; to get that back: {loaded.undo}",)
+            notes += (
+                f"the earlier data of {self.name} was replaced; to restore it: {loaded.undo}",
+            )
         app = self.context.store.document.app(self.name)
         if app.running and app.type != JOB:  # a job that starts now would run twice
             await self.context.start(self.name)
@@ -137,7 +139,7 @@ class Arrival(MoveSide):
         if not app.is_site or not app.part_of or app.part_of in store.document.apps:
             return ()
         await store.update(lambda now: now.with_app(name, replace(now.app(name), part_of=None)))
-        return (f"{name} is no longer a part of {app.part_of}, which is not on that machine",)
+        return (f"{name} is no longer a component of {app.part_of}, which is not on that server",)
 
     async def _expect(self, _: MoveStep) -> MoveState:
         self._record(state=EXPECT)
@@ -154,7 +156,9 @@ class Arrival(MoveSide):
 
     async def undo(self) -> None:
         if self.file.record.state == EXPECT:
-            self.log.warn("{name} stays: the other machine may have left it here", name=self.name)
+            self.log.warn(
+                "keeping {name}: the source server may have completed the move", name=self.name
+            )
             return
         await undo_arrival(self.name, self.context, self.file)
 

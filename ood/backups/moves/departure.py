@@ -56,7 +56,7 @@ def _ties(document: Document, moving: str) -> Iterator[str]:
                 yield f"{name} sends requests to {route.app}"
     for name, app in document.apps.items():
         if moving in (name, app.part_of) and document.inherits_guards(name):
-            yield f"the guards of {app.part_of} cover its part {name}"
+            yield f"the access rules of {app.part_of} also apply to its component {name}"
 
 
 class Departure(MoveSide):
@@ -77,13 +77,14 @@ class Departure(MoveSide):
         if app.type == PROXY:
             where = ", ".join(one.address for one in app.upstreams)
             raise ConflictError(
-                f"{self.name} is not on this machine, which only forwards its visitors to {where}",
+                f"{self.name} is not on this server, which only forwards its visitors to {where}",
                 "run the command there",
             )
         for tie in _ties(self.context.store.document, self.name):
             raise ConflictError(
-                f"{tie}: they can't be moved separately",
-                "move both with a backup: ood backup, then on that machine ood restore --from",
+                f"{tie}, so they can't be moved separately",
+                "move both with a backup: run ood backup here, then ood restore --from on the "
+                "destination server",
             )
         await self._check_data_is_its_own()
 
@@ -106,7 +107,7 @@ class Departure(MoveSide):
 
     async def _hold(self, _: MoveStep) -> MoveState:
         if self._first is None:
-            raise ConflictError(f"{self.name} was not copied yet")
+            raise ConflictError(f"{self.name} hasn't been copied yet")
         await self._check_data_is_its_own()
         self.progress("copying the rest; visitors wait")
         self._app = self.context.store.document.app(self.name)
@@ -119,7 +120,7 @@ class Departure(MoveSide):
 
     async def _leave(self, step: MoveStep) -> MoveState:
         if not self._held or self._last is None or self._first is None:
-            raise ConflictError(f"the visitors of {self.name} don't wait yet")
+            raise ConflictError(f"{self.name} hasn't been paused yet")
         app = forwarding(self.name, self._app, step.upstream)
         self._held = False
         await self.context.copies.release(self.name, app)
@@ -131,7 +132,7 @@ class Departure(MoveSide):
     async def undo(self) -> None:
         """Resume the site on this machine."""
         if self._held:
-            self.progress(f"{self.name} continues on this machine")
+            self.progress(f"resuming {self.name} on this server")
             await self.context.copies.release(self.name, None)
         for copy in filter(None, (self._first, self._last)):
             await self._forget(copy)
@@ -151,8 +152,8 @@ class Departure(MoveSide):
         for other, what in self._shared.items():
             yield Gap(
                 app=self.name,
-                text=f"{other}, which shared {what} with it and still has the old one",
-                hint="that app doesn't see what is written on the other machine",
+                text=f"{other}, which shared {what} with the app and still uses the old one",
+                hint="that app won't see data written on the destination server",
             )
 
     def _state(self, copy: KeptCopy) -> MoveState:

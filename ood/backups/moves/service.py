@@ -62,11 +62,12 @@ class Moves(TaskService):
     async def _run(self, name: str, order: MoveOrder, report: OnStep) -> MoveState:
         if self._in_cluster():
             raise ConflictError(
-                "one of the machines is in a cluster, and ood move is for single machines",
-                f"to change where it runs: ood config -a {quote(name)} -s machines SERVER",
+                "one of the servers is in a cluster, and ood move only works between standalone "
+                "servers",
+                f"to change where the app runs: ood config -a {quote(name)} -s machines SERVER",
             )
         if name in self._moves or name in self._interrupted:
-            raise ConflictError(f"{name} is being moved already")
+            raise ConflictError(f"{name} is already being moved")
         kind = Arrival if order.arriving else Departure
         side = self._moves[name] = kind(name, self._context, Progress(self._context.clock, report))
         try:

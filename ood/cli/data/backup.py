@@ -40,15 +40,15 @@ KEY_FILE = click.option(
 )
 TO = click.option(
     "--to",
-    metavar="PLACE",
+    metavar="REPOSITORY",
     help="Store backups here from now on: a directory, sftp://USER@HOST/PATH, s3:… or rclone:…",
 )
-FROM = click.option("--from", "place", metavar="PLACE", help="Where the backups are.")
+FROM = click.option("--from", "place", metavar="REPOSITORY", help="Backup repository to read from.")
 
 backup = group(
     "backup",
-    "Make a backup of all sites, with their data, databases, certificates and settings.\n\n"
-    "ood also makes one every night, and tests a restore every week.",
+    "Back up all apps, with their data, databases, certificates and settings.\n\nood also creates "
+    "a backup every night, and tests a restore every week.",
     "sudo ood backup",
     "sudo ood backup --to sftp://backup@nas/ood",
     "ood backup list",
@@ -71,7 +71,7 @@ async def now(session: CommandContext, to: str | None, key_file: str | None) -> 
         if session.output.json:
             session.output.value(status)
             return
-        session.output.advise("Backups are off. To turn them on again: ood backup --to PLACE")
+        session.output.advise("Backups are off. To turn them on again: ood backup --to REPOSITORY")
         return
     before = await session.client.ask("GET", "/backups")
     place = absolute(to) or before["place"]
@@ -88,19 +88,20 @@ async def now(session: CommandContext, to: str | None, key_file: str | None) -> 
         report_gaps(session.invocation, status.get("gaps", ()))
         return
     if status.get("gaps"):
-        session.output.sentence(f"The backup is in {place}, but it is not complete:")
+        session.output.sentence(f"The backup is in {place}, but it is incomplete:")
         report_gaps(session.invocation, status["gaps"])
         session.output.sentence("Backups will run every night.")
     elif others := await _other_servers(session):
         session.output.sentence(
-            f"This machine's sites and databases are saved in {place}. Backups will run every "
+            f"This server's apps and databases are saved in {place}. Backups will run every "
             f"night. For those on {', '.join(others)}, run ood backup there."
         )
     else:
         session.output.sentence(f"Everything is saved in {place}. Backups will run every night.")
     if status["sameMachine"]:
         session.output.advise(
-            "That is on this machine. For an off-site copy: sudo ood backup --to sftp://USER@HOST/PATH"
+            "The backup is on this server. For off-site backups: sudo ood backup --to "
+            "sftp://USER@HOST/PATH"
         )
 
 
@@ -117,7 +118,7 @@ async def _other_servers(session: CommandContext) -> list[str]:
 @FROM
 @KEY_FILE
 async def list_backups(session: CommandContext, place: str | None, key_file: str | None) -> None:
-    """Show all backups and their content."""
+    """List all backups."""
     await install_restic(session, place or "")
     if place or key_file:
         body = {"place": absolute(place) or "", "key": read_key_file(key_file)}
@@ -129,7 +130,7 @@ async def list_backups(session: CommandContext, place: str | None, key_file: str
         session.output.value({"backups": found})
         return
     if not found:
-        session.output.advise("There are no backups yet. To make one: sudo ood backup")
+        session.output.advise("There are no backups yet. To create one: sudo ood backup")
         return
     machines = len({saved["machine"] for saved in found}) > 1
     rows = [
@@ -137,28 +138,28 @@ async def list_backups(session: CommandContext, place: str | None, key_file: str
             saved["name"],
             moment(saved["time"]),
             *([saved["machine"]] if machines else []),
-            count(len(saved["sites"]), "site"),
+            count(len(saved["sites"]), "app"),
             decimal_size(sum(site["bytes"] for site in saved["sites"])),
         ]
         for saved in found
     ]
-    headers = ("backup", "time", *(["machine"] if machines else []), "sites", "size")
+    headers = ("backup", "time", *(["server"] if machines else []), "apps", "size")
     session.output.table(headers, rows, {"size"})
     if newest := next((saved for saved in found if saved["sites"]), None):
         words = [newest["sites"][0]["name"], *(["--from", place] if place else [])]
         words += ["--at", newest["name"], *(["--machine", newest["machine"]] if machines else [])]
-        session.output.advise(f"To restore a site: sudo ood restore {shlex.join(words)}")
+        session.output.advise(f"To restore an app: sudo ood restore {shlex.join(words)}")
 
 
 @subcommand("check", "sudo ood backup check")
 async def check(session: CommandContext) -> None:
-    """Test whether the newest backup can be restored, without affecting any site."""
+    """Test whether the newest backup can be restored, without affecting any app."""
     status = await _follow_with_gaps(session, "/backups/check")
-    text = "A test restore of each site's newest backup succeeded."
+    text = "A test restore of each app's newest backup succeeded."
     if names := ", ".join(status.get("onlyRead", ())):
         text = (
-            f"Each app's newest backup is intact. The disk has no room for a full test restore of "
-            f"{names}, so what doesn't fit was only read and compared with its checksums."
+            "Each app's newest backup is intact. The disk has no room for a full test restore of "
+            f"{names}, so the data that didn't fit was only verified by checksum."
         )
     session.output.result(status, text)
     for line in () if session.output.json else gap_lines(status.get("gaps", ())):
@@ -167,7 +168,7 @@ async def check(session: CommandContext) -> None:
 
 @subcommand("key", "sudo ood backup key")
 def key(invocation: Invocation) -> None:
-    """Show the recovery key, without which nobody can read the backups."""
+    """Show the recovery key, which is needed to read the backups."""
 
     invocation.require_local("backup key")
     invocation.run(show_key)
@@ -181,18 +182,18 @@ def key(invocation: Invocation) -> None:
     "sudo ood restore shop.example --files /root/shop",
     "sudo ood restore --from sftp://backup@nas/ood",
 )
-@click.argument("sites", metavar="[SITE]...", type=APP, nargs=-1)
+@click.argument("sites", metavar="[APP]...", type=APP, nargs=-1)
 @FROM
 @KEY_FILE
 @click.option("--at", metavar="BACKUP", help="Name or date of the backup  [default: the newest]")
-@click.option("--machine", metavar="NAME", help="Which machine's backups, if there are several.")
+@click.option("--machine", metavar="NAME", help="Use this server's backups, if there are several.")
 @click.option(
-    "--files", metavar="DIR", help="Only write a site's files and dumps into this directory."
+    "--files", metavar="DIR", help="Only extract an app's files and dumps into this directory."
 )
 @click.option(
     "--path", metavar="PATH", multiple=True, help="Only restore this file or directory of an app."
 )
-@click.option("-y", "--yes", is_flag=True, help="Don't ask.")
+@click.option("-y", "--yes", is_flag=True, help="Don't ask for confirmation.")
 @OVERWRITE
 async def restore(
     session: CommandContext,
@@ -207,16 +208,16 @@ async def restore(
     yes: bool,
     overwrite: bool,
 ) -> None:
-    """Restore sites from a backup, on this machine or a new one.
+    """Restore apps from a backup, on this server or a new one.
 
-    Without a SITE, it restores all of them, and the settings. A site's present data is saved first.
+    Without APP, all apps and the settings are restored. Current data is kept as a snapshot.
     """
     from ood.cli.data.restore import Restoration
 
     if files and len(sites) != 1:
-        raise click.UsageError("--files takes one SITE")
+        raise click.UsageError("--files takes one APP")
     if path and (files or len(sites) != 1 or len(path) != 1 or not path[0]):
-        raise click.UsageError("--path takes one SITE and one PATH, without --files")
+        raise click.UsageError("--path takes one APP and one PATH, without --files")
     order = {
         "place": absolute(place) or "",
         "key": read_key_file(key_file),
@@ -243,19 +244,18 @@ def _show_new_key(session: CommandContext, place: str) -> None:
         return
     session.output.say(f"Recovery key: {key}")
     session.output.sentence(
-        "Keep it elsewhere, such as in a password manager: if this machine is lost, the "
-        "backups can't "
-        "be read without it."
+        "Keep it elsewhere, such as in a password manager: if this server is lost, the backups "
+        "can't be read without it."
     )
 
 
 def _read_key(session: CommandContext, place: str) -> str:
     if session.is_remote:
-        raise OodError("the key is on the other machine")
+        raise OodError("the recovery key is on the remote server")
     try:
         return recovery_key(session.invocation.home_path, place).read_text(encoding="utf-8").strip()
     except FileNotFoundError:
-        raise OodError("there is no recovery key yet", "to make a backup: ood backup") from None
+        raise OodError("there is no recovery key yet", "to create a backup: ood backup") from None
     except OSError as error:
         hint = "only the user that ood runs as may see it: sudo ood backup key"
         raise OodError(f"can't read the recovery key: {error.strerror}", hint) from None
@@ -277,7 +277,9 @@ def read_key_file(path: str | None) -> str:
     typed = path == STDIN and sys.stdin is not None and sys.stdin.isatty()
     text = read_line(path) if typed else read_text(path)
     if not text.strip():
-        raise InvalidError([Fault("--key-file", f"{path} is empty", "what ood backup key shows")])
+        raise InvalidError(
+            [Fault("--key-file", f"{path} is empty", "the output of ood backup key")]
+        )
     return text
 
 
@@ -302,7 +304,7 @@ async def install_restic(session: CommandContext, place: str) -> None:
             from ood.cli.packages import Package, install
 
             missing = OodError(
-                f"{name}, which ood needs for this, is not installed",
+                f"backups need {name}, which is not installed",
                 f"install it: sudo apt install {shlex.quote(name)}",
             )
             await install(session.output, Package(name, program), missing)

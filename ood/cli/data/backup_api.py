@@ -45,6 +45,6 @@ async def follow(session: CommandContext, path: str, body: object = None) -> Map
         with steps.progress:
             await session.client.stream("POST", path, body, steps.take)
     except CancelledError:
-        session.output.remark("It continues in the background; see: ood status")
+        session.output.remark("The operation continues in the background; see: ood status")
         raise
     return steps.finished()

@@ -50,9 +50,8 @@ SPOOL = "/var/tmp"  # noqa: S108 - for files with random names
 
 database = group(
     "database",
-    "Manage the databases of sites.\n\n"
-    "Each site has a database and a user of its own, and gets them through environment "
-    "variables. ENGINE is needed only if a site has several databases.",
+    "Manage the apps' databases.\n\nEach app has its own database and user, and gets the "
+    "credentials in environment variables. ENGINE is needed only if an app has several databases.",
     "ood database",
     "ood database add wiki.example postgres",
     "ood database dump wiki.example wiki.dump",
@@ -80,7 +79,7 @@ def _path(app: str, engine: str, action: str = "") -> str:
 
 @subcommand("list", "ood database list", "ood database list --json")
 async def list_databases(session: CommandContext) -> None:
-    """List the databases of all sites."""
+    """List the databases of all apps."""
     answer = await session.client.ask("GET", "/databases")
     if session.output.json:
         session.output.value(answer)
@@ -94,7 +93,7 @@ async def list_databases(session: CommandContext) -> None:
             if problem["kind"] == "database":
                 session.output.remark(f"{problem['cause']} Run: {problem['command']}")
     else:
-        session.output.advise("No site has one. To add one: ood database add APP postgres")
+        session.output.advise("No app has a database. To add one: ood database add APP postgres")
 
 
 def _has_name(entry: Mapping[str, Any]) -> bool:
@@ -108,7 +107,7 @@ def _server(one: Mapping[str, Any]) -> str:
 
 
 def _note(one: Mapping[str, Any]) -> str:
-    remarks = {"external": "not ood's", "deleted": "the app is deleted", "moved": "left behind"}
+    remarks = {"external": "external", "deleted": "app deleted", "moved": "app moved"}
     return ", ".join(text for key, text in remarks.items() if one.get(key))
 
 
@@ -120,15 +119,15 @@ def _note(one: Mapping[str, Any]) -> str:
 @click.argument("app", type=APP)
 @ENGINE
 @click.option("--url", metavar="URL", help="Use an existing database; - reads it from stdin.")
-@click.option("--url-file", metavar="FILE", help="Read its URL from a file, such as .env.")
+@click.option("--url-file", metavar="FILE", help="Read the URL from a file, such as .env.")
 def add(
     invocation: Invocation, app: str, engine: str | None, url: str | None, url_file: str | None
 ) -> None:
-    """Give an app a database: postgres, mariadb, mongodb or redis.
+    """Add a database to an app: postgres, mariadb, mongodb or redis.
 
-    Its server is installed if Debian has it. If the app has migrations or a schema, its current
-    version is deployed again to create the tables. Variables that you have set stay as they are.
-    Other users see a URL in the command line while the command runs.
+    ood installs the database server if Debian packages it. An app with migrations or a schema is
+    redeployed to create its tables. Environment variables that you have set are kept. A URL on the
+    command line is visible to other users while the command runs.
     """
     if [engine, url, url_file].count(None) != 2:
         raise click.UsageError("specify either ENGINE, --url or --url-file")
@@ -155,12 +154,12 @@ async def _create_tables(session: CommandContext, app: str) -> None:
         if error.code == OtherSourcesError.code:
             session.invocation.is_incomplete = True
             session.output.remark(
-                f"It has no tables yet, because {error.message}. To deploy the present ones, and "
-                f"create the tables: ood deploy {quote(app)}"
+                f"The database has no tables yet, because {error.message}. To deploy the current "
+                f"source code and create the tables: ood deploy {quote(app)}"
             )
             return
         session.output.remark(
-            f"The database stays, but has no tables yet. To try again: ood update {quote(app)}"
+            f"The database was added, but has no tables yet. To try again: ood update {quote(app)}"
         )
         raise
     assert steps.result is not None, "it succeeded"
@@ -240,7 +239,7 @@ async def add_database(
 @click.argument("app", type=APP)
 @ENGINE
 def shell(invocation: Invocation, app: str, engine: str | None) -> None:
-    """Open the database's own command line, as the app's user.
+    """Open a database shell as the app's user.
 
     SQL on stdin stops at the first error, and can't run other programs.
     """
@@ -257,7 +256,7 @@ def shell(invocation: Invocation, app: str, engine: str | None) -> None:
 @click.argument("file", required=False)
 @ENGINE_OPTION
 def dump(invocation: Invocation, app: str, file: str | None, engine: str | None) -> None:
-    """Write a consistent state of a database to FILE or stdout, while the app keeps running."""
+    """Write a consistent dump of a database to FILE or stdout, while the app keeps running."""
     invocation.require_local("database dump")
     if file is None and is_terminal(sys.stdout):
         raise click.UsageError("specify a FILE: a dump can't be written to a terminal")
@@ -292,8 +291,8 @@ async def _engine_in_use(session: CommandContext, app: str, engine: str | None) 
     if found.get("moved"):
         session.invocation.is_incomplete = True
         session.output.remark(
-            f"Caution: {app} runs on another machine, and this is the database that it left "
-            "behind. For its present data, run the command there."
+            f"Warning: {app} has moved to another server, and this is its old database. For "
+            "current data, run the command there."
         )
     return str(found["engine"])
 
@@ -318,7 +317,7 @@ async def _find(session: CommandContext, app: str, engine: str | None) -> Mappin
         apps = (await session.client.ask("GET", "/apps"))["apps"]
         parts = [part for one in apps if one["name"] == app for part in one.get("parts", ())]
         for part in (entry["app"] for entry in answer["databases"] if entry["app"] in parts):
-            hint = f"its part {part} has one; repeat the command with that name"
+            hint = f"its component {part} has one; repeat the command with that name"
         raise NotFoundError(f"{app} has no database{which}", hint)
     return found[0]
 
@@ -338,7 +337,7 @@ def load(
 ) -> None:
     """Replace the contents of a database with a dump; - is stdin.
 
-    The dump can be one that ood wrote, or SQL from another machine, also compressed. If it fails,
+    The dump can come from ood or from another server, and may be compressed. If the load fails,
     nothing changes. Otherwise ood keeps a snapshot of the previous contents.
     """
     invocation.require_local("database load")
@@ -401,7 +400,7 @@ def remove(
 ) -> None:
     """Remove an app's database with all its data, after taking a snapshot of it.
 
-    A database that was given by its URL is only forgotten.
+    An external database (added by URL) is only detached; its data is not deleted.
     """
 
     async def work(session: CommandContext) -> None:
@@ -410,8 +409,8 @@ def remove(
         what = f"the {found['title']} database{name} of {app}"
         if not yes:
             words = ["ood", "database", "remove", app, *filter(None, [engine])]
-            question = f"Remove {what} with all its data{', for good' * found['deleted']}?"
-            question = f"Forget {what}?" if found["external"] else question
+            question = f"Remove {what} with all its data{', permanently' * found['deleted']}?"
+            question = f"Detach {what}?" if found["external"] else question
             require_confirmation(session.output, question, _line(words, overwrite=overwrite))
 
         async def attempt(anyway: bool) -> Any:
@@ -420,7 +419,7 @@ def remove(
                 return await session.client.ask("POST", route, {"overwrite": anyway})
 
         removed = await overwriting(session, overwrite, attempt)
-        done = f"Forgot {what}." if found["external"] else f"Removed {what} with all its data."
+        done = f"Detached {what}." if found["external"] else f"Removed {what} with all its data."
         session.output.result(removed, done)
         show_replaced(session, removed)
 

@@ -70,7 +70,7 @@ def run_shell(program: Program) -> None:
     except BrokenPipeError:
         raise
     except OSError as error:
-        raise ProgramError(f"the database's client has failed: {error.strerror}") from None
+        raise ProgramError(f"the database client failed: {error.strerror}") from None
     _check(program, status, b"")
 
 
@@ -120,7 +120,7 @@ def _replacing(file: str) -> Iterator[int]:
     try:
         yield output
         if os.fstat(output).st_size == 0:
-            raise ProgramError("the database's client has written nothing")
+            raise ProgramError("the database client produced no output")
         os.fsync(output)
         with userfiles.entry(new, follow=False) as (above, name):
             os.replace(name, final, src_dir_fd=above, dst_dir_fd=above)
@@ -154,7 +154,7 @@ def _run_script(program: Program) -> int:
 
     status = _run(program, 0, 1, 2, watch)
     if failed and not status:
-        raise ProgramError("a command has failed, and Redis's client went on with the others")
+        raise ProgramError("a command failed; the Redis client still ran the remaining commands")
     return status
 
 
@@ -186,7 +186,7 @@ def _run(
 def _dump_once(program: Program, output: int) -> None:
     if altered := _dump(program, output):
         reason = f"the dump may lack rows: {', '.join(altered)} changed while it was written"
-        raise ProgramError(reason, "repeat it after the migration, or dump into a FILE")
+        raise ProgramError(reason, "try again after the migration, or dump into a FILE")
 
 
 def _dump_undisturbed(program: Program, file: int) -> list[str]:

@@ -48,7 +48,7 @@ class Restoration:
         what = f"{path} of {site['name']} {_as_of(site['time'])}"
         if not yes and not is_interactive(self._output):
             raise UnconfirmedError(f"this restores {what}", "confirm it with --yes")
-        question = f"Restore {what}? If it exists, all of it is moved aside, and the app restarts."
+        question = f"Restore {what}? Any existing version is moved aside, and the app restarts."
         if not yes and not confirm(question, default=True):
             raise click.Abort
         result = await follow(self._session, "/backups/restore", self._order)
@@ -97,7 +97,7 @@ class Restoration:
         if not is_interactive(self._output):
             raise UnconfirmedError(f"this replaces {', '.join(replaced)}", "confirm it with --yes")
         kept = " The current data is kept as a snapshot." if replaced else ""
-        if not confirm(f"Restore that?{kept}", default=True):
+        if not confirm(f"Restore now?{kept}", default=True):
             raise click.Abort
 
     async def _attempt(self) -> Answer:
@@ -151,7 +151,7 @@ class Restoration:
         for line in (*_restored(result["times"]), *_unchanged(result), *result["notes"]):
             output.sentence(line)
         if not (result["sites"] or result["done"] or result["failed"]):
-            output.sentence(f"Restored the settings {_as_of(result['time'])}; there are no sites.")
+            output.sentence(f"Restored the settings {_as_of(result['time'])}; there are no apps.")
         self._report_gaps(result)
         # Where directories overlap, the last replacement has to be undone first.
         for replaced in reversed(result["results"].values()):
@@ -168,12 +168,12 @@ class Restoration:
 def _raise_problems(result: Answer) -> None:
     problems = [f"{name} could not be restored: {why}" for name, why in result["failed"].items()]
     problems += (
-        f"{name} is restored, but {why} (see: ood why {shlex.quote(name)})"
+        f"{name} was restored, but {why} (see: ood why {shlex.quote(name)})"
         for name, why in result["down"].items()
     )
     if problems:
         partly = result["failed"] and (result["sites"] or result["done"])
-        hint = "repeating the command leaves the restored sites alone" if partly else ""
+        hint = "if you repeat the command, it skips the apps that were restored" if partly else ""
         raise OodError("; ".join(problems), hint)
 
 
@@ -184,7 +184,7 @@ def _as_of(time: str) -> str:
 def _described(plan: Answer) -> Iterator[str]:
     yield f"From the backups of {plan['label']}:"
     for site in plan["sites"]:
-        part = f", a part of {site['partOf']}" if site["partOf"] else ""
+        part = f", a component of {site['partOf']}" if site["partOf"] else ""
         yield f"  {site['name']}{part}, {decimal_size(site['bytes'])}, {_as_of(site['time'])}"
     if plan["settings"]:
         yield f"  the settings, {_as_of(plan['settings'])}"
@@ -201,21 +201,21 @@ def _restored(times: Mapping[str, str]) -> Iterator[str]:
 
 
 def _unchanged(answer: Answer) -> Iterator[str]:
-    """Yield what a plan or a result leaves as it is."""
+    """Yield lines about the apps that a plan or a result leaves unchanged."""
     if answer["done"]:
         yield (
-            f"Left as they are, because an earlier attempt restored them: "
-            f"{', '.join(answer['done'])}. To replace one again: ood restore SITE"
+            f"Skipped, because an earlier attempt restored them: {', '.join(answer['done'])}. To "
+            "restore one again: ood restore APP"
         )
     for site, parts in answer["otherParts"].items():
         yield (
-            f"The parts of {site} keep their present data: {', '.join(parts)}. To restore them as "
-            f"well, name them: ood restore {shlex.join([site, *parts])}"
+            f"The components of {site} keep their current data: {', '.join(parts)}. To restore "
+            f"them too: ood restore {shlex.join([site, *parts])}"
         )
 
 
 def _merged(first: Answer, second: Answer) -> Answer:
-    """Combine the results of two attempts; what has failed is told by the second."""
+    """Combine the results of two attempts; only the second one's failures count."""
     return {
         **second,
         **{

@@ -31,7 +31,7 @@ T = TypeVar("T")
 OVERWRITE = click.option(
     "--overwrite",
     is_flag=True,
-    help="Go on even if that replaces others' files, or data that ood can't take a snapshot of.",
+    help="Continue even if this replaces unrelated files, or data that ood can't snapshot.",
 )
 
 
@@ -45,7 +45,7 @@ OVERWRITE = click.option(
 )
 @click.argument("app", type=APP)
 @click.argument("release", required=False)
-@click.option("--data", is_flag=True, help="Also restore its data from before the update.")
+@click.option("--data", is_flag=True, help="Also restore the data from before the update.")
 @click.option(
     "--snapshot", "--copy", metavar="NAME", help="Restore this snapshot; see ood snapshots."
 )
@@ -61,10 +61,10 @@ async def rollback_command(
     overwrite: bool,
     yes: bool,
 ) -> None:
-    """Return to the previous release, or to RELEASE; cwd is the app's own directory.
+    """Roll back to the previous release, or to RELEASE.
 
-    The data is kept, unless --data or --snapshot is given: then the app and its parts return to a
-    snapshot. Visitors wait during the switch.
+    Use cwd as RELEASE for the app's own directory. Data is kept unless you pass --data or
+    --snapshot, which restore the app and its components from a snapshot while visitors wait.
     """
     if snapshot is not None and release is not None:
         raise click.UsageError(
@@ -115,7 +115,7 @@ async def overwriting(
         if overwrite or error.code != UnsafeError.code or not is_interactive(session.output):
             raise
         session.output.remark(error.message)
-    if not confirm("Do it anyway?"):
+    if not confirm("Continue anyway?"):
         raise click.Abort
     return await attempt(True)
 
@@ -153,9 +153,9 @@ def _confirmed(
     )
     reason = f", {occasion(snapshot)}" if snapshot["reason"] else ""
     output.remark(
-        f"{apps} goes back to {what} from {taken_at(snapshot)}{reason}. Data written in the "
-        f"{age(snapshot['time'], wall_time())} since then is replaced; ood keeps a snapshot of it. "
-        "Visitors wait during the switch."
+        f"{apps} will be rolled back to {what} from {taken_at(snapshot)}{reason}. Data written in "
+        f"the {age(snapshot['time'], wall_time())} since then will be replaced; ood keeps a "
+        "snapshot of it. Visitors wait during the switch."
     )
     for gap in snapshot["gaps"]:
         output.remark(f"Not in that snapshot: {gap['text']}")
@@ -164,7 +164,9 @@ def _confirmed(
     if snapshot.get("inProgress"):
         output.remark("That snapshot is still in progress; the rollback waits for it.")
     if fuller := snapshot.get("fuller"):
-        output.remark(f"The snapshot from a later attempt has more: {command_for(app, fuller)}")
+        output.remark(
+            f"The snapshot from a later attempt is more complete: {command_for(app, fuller)}"
+        )
     if snapshot.get("doubtful"):
         output.remark(
             "An earlier failed update, which had no snapshot, may have changed that data. A backup "
@@ -172,27 +174,27 @@ def _confirmed(
         )
     if failed := _failed_before(app, snapshots, snapshot, until={UPDATE, REPLACED}):
         output.remark(
-            f"The failed update of {taken_at(failed)} may have changed that data. For the data "
+            f"The failed update at {taken_at(failed)} may have changed that data. For the data "
             f"from before it: {command_for(app, failed['name'])}"
         )
     elif snapshot["kind"] == FAILED and (
         failed := _failed_before(app, snapshots, snapshot, until={UPDATE})
     ):
         output.remark(
-            f"The update of {taken_at(failed)} had failed, too. Unless the data was repaired after "
-            f"that, go back to before it: {command_for(app, failed['name'])}"
+            f"The update at {taken_at(failed)} also failed. Unless the data was repaired since, "
+            f"restore the snapshot from before that update: {command_for(app, failed['name'])}"
         )
     if snapshot["previous"] and (failed := _failed_since(snapshots, snapshot)):
         output.remark(
-            f"A later update, of {taken_at(failed)}, has failed; its workers may have changed "
-            f"data. For the data from before it: {command_for(app, failed['name'])}"
+            f"A later update failed at {taken_at(failed)}; its workers may have changed data. For "
+            f"the data from before it: {command_for(app, failed['name'])}"
         )
     if snapshot is not snapshots[0]:
         output.remark(f"There are newer snapshots, too: ood snapshots {quote(app)}")
     if not yes and not is_interactive(output):
         command_line = f"{command_for(app, snapshot['name'])} --yes"
         raise UnconfirmedError(f"{app} was not changed", f"confirm it with: {command_line}")
-    if yes or confirm("Go back?"):
+    if yes or confirm("Roll back?"):
         return True
     output.remark("Nothing was changed.")
     return False

@@ -24,9 +24,8 @@ Snapshot = Mapping[str, Any]
 
 snapshots = group(
     "snapshots",
-    "List, take or remove snapshots of an app's data.\n\n"
-    "A snapshot has the app's release, files and databases, and stays on this machine. To return "
-    "to one, use ood rollback.",
+    "List, take or remove snapshots of an app's data.\n\nA snapshot contains the app's release, "
+    "files and databases, and stays on this server. To restore one, use ood rollback.",
     "ood snapshots example.com",
     "ood snapshots take example.com",
     "ood snapshots remove example.com 20260105-140211-104729",
@@ -47,17 +46,19 @@ async def list_snapshots(session: CommandContext, app: str) -> None:
 @command("copies", "ood copies example.com")
 @click.argument("app", type=APP)
 async def copies_command(session: CommandContext, app: str) -> None:
-    """The same as ood snapshots list."""
+    """Alias for ood snapshots list."""
     await _show(session, app)
 
 
 @subcommand("take", "ood snapshots take example.com")
 @click.argument("app", type=APP)
 async def take(session: CommandContext, app: str) -> None:
-    """Take a snapshot of an app and its parts. It is kept until you remove it."""
+    """Take a snapshot of an app and its components, kept until you remove it."""
     output, path = session.output, f"{app_path(app, 'copies')}?steps=true"
     steps = Steps(output, session.client.clock, f"taking a snapshot of {app}")
-    session.invocation.if_interrupted = f"It continues in the background; see: {_listing(app)}"
+    session.invocation.if_interrupted = (
+        f"The snapshot continues in the background; see: {_listing(app)}"
+    )
     with steps.progress:
         await session.client.stream("POST", path, None, steps.take)
     taken = steps.finished()
@@ -66,7 +67,7 @@ async def take(session: CommandContext, app: str) -> None:
     if not output.json:
         if taken["excluded"]:
             output.sentence(f"Left out by backupExclude: {', '.join(taken['excluded'])}")
-        output.sentence(f"To go back to it: {rollback_command(app, taken['name'])}")
+        output.sentence(f"To restore it: {rollback_command(app, taken['name'])}")
 
 
 @subcommand("remove", "ood snapshots remove example.com 20260105-140211-104729")
@@ -74,7 +75,7 @@ async def take(session: CommandContext, app: str) -> None:
 @click.argument("name")
 @click.option("--yes", is_flag=True, help="Don't ask for confirmation.")
 async def remove(session: CommandContext, app: str, name: str, *, yes: bool) -> None:
-    """Remove a snapshot for good."""
+    """Remove a snapshot permanently."""
     by_name = {snapshot["name"]: snapshot for snapshot in await ask_snapshots(session, app)}
     if name not in by_name:
         raise NotFoundError(f"{app} has no snapshot {name}", f"to list them: {_listing(app)}")
@@ -82,11 +83,11 @@ async def remove(session: CommandContext, app: str, name: str, *, yes: bool) -> 
     if not yes:
         output.remark(f"That snapshot is from {taken_at(snapshot)}, {occasion(snapshot)}.")
         if snapshot["kind"] == REPLACED or snapshot.get("hasLosses"):
-            output.remark("It may have data that exists nowhere else.")
+            output.remark("It may contain data that exists nowhere else.")
         if snapshot["previous"]:
-            output.remark("It is the one that a rollback with --data returns to.")
+            output.remark("It is the snapshot that a rollback with --data restores.")
         line = join(("ood", "snapshots", "remove", app, name))
-        require_confirmation(output, "Remove it for good?", line)
+        require_confirmation(output, "Remove it permanently?", line)
     with session.waiting(f"removing snapshot {name}"):
         await session.client.ask("DELETE", f"{app_path(app, 'copies')}/{name}")
     output.result({"name": name, "removed": True}, f"Removed snapshot {name} of {app}.")
@@ -108,7 +109,7 @@ async def _show(session: CommandContext, app: str) -> None:
         rows = [_row(app, snapshot) for snapshot in found]
         output.table(("snapshot", "time", "reason", "content", "size"), rows, {"size"})
         example = min(found, key=lambda one: (bool(one.get("failures")), not one["previous"]))
-        output.sentence(f"To go back to one: {rollback_command(app, example['name'])}")
+        output.sentence(f"To restore one: {rollback_command(app, example['name'])}")
 
 
 def _row(app: str, snapshot: Snapshot) -> list[str]:

@@ -32,10 +32,10 @@ def server_of(text: str) -> tuple[str, str]:
     help="Address to forward visitors to  [default: the one that ssh uses]",
 )
 def move(invocation: Invocation, app: str, server: str, address: str | None) -> None:
-    """Move a site to another machine with ood, with its data, databases and certificates.
+    """Move an app with its data, databases and certificates to another ood server.
 
-    The site keeps running until most data is copied; then visitors wait a few seconds. This
-    machine forwards them until you change the DNS records. USER is the user that ood runs as there.
+    The app keeps running while most data is copied; then visitors wait a few seconds. This server
+    forwards them until you change the DNS records. USER is the user that ood runs as on SERVER.
     """
     from ood.cli.connection.ssh import SshError, tunnel
     from ood.cli.move.moving import Peer, move

@@ -127,7 +127,7 @@ class Side:
                 return
             reason = result.value if isinstance(result, Failure) else self._steps.error
             if not isinstance(reason, OodError):
-                reason = UnavailableError("ood has ended the move")
+                reason = UnavailableError("ood aborted the move")
             if not self._begun.called:
                 self._begun.errback(self._labelled(reason))
             elif self.result is None:
@@ -161,11 +161,14 @@ class Side:
         if not self._host or error.message.startswith(f"{self._host}: "):
             return error
         if not isinstance(error, ApiError):
-            return UnavailableError(f"the connection to {self._host} is broken", "try again")
+            return UnavailableError(f"the connection to {self._host} was lost", "try again")
         packages = error.error.get("packages")
         error.message = f"{self._host}: {error.message}"
         if error.code == UnsafeError.code:
-            error.hint = "a move overwrites nothing: clear the way there, then try again"
+            error.hint = (
+                "a move never overwrites data: resolve the conflict on the destination server, "
+                "then try again"
+            )
         if packages:
             error.hint = (
                 f"install it there: ssh {quote(self._host)} sudo apt install {quote(packages[0])}"
@@ -231,7 +234,7 @@ class _Move:
                     self._session.output.remark(str(error))
             else:
                 if side is self._here:
-                    self._session.output.remark(f"{self._app} stays on this machine.")
+                    self._session.output.remark(f"{self._app} stays on this server.")
         for line in gap_lines(self._gaps, "A move leaves out"):  # this may be why it has failed
             self._session.output.remark(line)
 
@@ -301,9 +304,9 @@ class _Move:
                 self._has_cut_over = False
                 raise
             raise UncertainError(
-                f"{error.message} while {self._app} was switching machines",
-                f"see where it is: ood status {quote(self._app)}; if it still runs here, delete it "
-                "there",
+                f"{error.message} while {self._app} was switching servers",
+                f"check where the app runs: ood status {quote(self._app)}; if it still runs here, "
+                "delete it there",
             ) from None
 
     async def _gain_trust(self, address: str) -> list[str]:
@@ -335,12 +338,12 @@ def _guard_notes(config: Mapping[str, Any], untrusted: str) -> Iterator[str]:
     if config["clientCa"]:
         yield (
             "all forwarded visitors are refused, because client certificates can't be forwarded: "
-            "change the site's DNS records now"
+            "change the app's DNS records now"
         )
     if untrusted and _depends_on_addresses(config):
         yield (
-            f"if forwarded visitors arrive from {untrusted}, address rules and rate limits take "
-            f"them all for one client: add {untrusted} to its trustedProxies"
+            f"if forwarded visitors arrive from {untrusted}, access rules and rate limits treat "
+            f"them all as one client: add {untrusted} to trustedProxies"
         )
 
 
@@ -361,8 +364,8 @@ def check_reachable(address: str, target: Mapping[str, Any]) -> str:
             return str(connection.getsockname()[0])
     except OSError as error:
         raise UnreachableError(
-            f"this machine can't send visitors to {address}, port {port}: {error}",
-            "open that port there for this machine, or specify another address with --address",
+            f"this server can't forward visitors to {address}, port {port}: {error}",
+            "allow this server to connect to that port, or specify another address with --address",
         ) from None
 
 
@@ -398,16 +401,16 @@ async def _show_result(
         output.sentence(f"On {host}: {note}")
     for part in status["parts"]:
         output.sentence(
-            f"Its part {part} is still on this machine, and would be deleted with {app}. To move "
-            f"it as well: ood move {quote(part)} {quote(host)}"
+            f"Its component {part} is still on this server, and would be deleted with {app}. To "
+            f"move it as well: ood move {quote(part)} {quote(host)}"
         )
     if status["upstreams"]:
         output.sentence(
-            f"This machine sends its visitors there. Point its DNS records to {peer.address}, and "
-            f"once no more visitors arrive here: ood delete {quote(app)} --purge"
+            f"This server forwards visitors there. Point the app's DNS records to {peer.address}, "
+            f"and once no more visitors arrive here, run: ood delete {quote(app)} --purge"
         )
     output.advise(
-        f"To return to this machine, losing what is written there from now on: {copy['undo']}"
+        f"To move the app back, losing any data written on the new server: {copy['undo']}"
     )
 
 

@@ -77,8 +77,8 @@ def _wait_for_progress(source: subprocess.Popen[bytes], target: subprocess.Popen
             return
     minutes = activity.STALLED_SECONDS / 60
     raise TransferError(
-        f"the other machine has accepted no files for {minutes:g} minutes",
-        "check its disk, and the network",
+        f"the destination server has accepted no files for {minutes:g} minutes",
+        "check its disk and the network",
     )
 
 
@@ -104,8 +104,8 @@ class _Pipe:
             stderr.seek(0)
             lines = stderr.read().decode(errors="replace").strip().splitlines()
         if statuses[0] not in {0, FILE_CHANGED} or statuses[1]:
-            reason = lines[-1] if lines else "the connection is broken"
-            raise TransferError(f"not all files reached the other machine: {reason}")
+            reason = lines[-1] if lines else "the connection was lost"
+            raise TransferError(f"not all files reached the destination server: {reason}")
 
     def _start(
         self, command: list[str], stderr: BinaryIO, **streams: Any

@@ -1,4 +1,4 @@
-"""Reports committed changes to files of which the app has written its own version.
+"""Reports committed changes to files that the app has overwritten.
 
 The app's version stays in use, since it may be data. The committed one waits in the data directory
 until the administrator moves it into place or deletes it.
@@ -73,7 +73,7 @@ class CommittedFiles:
         return place in old.changes.data or (tree is self._data and tree.version(inner) is not None)
 
     def report(self) -> None:
-        """Name each one that differs from the version in use, with a command for either side."""
+        """Report committed files that differ from those in use, with commands to choose one."""
         site, notes = self._new.site, dict[str, str]()
         run = ("ood", "run", site.home.name, "--")
         for path in sorted(self._waiting):
@@ -90,11 +90,11 @@ class CommittedFiles:
             )
             notes[key] = (
                 f"warning: the committed {named([key])} isn't in use, because the app has its own "
-                f"version. To replace the app's: {' && '.join(map(join, replace))}. "
-                f"To keep it: {join((*run, 'rm', committed))}"
+                f"version. To use the committed version: {' && '.join(map(join, replace))}. To "
+                f"keep the app's version: {join((*run, 'rm', committed))}"
             )
         site.pending.notes += [*notes.values()][:NAMED_MAX]
         for key in [*notes][NAMED_MAX:]:
-            site.tell(f"further committed files wait in {self._data.path / COMMITTED}", key)
+            site.tell(f"more unused committed files are in {self._data.path / COMMITTED}", key)
         if notes:
             site.save()

@@ -15,8 +15,8 @@ from ood.system.cloning import clone
 from ood.system.usertree import BLOCKED
 
 REPLACED_KEY = (
-    "because the new release has other keys "
-    "(if its build generates them and they have to last, put them in `shared`)"
+    "because the new release has different keys (if the build generates them and they must "
+    "persist, add them to `shared`)"
 )
 _KEY_NAME = re.compile(r"(?i)(?:\.key|\.pem|secrets?(?:\.json|\.txt)?)\Z")
 

@@ -34,10 +34,10 @@ from ood.model.data.persistent_files import STAGING, UNWATCHED
 from ood.model.document import App
 from ood.system.usertree import BLOCKED
 
-REPLACED = "because the release command has left them empty or as links, and the site keeps its own"
-DELETED = "the release command has deleted these, but the site keeps them"
+REPLACED = "because the release command left them empty or as links; the app keeps its own versions"
+DELETED = "deleted by the release command, but kept for the app"
 CREATED = (
-    "because the release command has created them; if they are data, add them to the setting shared"
+    "because the release command created them; if they are data, add them to the setting shared"
 )
 DOCUMENTS = (".md", ".html")
 """Suffixes of sources that may just as well be a site's content, unless they are build output."""
@@ -181,9 +181,9 @@ def apply_replacements(new: ReleaseTree, app: App) -> set[str]:
     backups = {place for place, tree, path, _ in found.values() if tree.version(path)}
     if lost := set(renamed.values()) - backups:
         raise ReleaseError(
-            f"the release command has renamed {named(lost)}, which the site would lose "
-            "with the next update",
-            "let it copy them instead, and add the new paths to the setting shared",
+            f"the release command renamed {named(lost)}, which the app would lose with the next "
+            "update",
+            "have the command copy them instead, and add the new paths to the setting shared",
         )
     for backup, place in renamed.items():  # the link would lead to the new version
         new.tree.join(found[place].tree, found[place].path, backup, replace=True)

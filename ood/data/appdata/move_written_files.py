@@ -1,4 +1,4 @@
-"""Brings written files from one release into another, and never overwrites the only copy of one."""
+"""Moves persistent files between releases, never overwriting a file's only copy."""
 
 from __future__ import annotations
 
@@ -17,13 +17,13 @@ CODE_WINS = (
     "(if the app is meant to change them, put them in `shared`)"
 )
 PLANTED = (
-    "because a confined site can't add code or package settings to a release "
-    "(if the app is meant to, put them in `shared`; if not, it may have been broken into)"
+    "because a sandboxed app can't add code or package settings to a release (if the app is meant "
+    "to, put them in `shared`; if not, it may be compromised)"
 )
-CONFLICT = "because the current release has other files there"
-DELETED = "because the site has deleted them"
+CONFLICT = "because the current release has different files there"
+DELETED = "because the app deleted them"
 STATIC = "because a static site publishes only the files of its release"
-ABANDONED = "because the site's data has changed since they were written"
+ABANDONED = "because the app's data has changed since they were written"
 REMOVED = "because only this removed release had them"
 REPLACED = "because only this release had them before it was restored"
 

@@ -1,4 +1,4 @@
-"""What a site has written in its own directory (``cwd``), once it runs releases.
+"""Handles the persistent files in an app's own directory (``cwd``) once it runs releases.
 
 No manifest tells code from data there. So ood copies only what it knows to be data, names the rest,
 and changes nothing in that directory. All of it is done with the rights of the site's user.
@@ -33,19 +33,16 @@ from ood.detect.core.framework_caches import cache_test
 from ood.model.data.persistent_files import CODE, DATABASES, MANIFESTS, UNWATCHED
 from ood.system.sealing import unseal
 
-FROM_CWD = "because the site may have written them in its own directory, which no longer has them"
+FROM_CWD = "because the app may have written them in its own directory, which no longer has them"
 FROM_SOURCE = (
     "because they may be data that came with the previous directory or archive, and the new "
-    "source lacks them or has other versions"
+    "source lacks them or has different versions"
 )
 READ_EARLIER = (
-    "the site changed these after its new workers may have read them; restart it if it keeps them "
-    "in memory. The old workers' versions also stay in"
+    "the app changed these files after its new workers may have read them; restart the app if it "
+    "caches them. The old workers' versions stay in"
 )
-DIVERGED = (
-    "the site gets these as its earlier releases left them, without what it has written to them "
-    "since. That stays in"
-)
+DIVERGED = "the app gets these files as its earlier releases left them. Its later changes remain in"
 COPIED = ".ood-copied"
 """Directory in the data directory with a mark for each shared path that is only a copy from
 ``cwd``. It is there so that every backup, copy and move has the marks that fit its files.
@@ -196,7 +193,7 @@ def catch_up(
                         site.tell(f"{READ_EARLIER} {cwd}", path)
                     continue
             if started:
-                text = f"the release lacks these files, or has other versions; they stay in {cwd}"
+                text = f"these files are missing or different in the release; they stay in {cwd}"
                 site.tell(text, path)
 
 

@@ -97,7 +97,7 @@ class SiteFiles:
     def opened(
         cls, home: Path, account: SystemUser, *, confined: bool = False
     ) -> Iterator[SiteFiles]:
-        """Yield the app's files; what is to be told is recorded even if the block fails."""
+        """Yield the app's files; pending notes are saved even if the block fails."""
         with ExitStack() as stack:
             site = cls(home, account, stack, confined=confined)
             try:
@@ -180,7 +180,7 @@ class SiteFiles:
 
 
 class ReleaseTree:
-    """A release, as it was when first looked at.
+    """A release's files, as of the first scan.
 
     A *key* is the path of a shared file in the data directory. Its *places* are the paths in the
     release that lead to it.
@@ -254,7 +254,9 @@ class ReleaseTree:
             same = self.tree.has_same(path, successor.tree, path)
             shipped[path] = self.files[path] if same else (0, 0)  # as if the site had changed it
             if not same and not belongs_to_release(path, self.files[path]):
-                self.site.tell("kept in place of the new release's, as they may be data", path)
+                self.site.tell(
+                    "kept instead of the new release's versions, as they may be data", path
+                )
         return shipped
 
     @cached_property
@@ -320,7 +322,7 @@ class ReleaseTree:
         """Name the programs among written files that are about to be passed on."""
         for path in self._executables.intersection(paths):
             if executable(self.tree, path):
-                self.site.tell("executables that the site has written, and that stay with it", path)
+                self.site.tell("kept executables written by the app", path)
 
     def set_aside(self, path: str, why: str) -> None:
         is_process_id = path.endswith(LOCKS) and _PROCESS_ID.fullmatch(self.tree.head(path, 32))

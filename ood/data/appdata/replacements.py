@@ -1,4 +1,4 @@
-"""Gives an app the files that a release command has put in place of ood's links to its data.
+"""Adopts the files that a release command wrote over ood's links to the app's data.
 
 A careful migration writes a temporary file and renames it, which replaces only the link.
 """
@@ -75,10 +75,10 @@ def _check_unused(new: ReleaseTree, replacements: list[Replacement]) -> None:
         new.site.set_aside(new.tree, path, REFUSED, move=True)
     name = new.site.home.name
     raise ReleaseError(
-        f"the release command replaced {named(used)} while still in use, "
-        f"so {name} keeps its own files",
-        "if the command records its steps, roll the data back first. Then have it change these "
-        f"files in place, or update again after: ood stop {quote(name)}",
+        f"the release command replaced {named(used)} while in use, so {name} keeps its own files",
+        "if the command records which migrations it ran, roll the data back first. Then have it "
+        "change these files in place, or stop the app before updating again: ood stop "
+        f"{quote(name)}",
     )
 
 

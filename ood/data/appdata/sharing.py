@@ -34,7 +34,7 @@ from ood.data.core.written import (
 from ood.model.data.persistent_files import CODE, Version
 from ood.system.sealing import unseal
 
-NOT_IN_CWD = "because the site doesn't see them in its own directory"
+NOT_IN_CWD = "because the app doesn't see them in its own directory"
 SLOW = (
     "these directories mix committed files with thousands that the app wrote, which slows every "
     "update. If later commits won't change them, add them to the setting shared"
@@ -121,7 +121,7 @@ def _links_among_shipped(
 
 
 class Sharing:
-    """Gives a release the data of the one before it, whose workers are still running.
+    """Shares data between a new release and the previous one, whose workers are still running.
 
     A path that was taken out of the setting ``shared`` counts as found, so the app keeps its data.
 

@@ -90,7 +90,7 @@ class SystemUsers:
                 deadline = self._clock.seconds() + COMMAND_SECONDS_MAX
                 waiting = Condition(self._clock)
                 if not await waiting.until(lambda: _acquire(lock), deadline, POLL_SECONDS):
-                    raise WorkerError(f"can't change users: another ood keeps {LOCK} locked")
+                    raise WorkerError(f"can't change users: another ood process has locked {LOCK}")
                 yield
             finally:
                 fcntl.flock(lock, fcntl.LOCK_UN)  # a forked process may have the descriptor
@@ -125,7 +125,10 @@ class SystemUsers:
         waiting = Condition(self._clock)
         await waiting.until(lambda: not userids.own_processes(uid), deadline, POLL_SECONDS)
         async with self._exclusively():
-            fault, hint = f"can't change the home of {name}", "stop all else that runs as this user"
+            fault, hint = (
+                f"can't change the home directory of {name}",
+                "stop all other processes of this user",
+            )
             await self._do(("usermod", "--home", new, name), fault, hint)
 
     async def remove(self, name: str, home: str) -> None:
@@ -160,7 +163,7 @@ class SystemUsers:
         argv = command if os.access("/etc", os.W_OK) else (*OUTSIDE, *command)
         program = shutil.which(argv[0], path=SYSTEM_PATH)
         if program is None:
-            raise WorkerError(f"{fault}: there is no program {argv[0]}", hint)
+            raise WorkerError(f"{fault}: {argv[0]} is not installed", hint)
         resolved = ResolvedCommand((program, *argv[1:]), "/", find(None, None))
         outcome = await self._runner.run(resolved, SYSTEM_ENVIRONMENT, seconds=COMMAND_SECONDS_MAX)
         if outcome.fault:
@@ -176,7 +179,7 @@ def _acquire(lock: int) -> bool:
 
 
 def _hint(app: str) -> str:
-    return f"use an existing one: ood init {quote(app)} SOURCE --user USER"
+    return f"use an existing user: ood init {quote(app)} SOURCE --user USER"
 
 
 def _is_busybox() -> bool:

@@ -1,4 +1,4 @@
-"""Keeps copies of sites on their machine, goes back to them, and pauses sites meanwhile."""
+"""Takes and restores snapshots of apps, and pauses the apps when necessary."""
 
 from __future__ import annotations
 
@@ -106,7 +106,7 @@ class SiteCopies(Snapshots):
         work = self._replacer.journals.read(name)
         if work is None or work.before is None:
             self._locks[name].release()
-            raise ConflictError(f"the record of why {name} is paused can't be read")
+            raise ConflictError(f"can't read the record of why {name} is paused")
         try:
             if after is not None:
                 if after.type == PROXY:
@@ -145,7 +145,7 @@ class SiteCopies(Snapshots):
             if app.type != PROXY:
                 self._copies.remember(name, app)
         except OSError as error:
-            reason = f"can't record where the data of {name} stays: {error.strerror}"
+            reason = f"can't record where the data of {name} is kept: {error.strerror}"
             hint = remedy(error, f"check the owner of {self._copies.directory}")
             raise UnavailableError(reason, hint, 0) from None
 

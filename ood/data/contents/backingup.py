@@ -128,7 +128,7 @@ class BackingUp(SiteCopies):
             raise PartlySavedError(
                 f"its directory {app.cwd} is missing or can't be read, so only its databases "
                 "and its data directory are saved",
-                f"put it back, or run: ood restore {quote(name)}",
+                f"put the directory back, or run: ood restore {quote(name)}",
             )
         return site.gaps
 

@@ -1,4 +1,4 @@
-"""Checks that a saved site can be restored, by restoring it into temporary places."""
+"""Checks that a saved site can be restored, by restoring it into temporary locations."""
 
 from __future__ import annotations
 
@@ -65,9 +65,10 @@ def check_rows(
     """
     for table, span in recorded.items():
         rows = found.get(table)
-        if rows is None or not min(span) <= rows <= max(span):
-            actual = "no table" if rows is None else f"{rows} rows in"
-            raise DamagedError(f"{database} has {actual} {table} instead of {span[0]}")
+        if rows is None:
+            raise DamagedError(f"{database} has no table {table}")
+        if not min(span) <= rows <= max(span):
+            raise DamagedError(f"{database} has {rows} rows in {table} instead of {span[0]}")
 
 
 async def check_database(databases: IDatabases, database: SavedDatabase, dump: Path) -> None:

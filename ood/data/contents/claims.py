@@ -1,4 +1,4 @@
-"""Finds out whose a directory is before its content is replaced."""
+"""Checks which app a directory belongs to before its contents are replaced."""
 
 from __future__ import annotations
 
@@ -111,7 +111,7 @@ class Claims:
         if _is_read_only(real):
             raise ConflictError(
                 f"{path}, the directory of {name}, is read-only for ood",
-                f"as a service, it can't write in /usr or /etc. Create the directory, add the line "
+                "the ood service can't write to /usr or /etc. Create the directory, add the line "
                 f"ReadWritePaths={quote(real)} under [Service] with sudo systemctl edit ood, and "
                 "run sudo systemctl restart ood",
             )

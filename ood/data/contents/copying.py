@@ -76,7 +76,7 @@ class TreeCopy(FileCopies):
             self._directory(source, target, "", os.listdir(target))
         except OSError as error:
             if error.errno in FULL_ERRORS:
-                reason = f"there isn't enough disk space for a copy of {shown}"
+                reason = f"there isn't enough disk space to copy {shown}"
                 raise NoRoomError(reason, "free some space, then try again", 0) from None
             raise UnreadableError(f"{shown} can't be copied: {error}") from None
         for path, (digest, is_snapshot) in self.index.databases.items():
@@ -88,7 +88,7 @@ class TreeCopy(FileCopies):
             named = "; ".join(self._problems[:PROBLEMS_SHOWN_MAX])
             named += f"; and {more} more" if more > 0 else ""
             raise SkippedError(
-                f"in {shown} {named}", "remove them, or give them to the site's user"
+                f"in {shown} {named}", "remove them, or make the app's user their owner"
             )
 
     def _directory(self, source: int, target: str, path: str, held: Collection[str] = ()) -> None:

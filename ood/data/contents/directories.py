@@ -69,10 +69,10 @@ def _foreign(path: str) -> ConflictError:
     """Explain why root doesn't write in a directory that another user could have put there."""
     if os.path.realpath(path) != os.path.normpath(path):
         reason = f"{path} leads to another user's directory"
-        return ConflictError(reason, "set the site's cwd to the directory itself")
+        return ConflictError(reason, "set the app's cwd to the directory itself")
     return ConflictError(
         f"{path} belongs to root, but another user can replace it",
-        f"give it to that user: chown -R {quote(str(userfiles.owner_of(path)))} {quote(path)}",
+        f"make that user its owner: chown -R {quote(str(userfiles.owner_of(path)))} {quote(path)}",
     )
 
 
@@ -251,7 +251,7 @@ def discard_staging(directories: Iterable[str], interrupt: Event) -> bool:
         except (OSError, OodError) as error:
             if interrupt.is_set():
                 return False
-            _log.warn("{path} has previous files: {error}", path=path, error=error)
+            _log.warn("can't remove the previous files in {path}: {error}", path=path, error=error)
     return True
 
 

@@ -110,13 +110,13 @@ class Loads:
             if login.external:
                 command = f"ood database remove {quote(self.name)} {quote(login.engine)}"
                 raise ConflictError(
-                    f"on that machine, {self.name} still has {_described(login)}, which it no "
-                    "longer uses, and which would be overwritten",
-                    f"forget it there: {command}",
+                    f"on the destination server, {self.name} still has {_described(login)}, which "
+                    "is no longer used and would be overwritten",
+                    f"detach it there: {command}",
                 )
             if external is not None:
                 self.notes.append(
-                    f"it has its earlier database on this machine again, with the content of "
+                    "the app uses its earlier database on this server again, with the contents of "
                     f"{_described(external)}"
                 )
         await self._check_reachable(login)
@@ -129,7 +129,7 @@ class Loads:
         """Leave a database alone: others may have written to it since the dump."""
         load.dump, load.arrived = None, login.engine not in self._namesakes
         if load.arrived:
-            self.notes.append(f"it goes on using {_described(login)}")
+            self.notes.append(f"the app keeps using {_described(login)}")
 
     async def _check_reachable(self, login: Login) -> None:
         try:
@@ -153,7 +153,7 @@ class Loads:
         except OodError as error:
             self.risks.append(
                 f"{_described(login)}, which {self.name} used, doesn't answer ({error.message}), "
-                "so it would get a new one on this machine, with the saved content"
+                "so the saved data would be loaded into a new database on this server"
             )
             return False
         # Its content may be newer than the dump, and others may use it.
@@ -179,10 +179,10 @@ class Loads:
             if not is_remote(login) or login.engine in self._namesakes:
                 command = f"ood database remove {quote(self.name)} {quote(login.engine)}"
                 raise ConflictError(
-                    f"on that machine, {_described(login)} has tables already, so {self.name} "
-                    "would go on with those instead of its own",
+                    f"on the destination server, {_described(login)} already has tables, so "
+                    f"{self.name} would use those instead of its own",
                     "if they are outdated, as after a failed move, drop them there; if both "
-                    f"machines reach the same database at that address, forget it here: {command}",
+                    f"servers reach the same database at that address, detach it here: {command}",
                 )
 
     def _staging(self, login: Login) -> IStagingEngine | None:
@@ -216,7 +216,9 @@ class Loads:
             for login, app in restored.items():
                 if load.dump is not None and load.login is not None and includes(login, load.login):
                     load.dump, load.arrived = None, True
-                    self.notes.append(f"{_described(login)} came back with {app}, which shares it")
+                    self.notes.append(
+                        f"{_described(login)} was restored with {app}, which shares it"
+                    )
 
     def sharing_risks(self, replaced: Collection[str]) -> list[str]:
         """Return why the loads would affect more than the apps in ``replaced``."""
@@ -246,7 +248,7 @@ class Loads:
             except OodError:
                 self.risks.append(
                     f"{_described(login)} has to be emptied before the dump is loaded, and this "
-                    f"machine runs no {engine.title} on which to try the dump first"
+                    f"server has no running {engine.title} to test the dump with"
                 )
                 continue
             async with scratch_database(self.databases, load.engine) as scratch:
@@ -337,14 +339,16 @@ class Loads:
     def _unloaded(self, login: Login) -> Gap:
         quoted = f"{quote(self.name)} {quote(login.engine)}"
         if takes_dumps(login):
-            text = f"{_described(login)} has tables, and keeps them instead of the saved ones"
-            return Gap(app=self.name, text=text, hint="to replace them, restore the site again")
+            text = (
+                f"{_described(login)} already has tables, which were kept instead of the saved ones"
+            )
+            return Gap(app=self.name, text=text, hint="to replace them, restore the app again")
         title = self.databases.engine(login.engine).title
         return Gap(
             app=self.name,
             text=f"the keys for {title} on {login.host}, port {login.port}: ood can't load a dump "
-            "into a server that was given by its URL",
-            hint=f"for a server that takes dumps: ood database remove {quoted}, then ood "
+            "into an external server",
+            hint=f"to switch to a server that ood manages: ood database remove {quoted}, then ood "
             f"database add {quoted}",
         )
 
@@ -369,14 +373,14 @@ class Loads:
         """:raises NotFoundError: the site has no such database."""
         login = self.login(engine)
         if login is None:
-            raise NotFoundError(f"{self.name} has no database in {engine}")
+            raise NotFoundError(f"{self.name} has no {engine} database")
         return login
 
 
 def undumped_note(login: Login, kept: str) -> str:
     return (
-        f"the previous content of the database {login.database} couldn't be dumped, so the undo "
-        f"doesn't bring it back; it stays in the server as {kept}"
+        f"the previous contents of the database {login.database} couldn't be dumped, so an undo "
+        f"won't restore them; they remain on the database server as {kept}"
     )
 
 

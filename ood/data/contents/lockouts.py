@@ -1,4 +1,4 @@
-"""Finds the apps that have lost the use of a shared database, because it was created again.
+"""Finds the apps that lost access to a shared database when it was recreated.
 
 A new database has a new password, which only its own site gets through placeholders.
 """
@@ -43,7 +43,7 @@ async def lockouts(
         Gap(
             app=app,
             text=f"its access to the database of {owner}, which has a new password",
-            hint=f"give it the new URL, which this shows: ood run {quote(owner)} -- env",
+            hint=f"give the app the new URL; to show it: ood run {quote(owner)} -- env",
         )
         for app, owner in sorted(locked_out)
     ]

@@ -95,7 +95,7 @@ class OnePath(BackingUp):
             raise ConflictError(
                 f"{name} can't write {place.real}: {error.strerror}", hint
             ) from None
-        note = f"What was there before is in {swap.aside}; remove that when you don't need it."
+        note = f"The previous version is in {swap.aside}; remove it when you no longer need it."
         return Replaced(notes=(note,) if is_kept else ())
 
     def _swap(self, name: str, place: _Place, saved: SavedDirectory, source: str) -> PathSwap:
@@ -165,7 +165,8 @@ def _locate(apps: Path, name: str, app: App, path: str) -> _Place:
     if not _in_trees(real, trees) or STAGING in real.split("/") or real.endswith(f"/{ASIDE}"):
         raise NotFoundError(
             f"{path} isn't a file or directory inside the directories of {name}",
-            f"use a path relative to its directory, or one that begins with {placeholders.DATA}/",
+            "use a path relative to the app's directory, or one that begins with "
+            f"{placeholders.DATA}/",
         )
     named += (os.path.join(home, real.removeprefix(f"{data}/")) for home in homes)
     same = (os.path.normpath(other) for other in named if os.path.realpath(other) == real)
@@ -190,7 +191,7 @@ def _find(name: str, path: str, saved: SavedDirectory, place: _Place) -> str:
     raise NotFoundError(
         f"this backup of {name} has no {path}"
         + (", because of backupExclude" if is_excluded else ""),
-        "choose an earlier one with --at; to list them: ood backup list",
+        "choose an earlier backup with --at; to list them: ood backup list",
     )
 
 

@@ -1,4 +1,4 @@
-"""What all operations on sites' data share: their parts, locks and lifetime."""
+"""The dependencies, locks and lifetime shared by all operations on apps' data."""
 
 from __future__ import annotations
 
@@ -66,13 +66,15 @@ def operation(
         except OSError as error:
             where = f"{error.filename}: " if error.filename else ""
             hint = remedy(error, "check its owner")
-            raise UnavailableError(f"can't copy a site: {where}{error.strerror}", hint, 0) from None
+            raise UnavailableError(
+                f"can't copy the app's data: {where}{error.strerror}", hint, 0
+            ) from None
 
     return run
 
 
 class DataService(TaskService):
-    """Runs one operation at a time on the data of each site, and ends those that were interrupted.
+    """Runs one operation at a time on each app's data, and recovers from interrupted ones.
 
     :param directory: directory for copies of sites on this machine, in ood's home.
     :param files: directory with all apps' files.

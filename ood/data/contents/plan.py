@@ -125,7 +125,7 @@ class Planner:
             notes += openings(document, document.with_app(name, app))
         if (here := self.adopted(app, is_new_here(present))) != app:
             app = here
-            notes.append(f"it runs on {', '.join(app.machines)} only, where its data is now")
+            notes.append(f"the app now runs only on {', '.join(app.machines)}, where its data is")
         if app.is_program or app.release is not None or saved.tree(DATA).is_dir():
             await self.data.prepare(name, app)
         if self.builds(saved):
@@ -133,11 +133,11 @@ class Planner:
         try:
             app = await self._with_node(app, saved, is_new=is_new_here(present))
         except OodError as error:  # its data matters more
-            notes.append(f"its Node isn't installed: {error}")
+            notes.append(f"its Node.js version isn't installed: {error}")
         if site.platform not in {"", platform()}:
             notes.append(
-                f"its packages are built for {site.platform}; to build them again: "
-                f"ood run {quote(name)} -- npm rebuild"
+                f"its packages were built for {site.platform}; to rebuild them: ood run "
+                f"{quote(name)} -- npm rebuild"
             )
         planned: Planned = await self.in_thread(self._copied, name, app, saved, directory)
         return planned
@@ -351,8 +351,8 @@ def _with_directory_of_release(name: str, app: App, notes: list[str]) -> App:
     if app.origins.get("directory", BY_HAND) != BY_HAND:
         return app
     notes.append(
-        f"its release has no {app.directory}, so the setting directory is unset; for the next "
-        f"update: ood deploy {quote(name)} --directory {quote(app.directory)}"
+        f"the restored release has no {app.directory}, so the setting directory is unset; for the "
+        f"next update: ood deploy {quote(name)} --directory {quote(app.directory)}"
     )
     return msgspec.structs.replace(app, directory="")
 
@@ -361,27 +361,27 @@ def _remarks(name: str, app: App, saved: SavedDirectory) -> Iterator[str]:
     """Yield what a site that is new on this machine still needs."""
     if any(certificate.startswith("file") for certificate in saved.certificates()):
         yield (
-            "its certificate came from a file, which ood doesn't follow on this machine; once that "
-            "is here: ood cert add CERTIFICATE KEY"
+            "its certificate came from a file that ood doesn't watch on this server; copy the "
+            "file here, then run: ood cert add CERTIFICATE KEY"
         )
     site, tree = saved.site(), saved.tree(CWD)
     owner = site.users.get(tree.stat().st_uid) if tree.is_dir() and not app.user else None
     if owner and os.geteuid() == 0 and not userfiles.user_exists(owner):
         yield (
-            f"its files are root's, because this machine has no user {owner}; if a site writes "
+            f"its files belong to root, because this server has no user {owner}; if an app writes "
             f"there: chown -R USER {quote(site.directory or app.cwd)}"
         )
     if site.real_directory not in {"", os.path.realpath(site.directory)}:
         yield (
-            f"{site.directory} led to {site.real_directory} by a symlink, but not on this machine; "
-            "a site that writes there no longer changes its files"
+            f"{site.directory} was a symlink to {site.real_directory}, but isn't on this server; "
+            "files written there no longer reach the app"
         )
     source = app.source or (app.cwd if app.release else "")
     path = source.removeprefix("file://")
     if path.startswith("/") and not userfiles.exists(path):
         yield (
-            f"its source {source} isn't on this machine; for the next update: "
-            f"ood deploy {quote(name)} SOURCE"
+            f"its source {source} isn't on this server; for the next update: ood deploy "
+            f"{quote(name)} SOURCE"
         )
 
 
@@ -398,7 +398,7 @@ def unwritable(
             if then.st_uid == saved.site().owner[0] != 0 and userfiles.status(path).st_uid == 0:
                 yield Gap(
                     app=name,
-                    text=f"its right to write in {path}, which another site serves",
+                    text=f"write permission for {path}, which another app serves",
                     hint=f"chown -R {quote(str(app.user))} {quote(path)}",
                 )
 
@@ -412,9 +412,9 @@ def unrestored_settings(name: str, app: App, saved: SavedDirectory) -> Iterator[
     )
     if keys:
         yield (
-            f"it keeps its present settings, though the backup has other values for "
-            f"{', '.join(keys)}; they are in config.json after: ood restore {quote(name)} --files "
-            "DIRECTORY, with --at for an earlier backup"
+            "the app keeps its current settings, but the backup has different values for "
+            f"{', '.join(keys)}; to extract the backup's config.json (add --at for an earlier "
+            f"backup): ood restore {quote(name)} --files DIRECTORY"
         )
 
 
@@ -432,8 +432,8 @@ def with_databases_of(app: App, saved: SavedDirectory, loads: Loads) -> App:
         for variable in urls_of(env, load.lost):
             env[variable] = f"{placeholder}url}}{content_options(env[variable])}"
         loads.notes.append(
-            f"it has a new database on this machine instead of {load.lost.database or 'one'} "
-            f"on {load.lost.host}; a variable or file with the old address needs the new one, such "
-            f"as {placeholder}url}} or {placeholder}host}}"
+            f"the app has a new database on this server instead of {load.lost.database or 'one'} "
+            f"on {load.lost.host}; update any environment variable or file that has the old "
+            f"address, for example with {placeholder}url}} or {placeholder}host}}"
         )
     return msgspec.structs.replace(app, env=env)

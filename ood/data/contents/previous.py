@@ -166,8 +166,8 @@ class PreviousData:
         target, gap = self._target, undumped_gap(self._name, login, error)
         if login.engine in self._work.staged and not target.loads.is_staged(login):
             if not overwrite:
-                raise UnsafeError(f"{gap.text}; its present content would be lost") from None
-            target.notes.append(f"{gap.text}; the undo doesn't bring its content back")
+                raise UnsafeError(f"{gap.text}; its current contents would be lost") from None
+            target.notes.append(f"{gap.text}; an undo won't restore its contents")
         target.work = replace(self._work, undumped=(*self._work.undumped, login.engine))
         return gap
 

@@ -149,7 +149,7 @@ class Recovery:
                 snapshot = Path(work.copy).name if work else "SNAPSHOT"
                 raise ConflictError(
                     f"{app}: {reason}",
-                    "fix that, and repeat this command; or give up the replaced data for good: "
+                    "fix that, and repeat this command; or discard the replaced data permanently: "
                     f"ood snapshots remove {quote(app)} {quote(snapshot)}",
                 )
 
@@ -161,8 +161,8 @@ class Recovery:
             return
         step = "finish" if work.state == COMMITTED else "undo"
         self._faults[name] = (
-            f"it is paused, because ood can't {step} the replacement of its data: {error}; to try "
-            f"again: ood start {quote(name)}"
+            f"the app is paused because ood can't {step} the replacement of its data: {error}; to "
+            f"try again: ood start {quote(name)}"
         )
 
     async def _give_up(self, name: str) -> None:
@@ -202,6 +202,6 @@ def _incomplete(work: Replacement, error: Exception) -> str:
 def _abandoned(name: str, work: Replacement) -> str:
     again = rollback_command(name, Path(work.copy).name) if work.copy else "repeat the command"
     return (
-        "it is stopped, and its database may be incomplete: a load has failed, and so has putting "
-        f"the previous content back; to try again: {again}"
+        "the app is stopped and its database may be incomplete: a load failed, and the previous "
+        f"contents couldn't be restored; to try again: {again}"
     )

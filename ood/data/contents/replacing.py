@@ -270,8 +270,8 @@ class Replacer:
         try:
             await self.apps.find(name).settled()
         except WorkerError as error:  # its state shows the error, too
-            self.log.warn("{name} doesn't start: {error}", name=name, error=str(error))
-            notes.append(f"it doesn't start: {error}")
+            self.log.warn("{name} failed to start: {error}", name=name, error=str(error))
+            notes.append(f"the app failed to start: {error}")
 
         def admit(document: Document) -> Document:
             if name not in document.apps:

@@ -58,7 +58,7 @@ LOAD_SPACE_FACTOR = 2
 
 
 class Restoration:
-    """One command's replacement.
+    """The replacement of data that one command performs.
 
     :param overwrite: whether the user has accepted its risks.
     :ivar neighbours: other apps that use the directories or databases that are replaced.
@@ -193,10 +193,10 @@ class Restoration:
         name = target.name
         if not is_new_here(saved.app(saved.site().name)):
             return
-        text = "only forwards visitors, as after a move, and has no files or databases"
+        text = "contains only a proxy, as left by a move, and no files or databases"
         if not is_new_here(self._replacer.store.document.apps.get(name)):
             self._risks.append(
-                f"this backup of {name} {text}; the site on this machine would become that proxy"
+                f"this backup of {name} {text}; the app on this server would become that proxy"
             )
         elif self._tools.copies.former(name) is not None:
             target.notes.append(f"this backup {text}; an earlier one (--at) may have them")
@@ -334,7 +334,9 @@ class Restoration:
                     meter=meter,
                 )
             if closed:
-                target.notes.append(f"{path} is closed to other users, as its parent was")
+                target.notes.append(
+                    f"{path} isn't accessible to other users, like its original parent directory"
+                )
 
         size = max(site.size - saved.dump_bytes(), 0)
         with metered("restoring files", total_bytes=size, total_files=site.files) as meter:
@@ -395,7 +397,7 @@ class Restoration:
             if not is_loaded and target.saved is None:
                 target.work = before
                 (gap,) = target.loads.gaps()
-                raise OodError(f"nothing was loaded of {gap.text}", gap.hint)
+                raise OodError(f"couldn't load {gap.text}", gap.hint)
             if login.engine in before.created and await target.loads.is_empty(login):
                 target.record(
                     self._journals, overwritten=before.overwritten
@@ -496,7 +498,8 @@ class Restoration:
         loaded = {load.engine for load in target.loads.loads}
         shared = [login for other in self._targets for login in other.loads.replaced()]
         return [
-            f"its database {login.database} wasn't saved with that, and keeps its present content"
+            f"the database {login.database} wasn't in the saved data, and keeps its current "
+            "contents"
             for login in self._replacer.databases.of(target.name)
             if login.engine not in loaded and not any(includes(other, login) for other in shared)
         ]

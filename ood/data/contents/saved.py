@@ -1,4 +1,4 @@
-"""The format of a saved site: a directory, which copies, backups and moves all use.
+"""The format of a saved site: a directory, used by snapshots, backups and moves.
 
 ==========================  =============================================================
 ``site.json``               its description, written when everything else is complete
@@ -69,7 +69,7 @@ class SavedDatabase(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     def remarks(self) -> list[str]:
         """Return what the user has to know if this dump is all that remains of the database."""
-        return [f"the undo won't bring everything back: {text}" for text in self.omitted]
+        return [f"an undo won't restore everything: {text}" for text in self.omitted]
 
 
 class SavedSite(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -171,7 +171,9 @@ class SavedDirectory:
         """
         plain = self._read("site.json", dict[str, Any])
         if plain.get("format", 0) > FORMAT:
-            raise ConflictError(f"{self.path} was written by a newer ood", "update ood first")
+            raise ConflictError(
+                f"{self.path} was written by a newer version of ood", "upgrade ood first"
+            )
         return self._read("site.json", SavedSite)
 
     def app(self, name: str) -> App:
@@ -182,7 +184,9 @@ class SavedDirectory:
         try:
             return msgspec.json.decode((self.path / name).read_bytes(), type=kind)  # noqa: TID251 - ood's own record
         except (OSError, msgspec.DecodeError):
-            raise NotFoundError(f"there is no complete saved site in {self.path}") from None
+            raise NotFoundError(
+                f"there is no complete snapshot or backup of an app in {self.path}"
+            ) from None
 
 
 class Owners:

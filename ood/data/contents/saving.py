@@ -314,7 +314,7 @@ class Saver:
         """
         site: SavedSite = await self.in_thread(self._described, name, app, inventory, target)
         data = data_directory(str(self.apps), name)
-        links = (path_gap(name, "a link leads to", path, data) for path in site.outside)
+        links = (path_gap(name, "a symlink points to", path, data) for path in site.outside)
         return msgspec.structs.replace(site, gaps=(*inventory.gaps, *gaps, *links))
 
     @staticmethod
@@ -369,7 +369,7 @@ def _open_trees(
             )
             trees.append(found)
         elif tree == RELEASE or tree in aside:
-            raise NotFoundError(f"the files of {name} are not on this machine")
+            raise NotFoundError(f"the files of {name} are not on this server")
     return trees
 
 

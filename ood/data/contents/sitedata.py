@@ -90,7 +90,7 @@ class SiteData(OnePath):
         try:
             await Restoration(self._tools, [target], self.occasion(""), overwrite=False).survey()
         except UnsafeError as error:
-            raise ConflictError(error.message, "a move never does that") from None
+            raise ConflictError(error.message, "a move never overwrites data") from None
         target.loads.refuse_namesakes()
         await self._check(saved)
         if self._planner.builds(saved):

@@ -78,13 +78,13 @@ def _run(user: Identity, *arguments: str) -> str:
     try:
         done = run_program(command.argv, timeout=SECONDS_MAX)
     except subprocess.TimeoutExpired:
-        raise UnreadableDatabaseError("it takes too long") from None
+        raise UnreadableDatabaseError("reading it timed out") from None
     if done.returncode == 0:
         return done.stdout
     if done.returncode == sqliteprogram.FULL:
         raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
     if done.returncode == sqliteprogram.LOCKED:
-        raise UnreadableDatabaseError("its program has locked it")
+        raise UnreadableDatabaseError("another process has locked it")
     if done.returncode == sqliteprogram.DAMAGED:
         raise DamagedDatabaseError(done.stdout.strip())
     raise UnreadableDatabaseError((done.stdout + done.stderr).strip().rpartition("\n")[2])

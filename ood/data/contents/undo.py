@@ -32,7 +32,7 @@ from ood.model.data.dumps import DumpOptions
 from ood.model.logins import Login
 
 PENDING = "the replaced data, which is set aside until this snapshot is complete"
-"""The gap of a pending snapshot."""
+"""The gap of a pending snapshot. This text is stored and compared, so it must not change."""
 DUMPING = DumpOptions(compressed=True)
 DUMP_ATTEMPTS = 2
 """A dump that fails once may have lost its connection; twice, and the database is damaged."""
@@ -105,7 +105,7 @@ class UndoSnapshots:
         for login in logins:
             site = await self._with_dump(site, login, work.retained[login.engine], copy)
         for engine in work.retained.keys() - {login.engine for login in logins}:
-            site = site.with_failure(Gap(app=name, text=f"its database in {engine} was removed"))
+            site = site.with_failure(Gap(app=name, text=f"its {engine} database was removed"))
         await self.saver.complete(copy, site, copy.app(name))
         return site
 

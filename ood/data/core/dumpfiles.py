@@ -7,7 +7,7 @@ import re
 TITLES = {"postgres": "PostgreSQL", "mariadb": "MariaDB", "redis": "Redis", "mongodb": "MongoDB"}
 """Engines whose dumps are known. Those of other engines are passed on as they are."""
 MONGODB_ARCHIVE = b"\x6d\xe2\x99\x81"
-AS_MONGODB_ARCHIVE = "make one with: mongodump --db NAME --archive=FILE"
+AS_MONGODB_ARCHIVE = "create one with: mongodump --db NAME --archive=FILE"
 POSTGRES_ARCHIVE = b"PGDMP"
 POSTGRES_CONTENTS = "toc.dat"
 """First file of a dump by ``pg_dump --format=tar``, or ``--format=directory``."""
@@ -76,12 +76,12 @@ def check_beginning(head: bytes, engine: str) -> None:
     :raises DumpError: it doesn't.
     """
     if not head.strip():
-        raise DumpError("it is empty", "check that the program that made it has succeeded")
+        raise DumpError("it is empty", "check that the dump command succeeded")
     if head.startswith(_ENCRYPTED):
         raise DumpError("it is encrypted", "decrypt it first")
     found, title = _origin(head), TITLES[engine]
     if engine == "redis" and _APPEND_ONLY.search(head, 0, REDIS_HEADER_BYTES):
-        hint = "make a dump of a server that has read it: redis-cli --rdb FILE"
+        hint = "load it into a Redis server, then dump that server: redis-cli --rdb FILE"
         raise DumpError("it is an append-only file, whose latest changes would be lost", hint)
     if found == title:
         return
@@ -89,15 +89,15 @@ def check_beginning(head: bytes, engine: str) -> None:
         origin = "MySQL or MariaDB" if found == "MariaDB" else found
         raise DumpError(f"it is from {origin}, but this database is in {title}")
     if engine == "redis":
-        raise DumpError("it is not a dump of Redis", "make one with: redis-cli --rdb FILE")
+        raise DumpError("it is not a Redis dump", "create one with: redis-cli --rdb FILE")
     if engine == "mongodb":
-        raise DumpError("it is not an archive of mongodump", AS_MONGODB_ARCHIVE)
+        raise DumpError("it is not a mongodump archive", AS_MONGODB_ARCHIVE)
     rest = head[len(_preamble(head)) :]
     if _MESSAGE.match(rest):
-        hint = "make it again, and keep that program's messages out of the file"
-        raise DumpError("it begins with a message of the program that made it", hint)
+        hint = "create it again, and keep that program's messages out of the file"
+        raise DumpError("it begins with a message from the dump program", hint)
     if not _STATEMENT.match(rest):
-        raise DumpError(f"it is neither SQL nor a dump of {title}")
+        raise DumpError(f"it is neither SQL nor a {title} dump")
 
 
 def _preamble(head: bytes) -> bytes:
@@ -126,7 +126,7 @@ def check_marked_utf8(head: bytes) -> None:
     declared = _DECLARED.search(head.partition(b"CREATE TABLE")[0].decode("latin-1"))
     if declared and declared[1].lower() not in {"binary", "sql_ascii"}:
         raise DumpError(
-            f"it was made in {declared[1]}, but saved as UTF-8",
+            f"it was dumped in {declared[1]}, but saved as UTF-8",
             "load the original, or correct its SET NAMES or SET client_encoding",
         )
 
@@ -143,7 +143,7 @@ class RecodingCheck:
 
     def __init__(self, head: str) -> None:
         if head.startswith((POSTGRES_ARCHIVE.decode(), POSTGRES_CONTENTS, "REDIS0", "\x1f")):
-            raise DumpError("PowerShell has saved this binary dump as text", ON_WINDOWS)
+            raise DumpError("PowerShell saved this binary dump as text", ON_WINDOWS)
         declared = _DECLARED.search(head)
         self._declared = declared[1] if declared else ""
         self._runs = 0
@@ -161,9 +161,9 @@ class RecodingCheck:
     def finish(self) -> None:
         """:raises DumpError: loading the text would change characters."""
         if self._garbled * 2 > self._runs:
-            raise DumpError("PowerShell has garbled its non-ASCII characters", ON_WINDOWS)
+            raise DumpError("PowerShell garbled its non-ASCII characters", ON_WINDOWS)
         if self._runs and self._declared:
-            raise DumpError(f"it was made in {self._declared}, but saved as UTF-16", ON_WINDOWS)
+            raise DumpError(f"it was dumped in {self._declared}, but saved as UTF-16", ON_WINDOWS)
 
 
 def _is_utf8_in(page: str, text: str) -> bool:

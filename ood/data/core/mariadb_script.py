@@ -31,8 +31,8 @@ HARMLESS = frozenset(
 """Warnings about a statement that writes rows which don't mean that a value was changed."""
 WRITING = frozenset(b"INSERT REPLACE UPDATE ALTER CALL EXECUTE BEGIN".split())
 """Statements that can write rows."""
-_RIGHTS = "it needs rights that a site doesn't have", "remove that statement from the dump"
-_OUTSIDE = "it reaches outside the site's database", "remove the other database's name or object"
+_RIGHTS = "it needs privileges that an app doesn't have", "remove that statement from the dump"
+_OUTSIDE = "it reaches outside the app's database", "remove the other database's name or object"
 _UNGRANTED = (
     "the database's user lacks a privilege in its own database",
     "have the server's administrator grant it all privileges there",
@@ -43,7 +43,7 @@ _DIALECT = (
 )
 _CHANGED = "a value doesn't fit its column", "correct the value or the column in the dump"
 _MISSING = "it uses an object that the dump doesn't have", "export the whole database"
-_LOST = "the connection to the server broke", "see the server's log, then try again"
+_LOST = "the connection to the database server was lost", "see the server's log, then try again"
 _FULL = "the server's disk is full", "free some space, then try again"
 CAUSES = {
     **dict.fromkeys((1044, 1049, 1142, 1143, 1370), _OUTSIDE),
@@ -56,8 +56,8 @@ CAUSES = {
     1050: ("it creates a table twice", "export one database, once"),
     1062: ("two rows have the same key", "remove one, or choose a collation that tells them apart"),
     1115: ("this MariaDB lacks its character set", "export the dump in utf8mb4"),
-    1273: ("this MariaDB lacks its collation", "replace it by one that SHOW COLLATION lists"),
-    1286: ("this MariaDB lacks its storage engine", "replace it by InnoDB in the dump"),
+    1273: ("this MariaDB lacks its collation", "replace it with one that SHOW COLLATION lists"),
+    1286: ("this MariaDB lacks its storage engine", "replace it with InnoDB in the dump"),
     1366: (
         "a value doesn't fit the type or the character set of its column",
         "a dump that isn't in UTF-8 has to begin with a line such as: SET NAMES latin1;",
@@ -192,7 +192,8 @@ class Transcript:
             if self._step.optional and int(found[2]) == LEFT_OUT:
                 self.remarks.append(
                     f"the {self._step.subject} is left out, because it reads another database, "
-                    "which is missing or closed to the site; grant SELECT there, and repeat this"
+                    "which is missing or not accessible to the app; grant SELECT on it, then "
+                    "repeat the command"
                 )
             if _changes_value(self._step, found[1], int(found[2]), found[3]):
                 raise self._failure(int(found[2]), found[3], _CHANGED)
@@ -202,7 +203,7 @@ class Transcript:
     def end(self) -> None:
         """:raises DumpError: the client hasn't executed everything."""
         if self._step != Step():
-            reason = "the client program ended early", ""
+            reason = "the client program exited early", ""
             raise self._failure(0, self._last or b"no message", reason)
 
     def _failure(self, code: int, message: bytes, otherwise: tuple[str, str]) -> DumpError:
@@ -217,7 +218,7 @@ class Transcript:
             elif self._database in named.groups():
                 cause, remedy = _UNGRANTED
         place = f"line {self._step.line} ({self._step.subject})"
-        return DumpError(f"the dump fails from {place}: {cause}: {shown(message)}", remedy)
+        return DumpError(f"the dump failed at {place}: {cause}: {shown(message)}", remedy)
 
 
 def _changes_value(step: Step, level: bytes, code: int, message: bytes) -> bool:

@@ -22,7 +22,7 @@ AMBIGUOUS_CHARSETS = frozenset({b"BIG5", b"CP932", b"GBK", b"GB18030", b"SJIS"})
 _DATABASE = re.compile(rb"-- Host: \S* +Database: (.*\S)|-- [^:`]{1,40}: `([^`]+)`\s*$")
 _PHPMYADMIN = b"-- phpMyAdmin SQL Dump"
 _BEGINNING = re.compile(rb"@OLD_CHARACTER_SET_CLIENT=")
-_RESTORED = "the SET statements with which it should end are missing"
+_RESTORED = "its closing SET statements are missing"
 _BRACKETS = tuple(
     (re.compile(opening), re.compile(closing), reason)
     for opening, closing, reason in (
@@ -30,8 +30,8 @@ _BRACKETS = tuple(
         (rb"^/\*!\d+ SET @OLD_SQL_MODE=", rb"@OLD_SQL_MODE", _RESTORED),
         (rb"^SET @OLD_AUTOCOMMIT=", rb"@OLD_AUTOCOMMIT", _RESTORED),
         (rb"^/\*!\d+ SET @saved_cs_client +=", rb"@saved_cs_client", _RESTORED),
-        (rb"^LOCK TABLES `", rb"(?i)^UNLOCK\s", "its last table stays locked"),
-        (rb"^/\*!\d+ ALTER TABLE .* DISABLE KEYS", rb"ENABLE KEYS", "its last table has no end"),
+        (rb"^LOCK TABLES `", rb"(?i)^UNLOCK\s", "its last table is never unlocked"),
+        (rb"^/\*!\d+ ALTER TABLE .* DISABLE KEYS", rb"ENABLE KEYS", "its last table is cut off"),
     )
 )
 """Statements that dump programs write in pairs, even without comments, and what a lone one means.
@@ -121,7 +121,7 @@ class _Surveyor:
                 raise DumpError(
                     f"the file has several dumps, and line {line} would replace a table of an "
                     "earlier one",
-                    "load a file with only one",
+                    "load a file with only one dump",
                 )
         elif definition.name:
             self._used[definition.name] = None
@@ -163,7 +163,7 @@ class _Surveyor:
                 listed = ", ".join(map(shown, list(names)[:NAMES_SHOWN]))
                 raise DumpError(
                     f"the dump has {len(names)} databases: {listed}",
-                    "a site has one; export only that: mysqldump --routines --events NAME",
+                    "export only the app's database: mysqldump --routines --events NAME",
                 )
         self._check_ending()
         if self._transaction:
@@ -173,11 +173,11 @@ class _Surveyor:
         if self._unclosed and not self._completed:
             raise incomplete(next(iter(self._unclosed.values())))
         if not self._begun:
-            raise DumpError("the dump is empty: it has no statement")
+            raise DumpError("the dump is empty: it has no statements")
         if not (self._creates or self._completed):
             raise DumpError(
                 "the dump creates no table, so loading it would leave the database empty",
-                "to run statements in the database as it is: ood database shell",
+                "to run statements in the existing database: ood database shell",
             )
         return Survey({*self._used, *self._mentioned}, self._longest)
 
@@ -190,4 +190,4 @@ def _check_format(start: bytes) -> None:
 
 
 def _foreign(title: str) -> DumpError:
-    return DumpError(f"the dump is one of {title}, not of MariaDB or MySQL")
+    return DumpError(f"the dump is from {title}, not from MariaDB or MySQL")

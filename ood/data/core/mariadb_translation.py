@@ -57,14 +57,16 @@ _SERVER_VARIABLES = re.compile(
     rb"GLOBAL|PERSIST|(SQL_LOG_BIN|GTID_\w+|SQL_REQUIRE_PRIMARY_KEY)$|PASSWORD(FOR|$)"
 )
 _REPLICATION = {b"MASTER", b"SLAVE", b"REPLICA", b"REPLICATION", b"ALL"}
-_WITHOUT_USERS = "the dump's users and their rights were left out: the site has a user of its own"
+_WITHOUT_USERS = (
+    "the dump's users and their privileges were left out: the app has a user of its own"
+)
 _OMITTED_SETTINGS = (
     b", time_zone = '+00:00', foreign_key_checks = 0, "
     b"sql_mode = 'NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES'"
 )
 """What the rows of ``mysqldump --compact`` rely on, though it leaves out the lines that say so."""
 _WITHOUT_SETTINGS = (
-    "the dump names no time zone, so its times are read as UTC, as mysqldump writes them"
+    "the dump specifies no time zone, so its times are read as UTC, as mysqldump writes them"
 )
 
 
@@ -196,7 +198,7 @@ class Translator:
                 return candidate
         raise DumpError(
             f"this MariaDB has no collation like {shown(name)}",
-            "replace it in the dump by one that SHOW COLLATION lists",
+            "replace it in the dump with one that SHOW COLLATION lists",
         )
 
     def _settings(self, statement: Statement) -> Iterator[Edit]:

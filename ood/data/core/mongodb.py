@@ -31,7 +31,7 @@ SETTINGS = (
 REPLICATING = (f"--replSet={REPLICA_SET}", "--oplogSize=64")
 WITHOUT_EXPIRY = "--setParameter=ttlMonitorEnabled=false"
 """Keeps a server from deleting documents while they are compared with a dump."""
-SNAPSHOT_LOST = "the server no longer has the moment at which the dump began"
+SNAPSHOT_LOST = "MongoDB no longer has the data as of the start of the dump"
 CAUSE_LENGTH_MAX = 500
 """Characters of a log entry to show."""
 
@@ -96,7 +96,7 @@ class _Entry(msgspec.Struct):
 def exit_cause(lines: Sequence[str]) -> str:
     """Return why mongod has ended, by its log, in which a backtrace or a shutdown follows that."""
     if not lines:
-        return "it has ended without a message, as it does on an x86-64 processor without AVX"
+        return "it exited without a message, which happens on x86-64 CPUs without AVX"
     entries: list[_Entry] = []
     for line in lines:
         with suppress(msgspec.DecodeError):
@@ -104,7 +104,7 @@ def exit_cause(lines: Sequence[str]) -> str:
     errors = (entry for entry in entries if entry.severity in {"E", "F"})
     if error := next(errors, None):
         return str(error)
-    return "it has ended without an error" if entries else cut(lines[0], CAUSE_LENGTH_MAX)
+    return "it exited without an error" if entries else cut(lines[0], CAUSE_LENGTH_MAX)
 
 
 def destinations(
@@ -120,8 +120,9 @@ def destinations(
     if login.external:
         if len(names) > 1:
             raise MongodbError(
-                f"the dump has the databases {', '.join(sorted(names))}, but the URL leads to one",
-                "dump only that: mongodump --db NAME --archive=FILE",
+                f"the dump has the databases {', '.join(sorted(names))}, but the URL points to "
+                "only one",
+                "dump only that database: mongodump --db NAME --archive=FILE",
             )
         return dict.fromkeys(names, login.database)
     own = [name for name in names if name != ADMIN]
@@ -141,7 +142,7 @@ def installation(release: Mapping[str, str], processor: str) -> str:
     name = _STAND_INS.get(name, name)
     distribution, component, processors = _REPOSITORIES.get(name, ("", "", ()))
     if processor not in processors:
-        return f"use a server elsewhere, or look for packages for this system: {_MANUAL}"
+        return f"use an external MongoDB server, or look for packages for this system: {_MANUAL}"
     source = f"https://repo.mongodb.org/apt/{distribution} {name}/mongodb-org/{SERIES} {component}"
     entry = f"deb [signed-by={KEYRING}] {source}"
     steps = (

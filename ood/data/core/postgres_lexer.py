@@ -289,7 +289,7 @@ class Lexer:
             if byte == b"\\":
                 raise DumpError(
                     f"the statement in line {self._line} has a backslash outside its strings",
-                    "ood runs no commands of psql, and MySQL's dumps don't suit PostgreSQL",
+                    "ood doesn't run psql commands, and PostgreSQL can't load MySQL dumps",
                 )
             position = _skip(text, position, self._standard)
         return _MORE
@@ -312,7 +312,7 @@ class Lexer:
         """
         rest = self._take(lambda text, start: text.find(b"\n", start), "a statement")[1:].strip()
         if rest and not rest.startswith(b"--"):
-            raise DumpError(f"line {line} goes on after COPY, whose rows must begin a new line")
+            raise DumpError(f"line {line} continues after COPY, whose rows must begin a new line")
         self._line += 1
         while True:
             mark = _END_OF_ROWS.search(self._buffer, self._position)

@@ -116,7 +116,7 @@ class Outline:
         elif _ADMINER_END.match(text):
             self._lacks_date = False
         elif _MYSQL.match(text) and not self._databases:
-            raise DumpError("this is a dump of MySQL or MariaDB, which PostgreSQL can't load")
+            raise DumpError("this is a MySQL or MariaDB dump, which PostgreSQL can't load")
 
     def _command(self, command: Command) -> Statement | None:
         if encoding := _ENCODING.fullmatch(command.text):
@@ -128,8 +128,8 @@ class Outline:
         elif not _HARMLESS.fullmatch(command.text):
             name = command.text.split()[0][:20]
             raise DumpError(
-                f"line {command.line} of the dump has psql's command {name}",
-                "ood runs no commands from a dump: remove that line",
+                f"line {command.line} of the dump has the psql command {name}",
+                "ood doesn't run commands from a dump: remove that line",
             )
         return None
 
@@ -155,7 +155,7 @@ class Outline:
                 raise DumpError(
                     f"the file has several dumps, and line {statement.line} would replace a table "
                     "of an earlier one",
-                    "load a file with only one",
+                    "load a file with only one dump",
                 )
         elif kind is Kind.OWNER:
             database.owners[owner_of(statement)[1]] += 1
@@ -211,10 +211,11 @@ class Outline:
         if len(names) > 1:
             listed = ", ".join(name or "one without a name" for name in names)
             raise DumpError(
-                f"the dump has several databases: {listed}", "dump only the site's: pg_dump NAME"
+                f"the dump has several databases: {listed}",
+                "dump only the app's database: pg_dump NAME",
             )
         if not names and self._of_cluster:
-            raise DumpError("this dump of pg_dumpall has no database", "use pg_dump NAME")
+            raise DumpError("this pg_dumpall output contains no database", "use pg_dump NAME")
         return names[0] if names else self.database
 
 

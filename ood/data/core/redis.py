@@ -57,7 +57,7 @@ DIGESTS = f'EVAL "{" ".join(_DIGESTS.split())}" 0 {END}'
 _REFUSALS = (
     (
         "RDB format version",
-        "the dump is from a newer Redis than this machine's (Valkey reads up to Redis 7.2)",
+        "the dump is from a newer Redis than this server's (Valkey reads up to Redis 7.2)",
         "install a newer server, or copy the keys with a tool such as RIOT",
     ),
     (
@@ -68,9 +68,9 @@ _REFUSALS = (
     (
         "Wrong RDB checksum|CRC error|Wrong signature|Internal error in RDB|[Cc]orrupt",
         "the dump is damaged",
-        "make a new one",
+        "create a new dump",
     ),
-    ("module", "the dump has data of a Redis module", "remove those keys, and make a new one"),
+    ("module", "the dump has data from a Redis module", "remove those keys, and create a new dump"),
 )
 
 

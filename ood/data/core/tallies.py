@@ -1,4 +1,4 @@
-"""Compares what a database has after a load with what it had before.
+"""Compares a database's tables and row counts before and after a load.
 
 SQL that was cut off between two statements can't always be told from a whole dump. The user can.
 """
@@ -37,7 +37,10 @@ def comparison(engine: str, before: Counts | None, after: Counts) -> Iterator[st
     if smaller:
         yield f"{container.title()}s with fewer {item}s: {_listed(smaller)}."
     if (gone or smaller) and engine != "mongodb":  # its dumps have checksums, too
-        yield "If you didn't expect that, check the dump: not all SQL shows that it was cut off."
+        yield (
+            "If you didn't expect that, check the dump: ood can't always detect a truncated SQL "
+            "file."
+        )
 
 
 def _total(engine: str, counts: Counts) -> str:

@@ -223,7 +223,7 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
     async def check(self, login: Login) -> None:
         if not login.database:  # the server accepts that, but every dump would fail
             hint = "add its name, as in mysql://USER:PASSWORD@HOST/DATABASE"
-            raise DatabaseError("the URL names no database", hint)
+            raise DatabaseError("the URL has no database name", hint)
         await Session(self._clients, login).query("SELECT 1;")
 
     async def server(self, login: Login) -> str:
@@ -426,9 +426,9 @@ class MariadbEngine(SharedServerEngine[SystemMariadb | ManagedMariadb]):
                 else:
                     self._left_behind(login).unlink()
                     self.log.warn(
-                        "{database} has the content from before an unfinished load again{kept}",
+                        "{database} was restored to its state before an unfinished load{kept}",
                         database=login,
-                        kept=kept and f"; the tables that it had are in {kept}",
+                        kept=kept and f"; the replaced tables are in {kept}",
                     )
                 return
 

@@ -63,7 +63,9 @@ class SystemMariadb(Server):
         """Check that the server is running."""
         program("mariadbd")
         if not self.exists():
-            raise UnavailableError(f"{TITLE} doesn't run", "start it: sudo systemctl start mariadb")
+            raise UnavailableError(
+                f"{TITLE} is not running", "start it: sudo systemctl start mariadb"
+            )
 
 
 class ManagedMariadb(ManagedServer):

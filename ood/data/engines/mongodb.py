@@ -199,9 +199,9 @@ class MongodbEngine:
     async def check(self, login: Login) -> None:
         if not login.database:
             raise DatabaseError(
-                "the URL names no database",
-                "add the one that the site uses, which is test unless its code names another, as "
-                "in mongodb://USER:PASSWORD@HOST/test?authSource=admin",
+                "the URL has no database name",
+                "add the name that the app uses (test, unless its code sets another), as in "
+                "mongodb://USER:PASSWORD@HOST/test?authSource=admin",
             )
         await self._ask("check", login)
 

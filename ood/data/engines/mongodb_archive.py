@@ -109,7 +109,7 @@ class Reader:
         self._file = file
         file.seek(0)
         if file.read(len(MONGODB_ARCHIVE)) != MONGODB_ARCHIVE:
-            raise _damaged("it isn't an archive of mongodump")
+            raise _damaged("it isn't a mongodump archive")
         try:
             header, *described = map(bson.decode, self._run())
             self.main = str(header.get(MAIN, ""))
@@ -134,7 +134,7 @@ class Reader:
                 raise _damaged(f"the checksum of {'.'.join(namespace)} is wrong")
         for collection in self.collections:
             if collection.storage in checksums and collection.kind != "view":
-                raise _damaged(f"it ends before the collection {collection.name} does")
+                raise _damaged(f"it ends in the middle of the collection {collection.name}")
 
     def _run(self) -> Iterator[bytes]:
         while (size := self._file.read(len(TERMINATOR))) != TERMINATOR:
@@ -157,7 +157,7 @@ def _mark(document: bytes) -> tuple[Namespace, int | None]:
         mark = bson.decode(document)
         return (str(mark["db"]), str(mark["collection"])), mark["CRC"] if mark["EOF"] else None
     except (BSONError, KeyError):
-        raise _damaged("a run of documents names no collection") from None
+        raise _damaged("a block of documents has no collection name") from None
 
 
 def _collection(fields: Mapping[str, Any]) -> Collection:

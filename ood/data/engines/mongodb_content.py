@@ -128,9 +128,7 @@ class Content:
                 writer.add(collection, self._documents(collection, options))
         except OperationFailure as error:
             if error.code in SNAPSHOT_ERRORS:
-                raise MongodbError(
-                    SNAPSHOT_LOST, "a backup or a snapshot does without it"
-                ) from None
+                raise MongodbError(SNAPSHOT_LOST, "use a backup or a snapshot instead") from None
             raise
 
     def storage(self, collection: Collection) -> tuple[str, Mapping[str, Any]]:

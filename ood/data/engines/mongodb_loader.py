@@ -144,19 +144,20 @@ class Loader:
     def _adaptations(self) -> Iterator[str]:
         database = self._login.database
         if self._digests[ADMIN, "system.users"].count:
-            yield "the dump's users are left out: the site keeps its login"
+            yield "the dump's users are left out: the app keeps its credentials"
         main = self._archive.main
         if self._login.external or (main and (main == database or main not in self._names)):
             return
         for dumped, name in self._names.items():
             if dumped != name:
                 yield (
-                    f"the dump's database {dumped} is now {name}, where {{mongodb.url}} leads; if "
-                    f"the site's code names {dumped}, let it save something, and load again"
+                    f"the dump's database {dumped} was loaded as {name}, which {{mongodb.url}} "
+                    f"points to; if the app's code uses the name {dumped}, let the app write some "
+                    "data, then load the dump again"
                 )
         if database not in self._names.values():
             names = ", ".join(sorted(self._names))
-            yield f"the dump has the databases {names}, but {{mongodb.url}} leads to {database}"
+            yield f"the dump has the databases {names}, but {{mongodb.url}} points to {database}"
 
     def compare(self) -> None:
         """:raises MongodbError: the database differs from the archive."""

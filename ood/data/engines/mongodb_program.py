@@ -121,7 +121,7 @@ def _wait_for_primary(client: Client) -> None:
         if client.admin.command("isMaster")["ismaster"]:
             return
         time.sleep(POLL_SECONDS)  # noqa: TID251 - this program has no reactor
-    raise MongodbError("MongoDB runs, but takes no writes")
+    raise MongodbError("MongoDB is running, but doesn't accept writes")
 
 
 def _set_up(job: Job) -> None:

@@ -181,7 +181,7 @@ class MongodbServer:
                     raise DatabaseError(
                         f"ood has lost track of the MongoDB on port {login.port}, and can't "
                         "restart it",
-                        "end that process",
+                        "stop that process",
                     )
                 (self.directory / READY).unlink(missing_ok=True)
                 data.mkdir(exist_ok=True)

@@ -110,7 +110,7 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
 
     def start(self, logins: Sequence[Login]) -> None:
         super().start(logins)
-        self._background.run("limiting the connections of sites", self._prepare_all(logins))
+        self._background.run("limiting the connections of apps", self._prepare_all(logins))
 
     async def leave(self) -> None:
         await self._background.stop()
@@ -128,7 +128,9 @@ class PostgresEngine(SharedServerEngine[SystemPostgres | ManagedPostgres]):
             try:
                 await self._prepare(login)
             except OodError as error:  # its next dump tries again
-                self.log.info("{login} isn't limited yet: {why}", login=login, why=str(error))
+                self.log.info(
+                    "can't limit the connections of {login} yet: {why}", login=login, why=str(error)
+                )
 
     async def _prepare(self, login: Login, *, create: bool = False) -> Superuser:
         """Limit a site's connections, and set up the role for ood's own.

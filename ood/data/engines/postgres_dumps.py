@@ -141,7 +141,7 @@ class Dump:
             if job.load is None or not job.load.in_place:
                 raise
             why = " ".join(error.stderr.split()) or error.message
-            raise UncertainError(f"the load was cut off: {why}") from None
+            raise UncertainError(f"the load was interrupted: {why}") from None
         answer = msgspec.json.decode(output, type=Answer)  # noqa: TID251 - our program's answer
         if answer.error is not None:
             raise DatabaseError(*answer.error)

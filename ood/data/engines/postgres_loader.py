@@ -91,7 +91,7 @@ class Loader:
         except ServerError as error:
             raise self._explained(statement, error) from None
         if outline.summary() != self._load.summary:
-            raise DumpError("the dump has changed while it was loaded")
+            raise DumpError("the dump changed while it was being loaded")
         self._mention_own_schema()
         self._finish()
         return _shortened(self._adaptations), _shortened(self._omissions)
@@ -120,8 +120,9 @@ class Loader:
         if former in self._server.column("SELECT nspname FROM pg_catalog.pg_namespace"):
             path = f"SET search_path = {sql.identifier(former)}, public"
             remark = (
-                f"the schema {former} is named after the dump's role. If the site doesn't find its "
-                f"tables, run in its shell: ALTER DATABASE {sql.identifier(self._load.name)} {path}"
+                f"the schema {former} is named after the dump's role. If the app doesn't find its "
+                "tables, run this in the database shell: ALTER DATABASE "
+                f"{sql.identifier(self._load.name)} {path}"
             )
             self._adaptations[remark] = None
 
@@ -285,7 +286,10 @@ class Loader:
         if owner not in self._superusers:
             what = f"{grantable[1].replace('VIEW', 'TABLE')} {grantable[2]}"
             self._attempt(f"GRANT ALL ON {what} TO {sql.identifier(owner)}", {DENIED, *MISSING})
-        remark = f"{target} belongs to the site now; to return it: ALTER {target} OWNER TO {owner}"
+        remark = (
+            f"{target} belongs to the app now; to restore its owner: ALTER {target} OWNER TO "
+            f"{owner}"
+        )
         self._adaptations[remark] = None
 
     def _set_property(self, statement: Statement) -> None:
@@ -314,7 +318,7 @@ class Loader:
             if error.state == DENIED:
                 create = quote(f"CREATE EXTENSION {name.text} CASCADE")
                 command = f"{load.administrator} {quote(load.name)} -c {create}"
-                new = "" if load.in_place else "; for a new or temporary database, name template1"
+                new = "" if load.in_place else "; for a new or temporary database, use template1"
                 return DumpError(
                     f"the dump needs the extension {name.name}, which only an administrator may "
                     "create",
@@ -323,8 +327,8 @@ class Loader:
         hint = _hint(error)
         if load.summary.version > self._server.version and error.state in TOO_NEW:
             hint = (
-                f"the dump is from PostgreSQL {load.summary.version}, and may use what this "
-                f"server's version {self._server.version} lacks"
+                f"the dump is from PostgreSQL {load.summary.version}, and may use features that "
+                f"this server's version {self._server.version} lacks"
             )
         where = f"line {statement.line} of the dump ({shown(statement)})"
         return DumpError(f"PostgreSQL refuses {where}: {error}", hint)
@@ -333,7 +337,7 @@ class Loader:
 def _shortened(remarks: Iterable[str]) -> list[str]:
     listed = list(remarks)
     if len(listed) > REMARKS_MAX:
-        listed[REMARKS_MAX:] = [f"and {len(listed) - REMARKS_MAX} more of such remarks"]
+        listed[REMARKS_MAX:] = [f"and {len(listed) - REMARKS_MAX} more similar remarks"]
     return listed
 
 
@@ -346,7 +350,9 @@ def not_installed(extension: str, version: int) -> DumpError:
 
 def _hint(error: ServerError) -> str:
     if error.state == DENIED:
-        return "a dump is loaded with the site's rights, and this needs an administrator's"
+        return (
+            "a dump is loaded with the app's privileges, but this statement needs an administrator"
+        )
     if error.state in BAD_ENCODING:
         return "the dump isn't in the encoding that it declares; UTF-8 if it declares none"
     if error.state == NO_LOCKS_LEFT:

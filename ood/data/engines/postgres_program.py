@@ -173,7 +173,7 @@ def _unreadable(said: str, header: bytes) -> DumpError:
         minor = header[len(ARCHIVE) + 1]
         version = WRITERS.get(minor, max(WRITERS.values()) + 1)
         return DumpError(
-            f"the dump is an archive of pg_dump {version} or newer, which this machine's "
+            f"the dump is an archive from pg_dump {version} or newer, which this server's "
             "pg_restore can't read",
             f"install postgresql-client-{version} or newer, or dump as SQL: pg_dump --format=plain",
         )

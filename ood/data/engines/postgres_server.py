@@ -105,7 +105,7 @@ class SystemPostgres(Server):
         if port or not found:
             which = f" on port {port}" if port else ""
             raise UnavailableError(
-                f"PostgreSQL doesn't run{which}", "start it: sudo systemctl start postgresql"
+                f"PostgreSQL is not running{which}", "start it: sudo systemctl start postgresql"
             )
         return USUAL_PORT if USUAL_PORT in found else min(found)
 

@@ -272,7 +272,7 @@ class RedisEngine:
             name, _, value = line.strip().partition(":")
             if name == "used_memory" and value.isdecimal():
                 return int(value)
-        raise DatabaseError("Redis doesn't say how much memory it uses")
+        raise DatabaseError("Redis didn't report its memory usage")
 
     async def _keyspace(self, login: Login) -> list[re.Match[str]]:
         return list(filter(None, map(_KEYS.match, await self._query(login, "INFO keyspace"))))
@@ -303,8 +303,8 @@ class RedisEngine:
         if not filled or f"db{login.database}" in filled:
             return ()
         return (
-            f"the dump's keys are in {', '.join(filled)} of Redis, but {{redis.url}} leads to "
-            f"db{login.database}; to exchange two, use SWAPDB in ood database shell",
+            f"the dump's keys are in {', '.join(filled)} of Redis, but {{redis.url}} points to "
+            f"db{login.database}; to swap two databases, use SWAPDB in ood database shell",
         )
 
     async def unstage(self, login: Login) -> None:
@@ -322,7 +322,7 @@ class RedisEngine:
             if await self._responds(login):
                 raise DatabaseError(
                     f"ood has lost track of the Redis on port {login.port}, and can't restart it",
-                    "end that process",
+                    "stop that process",
                 )
             if keep_old and os.path.lexists(snapshot):
                 kept.append(server_directory / REPLACED.format(staged.stat().st_mtime_ns))
@@ -385,7 +385,7 @@ class RedisEngine:
         try:
             while not running.called and not await self._responds(login):
                 if self._clock.seconds() > until:
-                    raise DatabaseError("Redis takes too long to read the dump")
+                    raise DatabaseError("Redis took too long to read the dump")
                 await deferLater(self._clock, POLL_SECONDS)
             if running.called:
                 try:

@@ -14,8 +14,8 @@ from ood.model.values.kinds import STRING, ValueType, as_text, show
 OFF = "off"
 """Location value that disables backups."""
 PLACE_ALLOWED = (
-    "an absolute path, sftp://USER@HOST/PATH, s3:HOST/BUCKET or rclone:REMOTE:PATH; "
-    "off makes no backups"
+    "an absolute path, sftp://USER@HOST/PATH, s3:HOST/BUCKET or rclone:REMOTE:PATH; off disables "
+    "backups"
 )
 COUNT_MAX = 1000
 """Maximum number of backups to keep of one kind: almost three years of daily ones."""
@@ -41,7 +41,7 @@ class DisturbedError(UnavailableError):
 
     def __init__(self) -> None:
         text = "its backup was interrupted by an update or another command"
-        super().__init__(text, "to repeat it: sudo ood backup")
+        super().__init__(text, "to try again: sudo ood backup")
 
 
 class AppBackup(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -236,7 +236,7 @@ def _place(value: Any) -> str:
     text = as_text(value)
     if text != OFF and not _PLACE.fullmatch(text):
         raise ValueError(
-            f"{show(without_logins(text))} isn't a valid place, or contains a password"
+            f"{show(without_logins(text))} isn't a valid backup repository, or contains a password"
         )
     return text
 

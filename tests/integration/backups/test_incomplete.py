@@ -85,7 +85,7 @@ class IncompleteTests(SynchronousTestCase):
         dump = str(self.service.directory / "dump.rdb")
         self.assert_status(DONE, "database", "dump", "shop", dump)
         loading = ("database", "load", "shop", dump, "--yes")
-        self.assertIn("nothing was loaded", self.assert_status(FAILED, *loading))
+        self.assertIn("couldn't load the keys", self.assert_status(FAILED, *loading))
 
     def test_database_given_by_url_that_keeps_its_tables_is_named(self) -> None:
         self.add("owner")
@@ -95,7 +95,9 @@ class IncompleteTests(SynchronousTestCase):
         self.shell("UPDATE notes SET body = 'later'")
         self.service.ood("database", "remove", "shop", "--yes")
         restoring = ("restore", "shop", "--yes", "--overwrite")
-        self.assertIn("has tables, and keeps them", self.assert_status(DEGRADED, *restoring))
+        self.assertIn(
+            "already has tables, which were kept", self.assert_status(DEGRADED, *restoring)
+        )
         self.assert_status(DONE, *restoring)
         self.assertIn("saved", self.shell("TABLE notes"))
 

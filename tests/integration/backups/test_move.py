@@ -146,7 +146,7 @@ class MoveTests(MoveCase):
         self.new.ood("init", HOST, str(self.old.directory / "source"), *AS, "--database", "none")
         self.new.ood("delete", HOST)
         said = self.old.ood("move", HOST, f"other:{self.new.home}")
-        self.assertIn(f"to get that back: ood rollback {HOST} --snapshot", said)
+        self.assertIn(f"to restore it: ood rollback {HOST} --snapshot", said)
 
     def test_forwarding_admits_nobody_whom_the_site_refused(self) -> None:
         """The new machine doesn't trust the address from which the visitors are forwarded."""
@@ -159,7 +159,7 @@ class MoveTests(MoveCase):
 
         self.assertEqual(403, status("/office", Authorization=ANN))
         self.assertEqual((401, 200), (status("/"), status("/", Authorization=ANN)))
-        self.assertIn(f"add {outer_address()} to its trustedProxies", told)
+        self.assertIn(f"add {outer_address()} to trustedProxies", told)
 
     def test_move_that_leaves_a_database_behind_says_so_by_its_exit_status(self) -> None:
         self.old.ood("config", "-a", HOST, "-s", "env.MONGO_URL", "mongodb://localhost/shop")
@@ -183,7 +183,9 @@ class LeftBehindTests(MoveCase):
         dump = str(self.old.directory / "stale.dump")
         for command in (("shell", HOST), ("dump", HOST, dump), ("load", HOST, dump, "--yes")):
             stale = self.old.run("database", *command)
-            self.assertEqual((stale.returncode, "left behind" in stale.stderr), (3, True), command)
+            self.assertEqual(
+                (stale.returncode, "its old database" in stale.stderr), (3, True), command
+            )
         self.new.ood("database", "dump", HOST, dump)
 
 
@@ -237,7 +239,7 @@ class DirectoryTests(MoveCase):
         self.assertIn(f"{new.shared}/app", old.run(*move).stderr)
         self.assertEqual(os.listdir(there / "app"), ["precious"])
         shutil.rmtree(there / "app")
-        self.assertIn("shop stays on this machine", old.run(*move).stderr)
+        self.assertIn("shop stays on this server", old.run(*move).stderr)
         self.assertEqual((os.listdir(there), new.json("status")["apps"]), ([], []))
         self.assertEqual(get(old.http_port, "shop.localhost").body, b"ok")
         (there / "needed").touch()

@@ -199,7 +199,7 @@ class SameMachineTests(RestoreCase):
         self.assertIn("till could not", self.old.run("restore", "shop", "till", "--yes").stderr)
         device.unlink()
         (directory / "state").write_text("new")
-        self.assertIn("Left as they are", self.old.ood("restore", "shop", "till", "--yes"))
+        self.assertIn("Skipped, because", self.old.ood("restore", "shop", "till", "--yes"))
         self.assertEqual((directory / "state").read_text(), "new")
 
     def test_undo_gives_a_part_inside_its_site_its_own_files(self) -> None:
@@ -239,7 +239,7 @@ class SameMachineTests(RestoreCase):
         needed.unlink()
         done = self.old.run("restore", "shop", "--at", "today", "--yes")
         self.assertEqual(done.returncode, 1)
-        self.assertIn("shop is restored, but it is errored", done.stderr)
+        self.assertIn("shop was restored, but it is errored", done.stderr)
         self.assertIn("To undo that", done.stdout)
 
     @unittest.skipUnless(OWN_POSTGRES, "ood can't run a PostgreSQL of its own")

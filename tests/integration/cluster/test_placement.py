@@ -251,7 +251,7 @@ class RestoreTests(PlacementCase):
 
         wait_until(is_problem, "the site that runs nowhere is a problem")
         error = self.refused(two, "restore", "wiki", "--yes")
-        self.assertIn("lacks its database in Redis, which only the backups of server3 have", error)
+        self.assertIn("lacks its Redis database, which is only in the backups of server3", error)
         two.ood("restore", "wiki", "notes", "--machine", "server3", "--yes")
         self.assertEqual(self.redis(two, "get page"), "saved")
         self.assertEqual(self.visit_once(two, "notes.example"), "v1 server2 /a")

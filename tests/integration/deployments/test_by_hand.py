@@ -212,7 +212,7 @@ class RunningTests(ByHandCase):
         self.under_ood()
         self.assert_same("/")
         self.update()
-        (advice,) = re.findall(r"To replace the app's: (.*)\. To keep", self.output)
+        (advice,) = re.findall(r"To use the committed version: (.*)\. To keep", self.output)
         for command in advice.split(" && "):
             self.ood(*shlex.split(command)[1:])
         self.assert_same("/")

@@ -102,7 +102,7 @@ class ReleaseCommandTests(SynchronousTestCase):
 
     def test_site_keeps_the_files_that_the_command_replaces(self) -> None:
         output = self.update("rm -rf store/site.db uploads; mkdir uploads; touch store/site.db")
-        self.assertIn("the site keeps its own: store/site.db, uploads", output)
+        self.assertIn("the app keeps its own versions: store/site.db, uploads", output)
         self.assert_files("/b", "/a/b")
 
     def test_files_that_the_command_moves_out_of_shared_paths_are_set_aside(self) -> None:
@@ -110,7 +110,7 @@ class ReleaseCommandTests(SynchronousTestCase):
             "mkdir media; mv uploads/index media/a.html; cat db.json > new.json; rm db.json"
         )
         self.assertIn("add them to the setting shared: media/a.html, new.json", output)
-        self.assertIn("but the site keeps them: db.json", output)
+        self.assertIn("but kept for the app: db.json", output)
         aside = self.service.home / "apps" / HOST / "data/.set-aside"
         self.assertEqual([file.read_text() for file in aside.glob("*/media/a.html")], ["/a"])
 
@@ -123,7 +123,7 @@ class ReleaseCommandTests(SynchronousTestCase):
         self.assertEqual([file.read_text() for file in aside.glob("*/posts/*")], ["/a", "/a"])
 
     def test_update_fails_if_the_command_renames_a_shared_path(self) -> None:
-        self.assertIn("has renamed uploads", self.update("mv uploads store/media", 1))
+        self.assertIn("command renamed uploads", self.update("mv uploads store/media", 1))
         self.assert_files("/b", "/a/b")
 
     def test_migration_reaches_many_files_among_those_of_the_release(self) -> None:

@@ -139,7 +139,7 @@ class RenameTests(ShopCase):
 
     def test_failure_changes_nothing(self) -> None:
         with subprocess.Popen(("cat",), stdin=subprocess.PIPE, user=self.user(self.name)):
-            self.assertIn("runs as this user", self.refused("rename", self.name, self.new))
+            self.assertIn("processes of this user", self.refused("rename", self.name, self.new))
         self.assert_intact(self.shop)
         self.assertEqual(self.leftovers(self.new), [])
 

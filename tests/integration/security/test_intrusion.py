@@ -67,7 +67,7 @@ class BreakInTests(ConfinedTestCase):
         service.ood("config", "-s", "metricsAccess", "loopback")
         metrics = get(service.api_port, f"localhost:{service.api_port}", "/metrics").body.decode()
         self.assertRegex(metrics, rf'ood_app_findings{{app="{site.name}",kind="intrusion"}} [1-9]')
-        self.assertRegex(service.ood("deploy", site.name), r"executables that .* public/run")
+        self.assertRegex(service.ood("deploy", site.name), r"executables written .* public/run")
 
         self.follow_manual(site)
         self.assertEqual([process for process in self.spinning if process.is_running()], [])

@@ -1,4 +1,4 @@
-"""Looks whether a site's own start has deleted the data that was just restored."""
+"""Checks whether an app's startup has deleted the data that was just restored."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class StartWatch:
         hint = recovery(self._name)
         if self._watch.has_rows:
             await deferLater(self._saver.clock, SEEDING_SECONDS)
-            if losses := [*(await self._watch.changes(A_TENTH)).losses("its start")]:
+            if losses := [*(await self._watch.changes(A_TENTH)).losses("the app's startup")]:
                 text = "; ".join((*self._causes, *losses))
                 return [], [Gap(app=self._name, text=text, hint=hint)]
         warnings = [f"warning: {cause}; {hint}" for cause in self._causes]
@@ -54,16 +54,16 @@ def may_erase(app: App, startup: StartupFacts) -> bool:
 
 
 def erasing_start(startup: StartupFacts) -> str:
-    return f"it seems to drop or empty tables each time it starts ({startup.erases})"
+    return f"the app seems to drop or empty tables each time it starts ({startup.erases})"
 
 
 def recovery(app: str, restore: str = "") -> str:
-    """Say how an app whose start erases gets its data back, which comes with that release.
+    """Explain how to restore the data of an app whose release erases it at startup.
 
-    :param restore: the command that brings it; by default the user's last one.
+    :param restore: the command that restores the data; by default the user's last one.
     """
     stop, rest = f"ood stop {quote(app)}", f"ood update {quote(app)} && ood start {quote(app)}"
-    lead = "if that isn't intended, first correct its sources or variables"
+    lead = "if that isn't intended, first fix its source code or environment variables"
     if restore:
-        return f"{lead}. Then, for the earlier data: {stop} && {restore} && {rest}"
+        return f"{lead}. Then, to restore the earlier data: {stop} && {restore} && {rest}"
     return f"{lead}. Then run {stop}, repeat this command, and run: {rest}"

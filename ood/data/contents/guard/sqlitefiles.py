@@ -81,13 +81,15 @@ def read(paths: Sequence[str], account: SystemUser, exact: bool) -> dict[str, Co
     try:
         done = run_program(command.argv, timeout=SECONDS_MAX)
     except subprocess.TimeoutExpired:
-        return dict.fromkeys(names, "reading it takes too long")
+        return dict.fromkeys(names, "reading it timed out")
     except OSError as error:
         return dict.fromkeys(names, str(error))
     try:
         answers = msgspec.json.decode(done.stdout, type=_Answer)  # noqa: TID251 - our program's answer
     except msgspec.DecodeError:
-        return dict.fromkeys(names, done.stderr.strip().rpartition("\n")[2] or "its reader died")
+        return dict.fromkeys(
+            names, done.stderr.strip().rpartition("\n")[2] or "the process reading it died"
+        )
     return {
         name: answer
         if isinstance(answer, str)
