@@ -1,4 +1,4 @@
-"""``ood renew-secrets`` with real database servers."""
+"""``ood rotate-secrets`` with real database servers."""
 
 from __future__ import annotations
 
@@ -63,17 +63,17 @@ class VariableTests(RenewalCase):
 
     def test_generated_variables_are_renewed_for_good_and_no_others(self) -> None:
         service, first = self.service, self.ask()["env"]
-        self.assertIn("--yes", service.run("renew-secrets", "wiki").stderr)
-        self.assertIn("APP_KEY", service.run("renew-secrets", "wiki", "--keep=X", "--yes").stderr)
+        self.assertIn("--yes", service.run("rotate-secrets", "wiki").stderr)
+        self.assertIn("APP_KEY", service.run("rotate-secrets", "wiki", "--keep=X", "--yes").stderr)
         service.ood("deploy", "wiki")
-        shown = service.ood("renew-secrets", "wiki", "--keep", "APP_KEY", "--yes")
+        shown = service.ood("rotate-secrets", "wiki", "--keep", "APP_KEY", "--yes")
         second = self.ask()["env"]
         changed = [key for key in ("APP_KEY", "SALT", "OWN") if first[key] != second[key]]
         self.assertEqual(changed, ["SALT"])
         self.assertNotIn(second["SALT"], shown + service.log())
         [previous] = service.home.rglob("previous.env")
         self.assertIn(str(previous), shown)
-        service.ood("renew-secrets", "wiki", "--yes")
+        service.ood("rotate-secrets", "wiki", "--yes")
         third = self.ask()["env"]
         self.assertEqual(len({first["SALT"], second["SALT"], third["SALT"]}), 3)
         self.assertIn(f"SALT={first['SALT']}", previous.read_text())
@@ -86,12 +86,12 @@ class VariableTests(RenewalCase):
         service.ood("config", "-a", "api", "-s", "confine", "false", "-s", "partOf", "wiki")
         service.ood("start", "api")
         before = self.ask(app="api")["env"]["SALT"]
-        service.ood("renew-secrets", "wiki", "--yes")
+        service.ood("rotate-secrets", "wiki", "--yes")
         self.assertNotEqual(self.ask(app="api")["env"]["SALT"], before)
 
     def test_site_that_is_added_again_keeps_its_renewed_variables(self) -> None:
         service, source = self.service, str(self.service.directory / "source")
-        service.ood("renew-secrets", "wiki", "--keep", "APP_KEY", "--yes")
+        service.ood("rotate-secrets", "wiki", "--keep", "APP_KEY", "--yes")
         renewed = self.ask()["env"]
         service.ood("delete", "wiki", "--yes")
         service.ood("init", "wiki", source, *AS)
@@ -100,7 +100,7 @@ class VariableTests(RenewalCase):
 
     def test_site_that_is_added_again_in_its_directory_deploys_no_old_variables(self) -> None:
         service, source = self.service, str(self.service.directory / "source")
-        service.ood("renew-secrets", "wiki", "--yes")
+        service.ood("rotate-secrets", "wiki", "--yes")
         renewed = self.ask()["env"]["SALT"]
         service.ood("delete", "wiki", "--yes")
         service.ood("init", "wiki", "--cwd", source, *AS)
@@ -110,7 +110,7 @@ class VariableTests(RenewalCase):
     def test_interrupted_renewal_is_told_until_it_is_repeated(self) -> None:
         service = self.service
         self.hold.touch()
-        renewal = (*OOD, "renew-secrets", "wiki", "--yes")
+        renewal = (*OOD, "rotate-secrets", "wiki", "--yes")
         with subprocess.Popen(
             renewal, env=service.environment, stderr=subprocess.DEVNULL
         ) as command:
@@ -119,8 +119,8 @@ class VariableTests(RenewalCase):
         self.assertNotEqual(command.returncode, 0)
         self.hold.unlink()
         service.start()
-        wait_until(lambda: "ood renew-secrets wiki" in service.run("status").stdout, "it is told")
-        service.ood("renew-secrets", "wiki", "--yes")
+        wait_until(lambda: "ood rotate-secrets wiki" in service.run("status").stdout, "it is told")
+        service.ood("rotate-secrets", "wiki", "--yes")
         self.assertEqual(service.json("status", "wiki")["findings"], [])
 
 
@@ -137,14 +137,14 @@ class PasswordTests(RenewalCase):
         service.add("report", service.directory / "source", "--env", f"DATABASE_URL={url}")
         obstacle = service.home / ".databases.json.new"
         obstacle.mkdir()
-        failed = service.run("renew-secrets", "wiki", "--yes")
+        failed = service.run("rotate-secrets", "wiki", "--yes")
         self.assertEqual(failed.returncode, 1)
         self.assertIn("can't rotate the postgres password", failed.stderr)
         second = self.ask()
         self.assertEqual((second["postgres"], second["env"]["DATABASE_URL"]), ("1", url))
         self.assertGreater(int(second["visits"]), int(first["visits"]))
         obstacle.rmdir()
-        service.ood("renew-secrets", "wiki", "--yes")
+        service.ood("rotate-secrets", "wiki", "--yes")
         third = self.ask()
         self.assertEqual((third["postgres"], self.ask(app="report")["postgres"]), ("1", "1"))
         self.assertEqual(self.ask(f"?url={url}")["postgres"], "")
@@ -160,7 +160,7 @@ class PasswordTests(RenewalCase):
         (report / ".env").write_text(f"DATABASE_URL={self.ask()['env']['DATABASE_URL']}\n")
         service.ood("init", "report", "--cwd", str(report), *AS)
         self.addCleanup(service.run, "delete", "report", "--yes")
-        self.assertIn("ood rotate-secrets wiki", service.ood("renew-secrets", "report", "--yes"))
-        shown = service.ood("renew-secrets", "wiki", "--yes")
+        self.assertIn("ood rotate-secrets wiki", service.ood("rotate-secrets", "report", "--yes"))
+        shown = service.ood("rotate-secrets", "wiki", "--yes")
         self.assertIn("report still has the previous PostgreSQL password", shown)
         self.assertNotIn("wiki still has", shown)
