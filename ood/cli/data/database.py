@@ -264,7 +264,7 @@ def dump(invocation: Invocation, app: str, file: str | None, engine: str | None)
     doubts, gaps = write_dump(program, file), program.get("gaps", ())
     invocation.is_incomplete |= bool(doubts or gaps)
     for doubt in doubts:
-        invocation.output.remark(f"Caution: {doubt}")
+        invocation.output.remark(f"Warning: {doubt}")
     for gap in gaps:
         invocation.output.remark(f"Not in the dump: {gap}")
     if file is not None and not is_stream(file):

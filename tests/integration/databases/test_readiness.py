@@ -160,7 +160,7 @@ class StartTests(SiteCase):
         self.assertIn("users (from 1 to 0)", self.update())
         copy = re.search(r"--snapshot (\S+)", output)[1]
         restored = self.ood("rollback", HOST, "--snapshot", copy, "--yes", status=3)
-        self.assertIn("during its start: users", restored)
+        self.assertIn("during the app's startup: users", restored)
         self.write(plain_site(**{"db:setup": CREATE}))
         self.follow(output.replace("--snapshot", "--yes --snapshot"), "the earlier data")
         self.assertEqual(self.users(), ["ada"])
