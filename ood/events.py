@@ -58,7 +58,7 @@ class EventBus:
             try:
                 callback(event)
             except Exception:
-                self.log.failure("a subscriber failed at {kind}", kind=event.kind)
+                self.log.failure("a subscriber failed on a {kind} event", kind=event.kind)
         return event
 
     def subscribe(self, callback: Callable[[Event], None]) -> Callable[[], None]:

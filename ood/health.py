@@ -113,7 +113,7 @@ class NoAnswerError(Exception):
     """
 
     def __init__(self, error: OSError | None, *, reached: bool) -> None:
-        super().__init__("it closed the connection without an answer")
+        super().__init__("it closed the connection without a response")
         self.error = error
         self.reached = reached
 

@@ -42,9 +42,9 @@ class Options(usage.Options):
     """The options of ``twistd ood``."""
 
     synopsis = "[options]"
-    longdesc = "Runs Node.js sites. The ood command controls it: see ood help."
+    longdesc = "Runs Node.js apps. The ood command controls it: see ood help."
     optParameters = [
-        ["home", None, None, "Where ood keeps its state (OOD_HOME; /var/lib/ood or ~/.ood)."],
+        ["home", None, None, "State directory (OOD_HOME; /var/lib/ood or ~/.ood)."],
         ["http-port", None, None, "Port for HTTP instead of the setting httpPort.", port_option],
         ["https-port", None, None, "Port for HTTPS instead of httpsPort.", port_option],
         ["api-port", None, None, "Loopback port of the API instead of apiPort.", port_option],

@@ -1,4 +1,4 @@
-# Alerts for ood. Each description names the command that shows the details.
+# Alerts for ood. Each summary ends with the command that shows the details.
 groups:
   - name: ood
     rules:
@@ -6,31 +6,31 @@ groups:
         expr: up{job="ood"} == 0
         for: 1m
         labels: { severity: critical }
-        annotations: { summary: "ood on {{ $labels.instance }} does not answer: ood doctor" }
+        annotations: { summary: "ood on {{ $labels.instance }} is not responding: ood doctor" }
 
       - alert: OodClusterHasNoMajority
         expr: ood_cluster_majority == 0
         for: 1m
         labels: { severity: critical }
-        annotations: { summary: "{{ $labels.instance }} reaches no majority, and refuses changes: ood doctor" }
+        annotations: { summary: "{{ $labels.instance }} has no quorum and refuses changes: ood doctor" }
 
       - alert: OodMachineDown
         expr: ood_cluster_machines_answering < ood_cluster_machines
         for: 1m
         labels: { severity: critical }
-        annotations: { summary: "a machine of the cluster does not answer: ood status" }
+        annotations: { summary: "a cluster member is not responding: ood status" }
 
       - alert: OodAppDown
         expr: ood_app_workers_online == 0 and ood_app_workers_wanted > 0
         for: 30s
         labels: { severity: critical }
-        annotations: { summary: "no worker of {{ $labels.app }} answers: ood why {{ $labels.app }}" }
+        annotations: { summary: "no worker of {{ $labels.app }} is responding: ood why {{ $labels.app }}" }
 
       - alert: OodAppHasNoServer
         expr: max by (app) (ood_upstream_online) == 0
         for: 30s
         labels: { severity: critical }
-        annotations: { summary: "no server of {{ $labels.app }} answers: ood status {{ $labels.app }}" }
+        annotations: { summary: "no upstream server of {{ $labels.app }} is responding: ood status {{ $labels.app }}" }
 
       - alert: OodServerAway
         expr: ood_upstream_online == 0
@@ -47,7 +47,7 @@ groups:
       - alert: OodWorkersDie
         expr: increase(ood_worker_restarts_total[15m]) > 3
         labels: { severity: warning }
-        annotations: { summary: "worker {{ $labels.instance }} of {{ $labels.app }} dies: ood why {{ $labels.app }}" }
+        annotations: { summary: "worker {{ $labels.instance }} of {{ $labels.app }} keeps crashing: ood why {{ $labels.app }}" }
 
       - alert: OodErrors
         expr: |
@@ -55,7 +55,7 @@ groups:
             / sum by (app) (rate(ood_http_requests_total[5m])) > 0.05
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: "5% of the answers of {{ $labels.app }} are errors: ood log {{ $labels.app }} --err" }
+        annotations: { summary: "5% of the responses of {{ $labels.app }} are errors: ood log {{ $labels.app }} --err" }
 
       - alert: OodSlow
         expr: |
@@ -63,7 +63,7 @@ groups:
             sum by (app, le) (rate(ood_http_request_duration_seconds_bucket[5m]))) > 1
         for: 10m
         labels: { severity: warning }
-        annotations: { summary: "5% of the answers of {{ $labels.app }} take more than 1 s: ood monit" }
+        annotations: { summary: "5% of the responses of {{ $labels.app }} take more than 1 s: ood monit" }
 
       - alert: OodCertificateExpires
         expr: ood_certificate_not_after_seconds - time() < 7 * 86400
@@ -80,15 +80,15 @@ groups:
       - alert: OodSecurityFinding
         expr: ood_app_findings{kind!="unchecked"} > 0
         labels: { severity: critical }
-        annotations: { summary: "{{ $labels.app }} has a critical hole or signs of a break-in: ood status {{ $labels.app }}" }
+        annotations: { summary: "{{ $labels.app }} has a critical vulnerability or an intrusion alert: ood status {{ $labels.app }}" }
 
       - alert: OodAccessLogLost
         expr: increase(ood_access_log_lost_total[5m]) > 0
         labels: { severity: warning }
-        annotations: { summary: "lines of the access log of {{ $labels.app }} were lost: is the disk full or slow?" }
+        annotations: { summary: "access log lines of {{ $labels.app }} were lost: is the disk full or slow?" }
 
       - alert: OodServerDown
         expr: ood_l4_server_weight == 0
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: "{{ $labels.server }} of {{ $labels.service }} gets nothing: ood lb show-services" }
+        annotations: { summary: "{{ $labels.server }} of {{ $labels.service }} gets no connections: ood lb show-services" }

@@ -1,4 +1,4 @@
-# Scrapes ood on this machine. After "ood config --set metricsAccess loopback" it needs no
+# Scrapes ood on this server. After "ood config --set metricsAccess loopback" it needs no
 # authorization.
 scrape_configs:
   - job_name: ood

@@ -1,5 +1,5 @@
 'use strict';
-// The example site: plain Node, no dependencies, nothing specific to ood. The page's data
+// The example app: plain Node.js, no dependencies, nothing specific to ood. The page's data
 // comes from the process itself and from the PORT and NODE_APP_INSTANCE of its environment.
 
 const fs = require('node:fs');

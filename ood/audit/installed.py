@@ -41,13 +41,13 @@ def installed(order: ScanOrder) -> dict[Package, bool]:
     """
     directory = os.path.realpath(order.directory)
     if not os.access(directory, os.R_OK | os.X_OK):
-        raise ScanError("its user can't read its directory")
+        raise ScanError("the app's user can't read the app's directory")
     project = Project(Directory(Path(directory)))
     try:
         declared, tools = project.dependencies, project.development
         words = _start_words(project, order)
     except BrokenPackageError:
-        raise ScanError("its package.json is not valid JSON") from None
+        raise ScanError("package.json is not valid JSON") from None
     tree = _Tree(os.path.realpath(order.top or "/"))
     imported, loaded = order.imported, order.package_directories
     started = [name for name in tools if tree.is_started(directory, name, words)]
@@ -68,7 +68,7 @@ def installed(order: ScanOrder) -> dict[Package, bool]:
     for place in (directory, *inner):
         tree.add(tree.unknown(_children(place)), development=False)
     if project.table("dependencies") and tree.is_empty:
-        raise ScanError("its packages are not in a directory node_modules")
+        raise ScanError("the app's packages are not in a node_modules directory")
     return tree.packages
 
 
@@ -123,7 +123,7 @@ def _visible(directory: str) -> list[str]:
     except (FileNotFoundError, NotADirectoryError):
         return []
     except OSError as error:
-        raise ScanError(f"its packages can't be listed ({error.strerror})") from None
+        raise ScanError(f"the app's packages can't be listed ({error.strerror})") from None
 
 
 def _needs(manifest: Mapping[str, Any]) -> Iterator[str]:
@@ -185,7 +185,7 @@ class _Tree:
                 continue
             self._seen[path] = development
             if len(self._seen) > PACKAGES_MAX:
-                raise ScanError(f"it has more than {PACKAGES_MAX} packages")
+                raise ScanError(f"the app has more than {PACKAGES_MAX} packages")
             manifest = manifest_of(path)
             name, version = str(manifest.get("name")), str(manifest.get("version"))
             from_registry = f"/{MODULES}/" in path  # and not a member of the site's workspace
@@ -210,7 +210,7 @@ def _of_yarn_lock(
         for descriptor in entry.descriptors
     }
     if declared and not entries:
-        raise ScanError("it uses Plug'n'Play, and its yarn.lock can't be read")
+        raise ScanError("the app uses Plug'n'Play, and its yarn.lock can't be read")
     packages: dict[Package, bool] = {}
     for names, development in ((used, False), (declared, True)):
         waiting = [(name, declared[name]) for name in names if name in declared]

@@ -140,13 +140,15 @@ class Client:
             return msgspec.json.decode(body, type=kind)  # noqa: TID251 - a registry's answer
         except urllib.error.HTTPError as error:
             if error.code in UNSUPPORTED:
-                raise NoAdvisoriesError(f"{host} has no advisories (status {error.code})") from None
-            raise ScanError(f"{host} answered with status {error.code}") from None
+                raise NoAdvisoriesError(
+                    f"{host} doesn't provide advisories (HTTP {error.code})"
+                ) from None
+            raise ScanError(f"{host} returned HTTP {error.code}") from None
         except (msgspec.DecodeError, zlib.error, EOFError, RecursionError):
-            raise ScanError(f"{host} sent an invalid answer") from None
+            raise ScanError(f"{host} sent an invalid response") from None
         except OSError as error:
             cause = getattr(error, "reason", None) or error
             reason = printable(getattr(cause, "strerror", None) or str(cause))
-            raise ScanError(f"{host} didn't answer ({reason})") from None
+            raise ScanError(f"{host} didn't respond ({reason})") from None
         except (http.client.HTTPException, ValueError):  # their messages may quote a login
             raise ScanError(f"the request to {host} failed") from None

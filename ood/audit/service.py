@@ -172,7 +172,7 @@ class Audits(TaskService):
         return AuditReport(
             app=name,
             checked=record.checked,
-            fault="the check of its present packages is pending" if is_due else record.scan.fault,
+            fault="a scan of the current packages is pending" if is_due else record.scan.fault,
             packages=record.scan.packages,
             skipped=record.scan.skipped,
             holes=holes,
@@ -183,7 +183,7 @@ class Audits(TaskService):
         app = self._document.app(name)
         if not self._document.settings.audit:
             hint = "to turn them on: ood config -s audit true"
-            raise ConflictError("checks for known holes are turned off", hint)
+            raise ConflictError("vulnerability scans are turned off", hint)
         return app
 
     def findings(self, name: str) -> tuple[Finding, ...]:
@@ -213,7 +213,7 @@ class Audits(TaskService):
     def _sweep_soon(self) -> None:
         if self.running and not self._sweeping and MANUAL not in self._inherited:
             self._sweeping = True
-            self._background.run("checking for known holes", self._sweep())
+            self._background.run("scanning for vulnerabilities", self._sweep())
 
     async def _sweep(self) -> None:
         """Check the apps that are due, one at a time; new releases first."""
@@ -292,9 +292,9 @@ class Audits(TaskService):
                 result.seek(0)
                 data = result.read(SCAN_BYTES_MAX + 1)
         except (OodError, OSError) as error:
-            return Scan(fault=f"the check can't be started ({getattr(error, 'message', error)})")
+            return Scan(fault=f"the scan can't be started ({getattr(error, 'message', error)})")
         if done.fault or len(data) > SCAN_BYTES_MAX:
-            return Scan(fault=f"the check {done.fault or 'found too many advisories'}")
+            return Scan(fault=f"the scan {done.fault or 'found too many advisories'}")
         return msgspec.json.decode(data, type=Scan)  # noqa: TID251 - our program's answer
 
     async def _order(self, name: str, app: App, env: Mapping[str, str]) -> ScanOrder:

@@ -170,7 +170,7 @@ async def probe(
         if silent:
             return None
         expected = f" with {check.expect}" if check.expect else ""
-        return f"no answer{expected} within {check.timeout:g} s"
+        return f"no response{expected} within {check.timeout:g} s"
     except NoAnswerError as error:
         return str(error) if error.error is None else _reason(error.error)
     except OSError as error:
@@ -207,7 +207,7 @@ def _send_probe(
 
 def _check_status(status: int, lowest: int, highest: int) -> str:
     if not status:
-        return "the answer is not HTTP"
+        return "the response is not HTTP"
     return "" if lowest <= status <= highest else f"status {status}, expected {lowest} to {highest}"
 
 
@@ -221,7 +221,7 @@ def _expect_parser(check: Check) -> Callable[[bytes], str | None]:
         if expected in data and (data or connection_suffices):
             return ""
         if (datagrams and data) or len(data) > ANSWER_BYTES_MAX:
-            return f"its answer does not contain {check.expect}"
+            return f"the response does not contain {check.expect}"
         return None
 
     return read

@@ -42,7 +42,7 @@ QUIESCENT_TEMPLATES = Path("/proc/sys/net/ipv4/vs/expire_quiescent_template")
 """Unless this sysctl is 1, persistent clients keep connecting to a server of weight 0."""
 
 _REASONS = {
-    errno.EEXIST: "it exists already",
+    errno.EEXIST: "it already exists",
     errno.ESRCH: "there is no such service",
     errno.ENOENT: "there is no such server, or the kernel lacks the scheduler",
     errno.ERANGE: "a number is out of range",
@@ -54,23 +54,23 @@ _REASONS = {
 _UNSUPPORTED = {
     "app": (
         "app",
-        "the kernel does not forward to this machine's loopback, where apps answer",
+        "the kernel does not forward to this server's loopback, where apps listen",
         "another server, or balancerEngine auto or userspace",
     ),
     "relay": (
         "forwarder",
-        "the kernel relays no connections",
+        "the kernel can't relay connections",
         "g, i, m, or balancerEngine auto or userspace",
     ),
     "loopback": (
         "host",
-        "the kernel does not masquerade between this machine's loopback and other addresses",
+        "the kernel does not masquerade between this server's loopback and other addresses",
         "another address, or balancerEngine auto or userspace",
     ),
     "everywhere": (
         "host",
-        "the kernel serves one address, not all of them",
-        "an address of this machine, or balancerEngine auto or userspace",
+        "the kernel can't balance a wildcard address",
+        "an address of this server, or balancerEngine auto or userspace",
     ),
     "proxy_protocol": (
         "proxy_protocol",

@@ -160,7 +160,7 @@ class NetlinkChannel:
         except OSError as error:
             if error.errno in {errno.EAGAIN, errno.ENOBUFS}:
                 raise IpvsUnavailableError(
-                    f"the kernel did not answer within {ANSWER_SECONDS} s: {error.strerror}"
+                    f"the kernel did not respond within {ANSWER_SECONDS} s: {error.strerror}"
                 ) from error
             raise
 

@@ -87,14 +87,14 @@ def _listen_error(key: VirtualKey, error: OSError) -> ListenError:
     address = f"{host_of(key.address)} port {key.port}"
     number = error.errno or 0
     if number == errno.EADDRNOTAVAIL:
-        hint = "add the address to an interface of this machine"
+        hint = "add the address to an interface of this server"
     elif number == errno.EADDRINUSE:
         hint = "another program listens there; stop it or use another port"
     elif number == errno.EACCES:
         hint = "ports below 1024 need root or CAP_NET_BIND_SERVICE"
     else:
         hint = ""
-    return ListenError(f"{address} can't be listened on: {os.strerror(number)}", hint)
+    return ListenError(f"can't listen on {address}: {os.strerror(number)}", hint)
 
 
 def host_of(address: bytes) -> str:

@@ -148,7 +148,9 @@ class UdpRelay(Relay):
                 raise OSError(f"{FLOWS_MAX} flows are open")
             flow = UdpFlow(self, key, client, target, slot)
         except OSError as error:
-            self.log.warn("A datagram from {client} is lost: {error}", client=client, error=error)
+            self.log.warn(
+                "A datagram from {client} was dropped: {error}", client=client, error=error
+            )
             if slot is not None:
                 slot.release()
             return None

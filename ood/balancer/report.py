@@ -134,7 +134,7 @@ def _service_id(key: VirtualKey) -> str:
 
 
 _MEASURED = {
-    "connections": "Connections that were begun.",
+    "connections": "Connections opened.",
     "packets_in": "Packets from clients.",
     "packets_out": "Packets to clients.",
     "bytes_in": "Bytes from clients.",

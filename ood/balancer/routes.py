@@ -102,7 +102,7 @@ class Layer4Routes(LeafResource):
 
         def failed(failure: Failure) -> None:
             if not isinstance(failure.value, CancelledError):
-                self.log.failure("An L4 answer failed", failure=failure)
+                self.log.failure("An L4 response failed", failure=failure)
 
         _ = answer.addCallback(write).addErrback(failed)
         return NOT_DONE_YET
@@ -148,7 +148,7 @@ class Layer4Routes(LeafResource):
             return error.http_status, {"error": error_text(error)}
         except Exception:
             self.log.failure("An L4 request failed")
-            return 500, {"error": "internal error; ood's log says more"}
+            return 500, {"error": "internal error; see ood's log"}
 
     async def _list(self, request: Request) -> Answer:
         services = self._layer4.services()

@@ -95,7 +95,7 @@ class UserspaceEngine:
         match step:
             case AddService(key, settings):
                 if key in self._relays:
-                    raise ConflictError("it exists already")
+                    raise ConflictError("it already exists")
                 if key.protocol not in _RELAYS:
                     raise ConflictError(_MARK_REASON)
                 self._relays[key] = _RELAYS[key.protocol](key, settings, self._running())
@@ -113,7 +113,7 @@ class UserspaceEngine:
         match step:
             case AddServer(_, server, settings):
                 if present:
-                    raise ConflictError("it exists already")
+                    raise ConflictError("it already exists")
                 if settings.forwarder != MASQUERADE:
                     raise ConflictError(_FORWARDER_REASON)
                 relay.add_server(server, settings)

@@ -83,7 +83,7 @@ def decoded(kind: type[T], body: bytes) -> T:
     try:
         return msgspec.json.decode(body, type=kind)  # noqa: TID251 - a CA's answer
     except (msgspec.DecodeError, RecursionError) as error:
-        raise AcmeError("answer", f"the CA's answer is not ACME: {error}") from None
+        raise AcmeError("answer", f"the CA's response is not ACME: {error}") from None
 
 
 class AcmeSession:
@@ -192,7 +192,7 @@ class AcmeSession:
         while not self._nonces:
             reply = await self.send("HEAD", directory.new_nonce)
             if not reply.header("replay-nonce"):
-                raise AcmeError("answer", "the CA gives no nonce")
+                raise AcmeError("answer", "the CA sent no nonce")
         return self._nonces.pop()
 
     async def account(self) -> str:
@@ -263,7 +263,7 @@ class AcmeSession:
             secret = unb64(binding.mac_key)
         except ValueError:
             raise AcmeError(
-                "externalAccountRequired", "what acmeEabKeyFile holds is not base64url"
+                "externalAccountRequired", "the key in acmeEabKeyFile is not base64url"
             ) from None
         return self.key.binding(binding.key_id, secret, url)
 
@@ -325,7 +325,7 @@ def account_binding(settings: Settings) -> ExternalAccountBinding | None:
     if not kid and not file:
         return None
     if not kid or not file:
-        raise CertificateError("acmeEabKid and acmeEabKeyFile go together", "set both")
+        raise CertificateError("acmeEabKid and acmeEabKeyFile must be set together", "set both")
     path = Path(file)
     try:
         mode = path.stat().st_mode
@@ -335,5 +335,5 @@ def account_binding(settings: Settings) -> ExternalAccountBinding | None:
         hint = "fix that, then: ood cert renew NAME"
         raise CertificateError(f"acmeEabKeyFile {file} can't be read: {reason}", hint) from None
     if mode & (stat.S_IRWXG | stat.S_IRWXO):
-        raise CertificateError(f"others can read {file}", f"chmod 600 {quote(str(file))}")
+        raise CertificateError(f"other users can read {file}", f"chmod 600 {quote(str(file))}")
     return ExternalAccountBinding(kid, secret)

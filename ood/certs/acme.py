@@ -69,7 +69,7 @@ async def diagnose(name: str, resolve: Resolve, ours: Callable[[str], bool] = is
     if not remote:
         return ""
     shown = ", ".join(remote[:ADDRESSES_SHOWN])
-    return f"the name resolves to {shown}, not to this machine (behind NAT, this may be correct)"
+    return f"the name resolves to {shown}, not to this server (behind NAT, this may be correct)"
 
 
 class AccountFiles:

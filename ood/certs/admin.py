@@ -115,7 +115,7 @@ class CertificateAdmin:
         self._manager.want()
         self._manager.update_table()
         await self._manager.replicated()
-        self._manager.report(name, f"the certificate of {name} is read from {paths.cert}", "added")
+        self._manager.report(name, f"the certificate for {name} is read from {paths.cert}", "added")
         return self.status(name)
 
     async def renew(self, name: str) -> CertificateStatus:
@@ -131,7 +131,7 @@ class CertificateAdmin:
         elif status.source == "acme":
             raise ConflictError(f"{status.name} is not renewed", "no running app needs it")
         else:
-            reason = f"{status.name} has a certificate that ood signs itself"
+            reason = f"{status.name} has a self-signed certificate"
             raise ConflictError(reason, "it is renewed automatically")
         return self.status(status.name)
 
@@ -142,7 +142,7 @@ class CertificateAdmin:
         """
         if self._manager.acme is None:
             advice = self._manager.acme_problem or "ood config --set acmeAgreeTos true"
-            raise ConflictError("there is no CA to ask", advice)
+            raise ConflictError("no CA is configured", advice)
         return self._manager.acme
 
     async def revoke(self, name: str) -> CertificateStatus:
@@ -166,7 +166,7 @@ class CertificateAdmin:
                     raise
             pending.discard(chain)
         self._manager.report(
-            status.name, f"the old certificate of {status.name} is revoked", "revoked"
+            status.name, f"the old certificate for {status.name} was revoked", "revoked"
         )
         return renewed
 
@@ -180,11 +180,13 @@ class CertificateAdmin:
         elif status.source == "acme" and status.name not in self._manager.plan.public:
             self._manager.forget(status.name)
         else:
-            users = ", ".join(status.apps) or "this machine"
-            raise ConflictError(f"{status.name} is in use by {users}", "stop that first")
+            users = ", ".join(status.apps) or "this server"
+            raise ConflictError(
+                f"{status.name} is in use by {users}", "stop the apps that use it first"
+            )
         self._manager.update_table()
         await self._manager.replicated()
-        text = f"the certificate of {status.name} is removed"
+        text = f"the certificate for {status.name} was removed"
         self._manager.report(status.name, text, "removed")
 
     # -- certificates in copies of sites
@@ -222,5 +224,5 @@ class CertificateAdmin:
             # A CA's certificate is ordered again, and others are reported.
             except CertificateError as error:
                 self.log.warn(
-                    "the saved certificate of {name}: {error}", name=name, error=str(error)
+                    "the saved certificate for {name}: {error}", name=name, error=str(error)
                 )

@@ -291,7 +291,7 @@ class AcmeClient:
         """
         directory = await self.session.directory()
         if not directory.revoke_cert:
-            raise AcmeError("unsupported", "the CA revokes no certificates")
+            raise AcmeError("unsupported", "the CA doesn't support revocation")
         payload = {"certificate": b64(to_der(chain)), "reason": KEY_COMPROMISE}
         await self.session.post(directory.revoke_cert, payload)
 
@@ -312,7 +312,7 @@ def _choose(
     raise AcmeError(
         "unsupported",
         f"the CA offers only {offered or 'nothing'} for {wanted.identifier.value}",
-        "a wildcard takes acmeDnsHook",
+        "a wildcard requires acmeDnsHook",
     )
 
 

@@ -9,7 +9,7 @@ from ood.errors import OodError
 
 MEANINGS: Mapping[str, str] = {
     "dns": "the CA can't resolve the name",
-    "connection": "the CA can't connect to this machine",
+    "connection": "the CA can't connect to this server",
     "tls": "the CA got no valid response on port 443",
     "unauthorized": "a different server answers for this name",
     "account": "the CA rejects the account",

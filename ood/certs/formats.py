@@ -32,7 +32,7 @@ _ARCHIVES = (b"PK\x03\x04", b"\x1f\x8b")
 _INSTEAD = {
     "REQUEST": "a certificate request: use the certificate that the CA issued for it",
     "TRUSTED": "a certificate in OpenSSL's trusted format: convert it with openssl x509 -in FILE",
-    "PUBLIC": "only the public half of a key",
+    "PUBLIC": "only a public key",
     "KEY": "a key",
     "CERTIFICATE": "a certificate",
 }
@@ -202,7 +202,7 @@ def _missing(what: str, kinds: set[str], content: bytes) -> str:
     if content.startswith(_ARCHIVES):
         return "it is an archive: unpack it, and specify the files in it"
     if not kinds:
-        return "it is damaged or cut off: an END line is missing"
+        return "it is damaged or truncated: an END line is missing"
     for word, there in _INSTEAD.items():
         if any(word in kind for kind in kinds):
             return f"there is no {what} in it, but {there}"

@@ -153,7 +153,7 @@ class FileCertificates:
             try:
                 certificate, leaf = _restricted(paths, *self._last_valid(name))
             except (OSError, CertificateError):
-                self.log.error("own certificate {name}: {why}", name=name, why=problem)
+                self.log.error("custom certificate {name}: {why}", name=name, why=problem)
                 return
         self.certificates[name] = FileCertificate(paths, stamp, certificate, leaf, problem)
 
@@ -248,11 +248,13 @@ class FileCertificates:
         if weak:
             raise CertificateError(f"{paths.cert}: {weak}", "browsers would refuse it")
         if not leaf.names:
-            raise CertificateError(f"{paths.cert} names no host", "browsers want subjectAltName")
+            raise CertificateError(
+                f"{paths.cert} contains no host name", "browsers require subjectAltName"
+            )
         now = self._now().timestamp()
         if leaf.validity.end <= now:
             expired = certificate.not_after
-            raise CertificateError(f"{paths.cert} has expired on {expired:%Y-%m-%d}")
+            raise CertificateError(f"{paths.cert} expired on {expired:%Y-%m-%d}")
         if leaf.validity.start > now:
             raise CertificateError(f"{paths.cert} is not valid yet", "is the clock right?")
         return _restricted(paths, certificate, leaf)

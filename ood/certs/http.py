@@ -91,7 +91,7 @@ class CaHttp:
                 reason = f"the CA's own certificate is not accepted: {problem}"
                 raise AcmeError("network", reason, "see acmeCaFile") from None
             reason = "; ".join(map(str, causes(error)))
-            raise AcmeError("broken", f"the connection to the CA broke: {reason}") from None
+            raise AcmeError("broken", f"the connection to the CA was lost: {reason}") from None
 
     def close(self) -> Deferred[None]:
         """Abort all connections; return a Deferred that fires when they are closed."""

@@ -235,7 +235,7 @@ class AcmeIssuingService(Service):
             self._issuing[server_name].append(waiter)
         else:
             self._issuing[server_name] = [waiter]
-            self._background.run(f"certificate of {server_name}", self._attempt(server_name))
+            self._background.run(f"certificate for {server_name}", self._attempt(server_name))
         return waiter
 
     async def _attempt(self, name: str) -> None:
@@ -249,12 +249,12 @@ class AcmeIssuingService(Service):
             result = Failure()  # type: ignore[no-untyped-call]
             await self._record_failure(name, error, result)
         except OSError as error:
-            lost = AcmeError("disk", f"the certificate can't be kept: {error}")
+            lost = AcmeError("disk", f"the certificate can't be saved: {error}")
             result = Failure(lost)  # type: ignore[no-untyped-call]
             await self._record_failure(name, lost, result)
         except Exception:
             result = Failure()  # type: ignore[no-untyped-call]
-            self.log.failure("getting the certificate of {name} failed", name=name)
+            self.log.failure("getting the certificate for {name} failed", name=name)
             unknown = AcmeError("unknown", "an internal error; see ood's log")
             await self._record_failure(name, unknown, result)
         finally:
@@ -267,7 +267,7 @@ class AcmeIssuingService(Service):
     async def _record_failure(self, name: str, error: OodError, failure: Failure) -> None:
         if self._renewal_state(name) is RenewalState.VALID:
             # It was requested explicitly: the caller gets the error, and it isn't retried.
-            self.log.warn("{name} is not renewed: {error}", name=name, error=error)
+            self.log.warn("{name} was not renewed: {error}", name=name, error=error)
             return
         retry_after = error.retry_after if isinstance(error, AcmeError) else None
         kind = error.kind if isinstance(error, AcmeError) else ""
@@ -284,7 +284,7 @@ class AcmeIssuingService(Service):
         if self._renewal_state(name) is RenewalState.PANIC:
             self._panic(failure, name)
         else:
-            self.log.warn("{name} is not renewed: {error}", name=name, error=error)
+            self.log.warn("{name} was not renewed: {error}", name=name, error=error)
         if kind in VALIDATION_FAILURES and isinstance(error, AcmeError) and not error.status:
             with suppress(CancelledError):  # the diagnosis is optional
                 found = await self._diagnose(name)
@@ -334,7 +334,11 @@ class AcmeIssuingService(Service):
         with suppress(UnavailableError):  # it is served here, and others get it later
             await self._replicated()
         until = new.certificate.not_after
-        self.log.info("certificate of {name}, until {until:%Y-%m-%d}", name=name, until=until)
+        self.log.info(
+            "obtained a certificate for {name}, valid until {until:%Y-%m-%d}",
+            name=name,
+            until=until,
+        )
 
     def _responders_for(self, name: str) -> list[IResponder]:
         """Return the responders for ``name``, starting with another one after each failure."""

@@ -97,7 +97,7 @@ class LocalAuthority:
         leaf = builder.sign(signer, hashes.SHA256()).public_bytes(serialization.Encoding.PEM)
         objects = [key_pem(key), leaf, authority]
         write_private(self._file(name), b"".join(objects))
-        self.log.info("made a certificate for {name}", name=name)
+        self.log.info("created a certificate for {name}", name=name)
         return load_objects(objects, "self-signed")
 
     def _authority(self) -> tuple[bytes, ec.EllipticCurvePrivateKey]:

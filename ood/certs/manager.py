@@ -129,10 +129,10 @@ class CertificateManager:
         for name in changed:
             from_file = self.file_certificates.certificates[name]
             if from_file.problem:
-                self.report(name, f"the certificate of {name}: {from_file.problem}", "refused")
+                self.report(name, f"the certificate for {name}: {from_file.problem}", "refused")
             else:
                 until = rfc3339(from_file.certificate.not_after)
-                text = f"the certificate of {name} was reloaded, valid until {until}"
+                text = f"the certificate for {name} was reloaded, valid until {until}"
                 self.report(name, text, "read")
         ended = self._warn_of_expiry()
         if changed or ended or self.local.renew():
@@ -161,7 +161,7 @@ class CertificateManager:
                 text = "has expired" if over else f"expires on {rfc3339(end)}: replace the file"
                 outcome = "expired" if over else "ending"
                 self.report(
-                    name, f"the certificate of {name} in {from_file.paths.cert} {text}", outcome
+                    name, f"the certificate for {name} in {from_file.paths.cert} {text}", outcome
                 )
         return ended
 
@@ -241,7 +241,7 @@ class CertificateManager:
         if obtained:
             self._failures_reported.pop(name, None)
             until = rfc3339(self.issued.by_name[name].certificate.not_after)
-            self.report(name, f"{name} has a certificate until {until}", "obtained")
+            self.report(name, f"{name} has a certificate valid until {until}", "obtained")
             self.update_table()
             return
         entry = self.journal.entry(name)

@@ -72,9 +72,11 @@ def metrics(statuses: Iterable[CertificateStatus]) -> list[Metric]:
             continue  # belongs to a deleted app, so needs no renewal
         labels = {"name": status.name, "source": status.source}
         wrong = int(status.state in {"failed", "expired"} or bool(status.trouble))
-        found.append(Metric("ood_certificate_trouble", "1 if something is wrong.", wrong, labels))
+        found.append(
+            Metric("ood_certificate_trouble", "1 if the certificate has a problem.", wrong, labels)
+        )
         if status.not_after is not None:
             end = datetime.fromisoformat(status.not_after.replace("Z", "+00:00")).timestamp()
-            doc = "When it expires, in seconds since the epoch."
+            doc = "Expiry time, in seconds since the epoch."
             found.append(Metric("ood_certificate_not_after_seconds", doc, end, labels))
     return found

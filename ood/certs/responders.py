@@ -142,7 +142,9 @@ class DnsHookResponder:
         try:
             await self._call("remove", record)
         except AcmeError as error:
-            self.log.warn("{name} stays in the DNS: {error}", name=record[0], error=error)
+            self.log.warn(
+                "can't remove the DNS record {name}: {error}", name=record[0], error=error
+            )
         self._save([one for one in self._records if one != record])
 
     async def remove_leftovers(self) -> None:

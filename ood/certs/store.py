@@ -108,7 +108,7 @@ class IssuedCertificates:
             if objects:  # an empty file requests a certificate
                 self.by_name[name] = IssuedCertificate(*load_objects(objects, "acme"))
         except CertificateError as error:
-            self.log.error("the certificate of {name}: {error}", name=name, error=error)
+            self.log.error("the certificate for {name}: {error}", name=name, error=error)
 
     def read(self, name: str) -> None:
         """Load a name's certificate from the store."""

@@ -93,6 +93,6 @@ def check_readable(machines: Iterable[Machine], before: Document, after: Documen
     old = ", ".join(first_series(machines))
     if old and (unknown := too_new(after, before)):
         raise ConflictError(
-            f"the version of ood on {old} doesn't know {', '.join(unknown)}",
-            f"update ood on {old} first; see: ood cluster",
+            f"the version of ood on {old} doesn't support {', '.join(unknown)}",
+            f"upgrade ood on {old} first; see: ood cluster",
         )

@@ -154,7 +154,7 @@ def start_program(
     """
     setsid = shutil.which("setsid")
     if setsid is None:
-        raise StartupError("there is no program setsid", "install it: apt install util-linux")
+        raise StartupError("setsid is not installed", "install it: apt install util-linux")
     with open(os.devnull, "r+b") as nothing:
         written = nothing.fileno() if output is None else output
         transport = reactor.spawnProcess(

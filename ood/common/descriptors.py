@@ -28,8 +28,8 @@ def raise_descriptor_limit() -> int:
             resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
     if wanted < FEW_DESCRIPTORS:
         _log.warn(
-            "ood may open only {limit} files and sockets at once;"
-            " for busy sites allow more (ulimit -Hn, or LimitNOFILE= of systemd)",
+            "ood may open only {limit} files and sockets at once; for busy apps, raise the limit "
+            "(ulimit -Hn, or LimitNOFILE= of systemd)",
             limit=wanted,
         )
     allowed, _ = resource.getrlimit(resource.RLIMIT_NOFILE)

@@ -82,7 +82,7 @@ class Home:
             self.apps = self._visible_apps_directory()
         except OSError as error:
             self.log.warn(
-                "apps stay in {path}, a hidden directory, from which some can't serve "
+                "apps stay in {path}, a hidden directory, from which some apps can't serve "
                 "files: {error}",
                 path=self.apps,
                 error=error.strerror,
@@ -133,7 +133,7 @@ class Home:
         if owner != home_owner == os.geteuid():  # as after a start by root, or for a restored copy
             path = quote(str(self.path))
             quoted = f"--reference={path} {path}"
-            return f"others own files in it; as root: chown -R {quoted}"
+            return f"other users own files in it; as root: chown -R {quoted}"
         return remedy(error, "specify a writable directory with --home or OOD_HOME")
 
     def _take_lock(self) -> None:
@@ -142,15 +142,15 @@ class Home:
             descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         except OSError as error:
             raise StartupError(
-                f"can't use {path}: {error.strerror}", "the home directory belongs to another user"
+                f"can't use {path}: {error.strerror}", "the state directory belongs to another user"
             ) from None
         try:
             fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except OSError:
             os.close(descriptor)
             raise StartupError(
-                f"another ood is running with the home {self.path}{self._owner()}",
-                "stop that one, or choose another home with --home",
+                f"another ood is running with the state directory {self.path}{self._owner()}",
+                "stop it, or choose another directory with --home",
             ) from None
         self._lock = descriptor
 

@@ -101,4 +101,4 @@ def service_user(name: str, server: str) -> pwd.struct_passwd:
         return pwd.getpwnam(name)
     except KeyError:
         problem = f"{server} needs its own user, and {name} can't be created"
-        raise StartupError(problem, f"make it: useradd --system {name}") from None
+        raise StartupError(problem, f"create it: useradd --system {name}") from None

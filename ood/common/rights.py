@@ -58,9 +58,8 @@ def check_rights(rights: Sequence[Right] | None = None) -> None:
     """
     if any(right.lost for right in (_held.get() if rights is None else rights)):
         raise RightLostError(
-            "this machine lost the majority of the cluster, and stopped so that the work can't "
-            "happen twice",
-            "repeat the command when it is back; see: ood cluster",
+            "this server lost quorum and aborted the operation so that it can't run twice",
+            "repeat the command when quorum returns; see: ood cluster",
         )
 
 

@@ -109,7 +109,9 @@ class SqliteFile:
     def _prepare(self, database: sqlite3.Connection) -> None:
         (version,) = database.execute("PRAGMA user_version").fetchone()
         if version > VERSION:
-            raise sqlite3.DatabaseError(f"it is of version {version}, and this ood reads {VERSION}")
+            raise sqlite3.DatabaseError(
+                f"its format is version {version}, but this ood reads version {VERSION}"
+            )
         database.execute("PRAGMA journal_mode = WAL")
         database.execute("PRAGMA synchronous = NORMAL")
         database.execute(f"PRAGMA cache_size = -{CACHE_KIB}")

@@ -87,7 +87,7 @@ class ProxyApp(_AppWithoutProgram):
     def restart(self, candidate: App | None = None) -> Deferred[None]:
         """Report whether a server answers."""
         if candidate is not None:
-            reason = f"{self._name} runs on other servers, so ood can't deploy it"
+            reason = f"{self._name} is a reverse proxy to upstream servers, so ood can't deploy it"
             return fail(WorkerError(reason))
         return self.settled()
 
@@ -187,7 +187,7 @@ def _unreadable(app: App) -> tuple[str, ...]:
             mode = os.stat(app.index or ".", dir_fd=directory, follow_symlinks=False).st_mode
             if os.geteuid() == 0 and stat.S_ISREG(mode) and not mode & stat.S_IROTH:
                 return (
-                    f"cwd: visitors get 403, because not everybody may read {app.index}. If all "
+                    f"cwd: visitors get 403, because {app.index} is not world-readable. If all "
                     f"the files are public: chmod -R o+rX {quote(app.cwd)}",
                 )
     except OSError:

@@ -245,7 +245,7 @@ class Edges(Service):
             self._sync.send(Update(EdgeState(assets={app: assets})))
         if assets.prefixes != self._asset_paths.get(app, ()):
             self._asset_paths[app] = assets.prefixes
-            self._background.run("telling workers of assets", self._reserve())
+            self._background.run("sending assets to workers", self._reserve())
 
     async def _reserve(self) -> None:
         await deferLater(self._clock, 0)  # the process monitor may be the caller
@@ -407,7 +407,7 @@ class Edges(Service):
         level = LogLevel.lookupByName(message.level)
         source = message.source
         self.log.emit(
-            level, "edge {number}: {text}", number=number, text=message.text, source=source
+            level, "proxy process {number}: {text}", number=number, text=message.text, source=source
         )
 
     def _remark(self, edge: EdgeProcess, remark: m.AppLogLine) -> None:

@@ -106,9 +106,9 @@ class ForkServer:
             pid = self._read_pid()
             process = os.pidfd_open(pid) if pid else -1
         except OSError as error:
-            raise StartupError(f"can't start an edge process: {error}") from None
+            raise StartupError(f"can't start a proxy process: {error}") from None
         if process < 0:
-            raise StartupError("can't start an edge process", "see: ulimit -u")
+            raise StartupError("can't start a proxy process", "see: ulimit -u")
         return _Killer(process)
 
     def _read_pid(self) -> int:

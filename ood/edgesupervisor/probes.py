@@ -52,7 +52,7 @@ class EdgeProbes:
 
     def _begin(self) -> None:
         if not self._probing:
-            self._background.run("probing edges", self._probe_all())
+            self._background.run("probing the proxy processes", self._probe_all())
 
     async def _probe_all(self) -> None:
         self._probing = True
@@ -72,7 +72,7 @@ class EdgeProbes:
             edge.served = True
         elif edge.served and not edge.draining:
             self.log.error(
-                "edge {number} is replaced: {why}", number=edge.number, why=edge.probe_error
+                "replacing proxy process {number}: {why}", number=edge.number, why=edge.probe_error
             )
             self._replace(edge)
 

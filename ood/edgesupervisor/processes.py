@@ -92,7 +92,7 @@ class EdgeProcess:
     def gone(self) -> None:
         """Handle the edge's exit."""
         for number in [*self._pending]:
-            self.answered(m.Done(number, "the edge process has exited"))
+            self.answered(m.Done(number, "the proxy process has exited"))
         self.ended.callback(None)
 
 
@@ -156,14 +156,14 @@ class EdgeProcesses:
         if any(edge.up for edge in self):
             return ""
         if self._failed:
-            return "the edge processes keep exiting"
-        return "the edge processes are starting"
+            return "the proxy processes keep exiting"
+        return "the proxy processes are starting"
 
     def trouble(self) -> tuple[str, ...]:
         """Return the obstacle, except during the first start, and any unresponsive ports."""
         obstacle = self.obstacle() if self._failed else ""
         errors = sorted({edge.probe_error for edge in self.accepting() if edge.probe_error})
-        return (f"no connections: {obstacle}", *errors) if obstacle else tuple(errors)
+        return (f"not accepting connections: {obstacle}", *errors) if obstacle else tuple(errors)
 
     def scale_to(self, count: int | None) -> None:
         """Set the number of edges; by default as many as fit this machine."""
@@ -237,7 +237,9 @@ class EdgeProcesses:
         for edge in self:
             edge.missed_checks += 1
             if edge.missed_checks > MISSED_CHECKS_MAX:
-                self.log.error("edge {number} does not respond; replacing it", number=edge.number)
+                self.log.error(
+                    "proxy process {number} does not respond; replacing it", number=edge.number
+                )
                 edge.kill()
 
     def _lost(self, edge: EdgeProcess) -> None:
@@ -249,7 +251,9 @@ class EdgeProcesses:
         edge.gone()
         if edge.draining:
             return
-        self.log.error("edge {number} has exited; starting another one", number=edge.number)
+        self.log.error(
+            "proxy process {number} has exited; starting another one", number=edge.number
+        )
         if self._clock.seconds() - edge.started >= UPTIME_SECONDS_MIN:
             self._scale()
         else:

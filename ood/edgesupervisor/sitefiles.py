@@ -147,7 +147,7 @@ class SiteFilesWatch:
         elif wanted == self._wanted:
             return
         self._wanted = wanted
-        self._background.run("reading sites' files", self._watch(wanted))
+        self._background.run("reading apps' files", self._watch(wanted))
 
     def trouble(self, app: str) -> tuple[str, ...]:
         """Return the errors in an app's files and in the files for all apps."""
@@ -200,7 +200,7 @@ def read_public(path: str, limit: int) -> bytes:
             raise OSError(0, "it is not world-readable (chmod o+r)")
         real = os.path.dirname(os.readlink(f"/proc/self/fd/{descriptor}"))
         if not open_to_all(os.path.dirname(path), os.fsencode(real)):
-            closed = "a symbolic link leads to a directory that is closed to other users"
+            closed = "a symbolic link leads to a directory that other users can't access"
             raise OSError(0, f"{closed}, or out of the app's releases and data")
         content = file.read(limit + 1)
     if len(content) > limit:

@@ -69,7 +69,7 @@ class Intrusions(BackgroundService):
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
-        self._background.run("looking for signs of a break-in", self._keep_looking())
+        self._background.run("checking for intrusions", self._keep_looking())
 
     @deferred
     async def stopService(self) -> None:
@@ -102,7 +102,7 @@ class Intrusions(BackgroundService):
             watch = self._watches.get(name)
             signs = () if watch is None else watch.dismiss(expected=expected)
         if signs:
-            self._remark(name, f"signs of a break-in were dismissed: {len(signs)}")
+            self._remark(name, f"intrusion alerts dismissed: {len(signs)}")
         return [sign.finding(name) for sign in signs]
 
     @asynccontextmanager
@@ -123,7 +123,7 @@ class Intrusions(BackgroundService):
             watch.build = (began, _now_ns())
         await self.look(at_processes=False)
         if kept := list(watch.kept_executables(known)):
-            note(f"executables that stay among its data: {named(kept)}")
+            note(f"executables among the app's persistent files: {named(kept)}")
 
     async def _keep_looking(self) -> None:
         while True:
@@ -137,7 +137,7 @@ class Intrusions(BackgroundService):
             try:
                 await to_the_end(self._look(at_processes=at_processes))
             except OSError as error:  # such as too many open files; the next look may succeed
-                self.log.warn("can't look for signs of a break-in: {error}", error=error)
+                self.log.warn("can't check for intrusions: {error}", error=error)
 
     async def _look(self, *, at_processes: bool) -> None:
         watches, now = dict(self._watches), self._clock.seconds()
@@ -159,7 +159,7 @@ class Intrusions(BackgroundService):
             self._files.look([place for watch in watches.values() for place in watch.places], now)
             for name, watch in watches.items():
                 its_busy = busy.get(users.get(name), ())
-                with self.log.failuresHandled("looking at {name} failed", name=name):
+                with self.log.failuresHandled("the intrusion check of {name} failed", name=name):
                     found[name] = watch.look(its_busy, self._processes.table, workers.get(name, ()))
 
         await self._in_thread(examine)
@@ -180,7 +180,7 @@ class Intrusions(BackgroundService):
 
     def _report(self, name: str, signs: Sequence[Sign]) -> None:
         for sign in signs:
-            self._remark(name, f"sign of a break-in: {sign.cause}")
+            self._remark(name, f"intrusion alert: {sign.cause}")
         for finding in (sign.finding(name) for sign in signs[-NOTIFIED_MAX:]):
             text = f"{name}: {finding.text}"
             self._events.publish(

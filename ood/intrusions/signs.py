@@ -18,7 +18,7 @@ PATH_LENGTH_MAX = 300
 """Characters to show of a path, which an intruder chooses."""
 _MORE = {
     BLOCKED: "more programs were blocked",
-    BUSY: "more unusual programs kept a processor busy",
+    BUSY: "more unusual programs had high CPU usage",
     EXECUTABLE: "more new executables",
 }
 
@@ -77,7 +77,7 @@ class Record(msgspec.Struct, frozen=True):
             signs = [sign for sign in self.signs if sign.kind == kind]
             yield from (sign.finding(name) for sign in signs[:SHOWN_MAX])
             if rest := signs[SHOWN_MAX:]:
-                cause = f"{more} ({len(rest)}); its log names them."
+                cause = f"{more} ({len(rest)}); see the app's log."
                 yield msgspec.structs.replace(rest[0], cause=cause).finding(name)
 
 

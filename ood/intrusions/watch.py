@@ -139,7 +139,7 @@ class SiteWatch:
             built = is_built if same is None else same.built
             self._known[path] = KnownFile(os.fsencode(path), program.fingerprint, built)
             if same is None and not is_built and changed_ns >= self._since_ns:
-                self._add(site, EXECUTABLE, path, f"has written the executable {printable(path)}")
+                self._add(site, EXECUTABLE, path, f"wrote the executable {printable(path)}")
 
     def _forget_removed(self, site: Site) -> None:
         """Forget executables that are gone, so that they are new if they come back."""
@@ -160,8 +160,8 @@ class SiteWatch:
         for process, program in judge.unusual(busy):
             path = program.script or program.path or process.name
             what = f"a command given to {path}" if program.is_inline else path
-            cause = f"keeps a processor busy with {printable(what)}, process {process.pid}"
-            self._add(site, BUSY, path, f"{cause}, which isn't one of its usual programs")
+            cause = f"high CPU usage by {printable(what)} (PID {process.pid})"
+            self._add(site, BUSY, path, f"{cause}, which the app doesn't normally run")
 
 
 def _written_programs(site: Site, watched: WatchedPlace) -> dict[str, Executable]:

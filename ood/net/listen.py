@@ -130,12 +130,13 @@ def _explain(error: OSError, address: str, port: int, what: str) -> StartupError
     where = f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
     if error.errno == errno.EADDRINUSE:
         return StartupError(
-            f"{what}: {where} is in use{_occupant(port)}", "stop that, or choose another port"
+            f"{what}: {where} is in use{_occupant(port)}",
+            "stop that program, or choose another port",
         )
     if error.errno in (errno.EACCES, errno.EPERM) and port < FIRST_UNPRIVILEGED_PORT:
         return StartupError(
             f"{what}: this user may not listen on {where}",
-            f"run ood as root, or choose a port from {FIRST_UNPRIVILEGED_PORT} on",
+            f"run ood as root, or choose a port of {FIRST_UNPRIVILEGED_PORT} or higher",
         )
     return StartupError(
         f"{what}: can't listen on {where}: {error.strerror}", "choose another address or port"

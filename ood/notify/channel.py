@@ -119,7 +119,7 @@ class TargetQueue:
         oldest = stamp(self._now() - KEPT_FOR)
         kept = tuple(batch for batch in messages if batch.event.time >= oldest)[-QUEUE_MAX:]
         if lost := len(messages) - len(kept):
-            text = "dropped {lost} undelivered of the messages to {target}"
+            text = "dropped undelivered messages to {target}: {lost}"
             self.log.warn(text, lost=lost, target=self.target.shown)
         self._save(waiting=kept)
 

@@ -112,7 +112,7 @@ def _connect(server: Job, name: str, sender: str) -> smtplib.SMTP:
     if server["tls"] == "starttls":
         if not connection.has_extn("starttls"):
             raise DeliveryError(
-                f"{name} doesn't offer STARTTLS, so it got nothing (see --tls none)"
+                f"{name} doesn't offer STARTTLS, so nothing was sent (see --tls none)"
             )
         connection.starttls(context=context)
         connection.ehlo()
@@ -131,7 +131,7 @@ def _log_in(connection: smtplib.SMTP, user: str, password: str, name: str) -> No
     elif "LOGIN" in mechanisms:
         steps = ["AUTH LOGIN", encode(user), encode(password)]
     else:
-        raise DeliveryError(f"{name} offers no login with a password")
+        raise DeliveryError(f"{name} doesn't support password authentication")
     code, reply = connection.docmd(steps[0])
     for step in steps[1:]:
         if code == 334:  # go on
@@ -150,9 +150,7 @@ def _describe(error: OSError) -> str:
     """Return what a server did, as the rest of a sentence."""
     match error:
         case ssl.SSLCertVerificationError():
-            return (
-                f"has a certificate that can't be trusted: {error.verify_message} (see --ca-file)"
-            )
+            return f"has an untrusted certificate: {error.verify_message} (see --ca-file)"
         case ssl.SSLError():
             return f"doesn't speak TLS as expected ({error.reason}); it may need STARTTLS"
         case smtplib.SMTPRecipientsRefused():
@@ -163,7 +161,7 @@ def _describe(error: OSError) -> str:
         case socket.gaierror():
             return "can't be found in the DNS"
         case _ if isinstance(error, TimeoutError) or "timed out" in str(error):
-            return "doesn't respond; a firewall may block the port, or it may need TLS at once"
+            return "doesn't respond; a firewall may block the port, or it may require implicit TLS"
         case _:
             return f"can't be reached: {error.strerror or error}"
 
@@ -200,7 +198,7 @@ def send_by_sendmail(job: Job) -> None:
     """Hand the message over; a test also has to leave the mail server's queue."""
     program = shutil.which("sendmail") or shutil.which("sendmail", path=SENDMAIL_PATH)
     if program is None:
-        raise DeliveryError("this machine has no sendmail")
+        raise DeliveryError("this server has no sendmail")
     mail = compose(job, job["sender"] or f"{os.environ['USER']}@{_mail_name()}")
     argv = [program, "-oi", *(("-f", job["sender"]) if job["sender"] else ())]
     if os.path.basename(os.path.realpath(program)).startswith("exim"):
@@ -223,14 +221,14 @@ def _mail_name() -> str:
 def _send_by_exim(job: Job, argv: Sequence[str], mail: bytes) -> None:
     status, output = _run([argv[0], "-bv", job["to"]])
     if status == 2:
-        raise DeliveryError(f"Exim on this machine can't send there: {output}")
+        raise DeliveryError(f"Exim on this server can't send to this address: {output}")
     # In the foreground: a delivery in the background would be ended together with this program.
     status, output = _run([*argv, "-odf", "-v", job["to"]], mail)
     outcomes = dict(re.findall(r"^ *(<=|=>|==|\*\*) (.*)", output, re.MULTILINE))
     if "<=" not in outcomes:
         _check("sendmail", status, output)
     elif "**" in outcomes:
-        raise RejectedError(f"Exim could not deliver it: {outcomes['**']}")
+        raise RejectedError(f"Exim could not deliver the message: {outcomes['**']}")
     elif job["test"] and "=>" not in outcomes:
         raise _stuck("Exim", outcomes.get("==", ""))
 
@@ -243,13 +241,13 @@ def _send_by_postfix(job: Job, argv: Sequence[str], mail: bytes) -> None:
 
     is_local = job["to"].rpartition("@")[2] in setting("mydestination")
     if not is_local and "error" in setting("default_transport"):
-        raise DeliveryError("Postfix on this machine is set up for local mail only")
+        raise DeliveryError("Postfix on this server is set up for local mail only")
 
     def queued() -> dict[str, str]:
         """Return the reason for each message to the recipient that waits."""
         output = _run([postqueue, "-j"])[1]
         if "Mail system is down" in output:
-            raise DeliveryError("Postfix on this machine is stopped")
+            raise DeliveryError("Postfix on this server is stopped")
         entries = (json.loads(line) for line in output.splitlines() if line.startswith("{"))  # noqa: TID251
         return {
             entry["queue_id"]: recipient.get("delay_reason", "")
@@ -271,8 +269,10 @@ def _send_by_postfix(job: Job, argv: Sequence[str], mail: bytes) -> None:
 
 
 def _stuck(server: str, reason: str) -> DeliveryError:
-    reason = reason or "no server has answered; many hosters block port 25"
-    return DeliveryError(f"{server} here took the message, but can't pass it on: {reason}")
+    reason = reason or "no mail server responded; many hosting providers block port 25"
+    return DeliveryError(
+        f"{server} on this server accepted the message but can't deliver it: {reason}"
+    )
 
 
 # -- Apprise

@@ -11,10 +11,13 @@ import msgspec
 from ood.common.clock import stamp
 from ood.common.recordfile import RecordFile
 from ood.events import EventBus
+from ood.text.durations import rough_duration
 
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
+SHORT_SECONDS = 120
+"""Below this, the interval between signs of life may account for much of the measured time."""
 TOLD_PER_HOUR_MAX = 3
-"""Outages to tell of within an hour; systemd restarts a crashing service every second."""
+"""Most outages to report per hour; systemd restarts a crashing service every second."""
 
 
 class Run(msgspec.Struct, frozen=True):
@@ -49,14 +52,18 @@ class Outages:
 
     def _publish(self, last: datetime, now: datetime, rebooted: bool, count: int) -> None:
         seconds = max(0, round((now - last).total_seconds()))
-        text = f"ood was away for {_duration(seconds)}: " + (
+        bound = "up to" if seconds < SHORT_SECONDS else "about"
+        text = f"ood was down for {bound} {rough_duration(seconds)}: " + (
             "the server stopped without shutting down, as after a power failure or a reset."
             if rebooted
             else "it crashed or was killed."
         )
-        text += f" Its last sign of life was at {last:%Y-%m-%d %H:%M:%S} UTC, and it runs again."
+        text += f" It was last active at {last:%Y-%m-%d %H:%M:%S} UTC and is now running again."
         if count == TOLD_PER_HOUR_MAX:
-            text += f" That makes {count} times within an hour; more in this hour aren't told."
+            text += (
+                f" This has happened {count} times within an hour; further outages in this hour "
+                "won't be reported."
+            )
         command = f"journalctl {'--boot=-1' if rebooted else '-u ood'} -e"
         data = {"since": stamp(last), "seconds": seconds, "rebooted": rebooted, "command": command}
         self._events.publish("outage", text, "", **data)
@@ -71,10 +78,3 @@ class Outages:
         """Mark the end as clean."""
         with suppress(OSError):
             self._path.unlink()
-
-
-def _duration(seconds: int) -> str:
-    for unit, size in (("days", 86_400), ("hours", 3600), ("minutes", 60)):
-        if seconds >= 2 * size:
-            return f"about {round(seconds / size)} {unit}"
-    return f"up to {max(seconds, 2)} seconds"

@@ -126,7 +126,7 @@ class Sender:
         event, host = batch.event, self._host
         if target.apprise:
             if not has_apprise():
-                raise SendError("the program apprise isn't installed", retryable=True)
+                raise SendError("apprise isn't installed", retryable=True)
             text = message.sentence(batch, host).removeprefix(f"[{host}] ")
             subject, text = f"ood on {host}", message.without_mentions(text)
         else:

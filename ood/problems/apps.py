@@ -35,7 +35,8 @@ UP_MILLISECONDS = 1000
 GIVEN_UP = frozenset({"errored", "stopped"})
 """States of a worker that isn't expected back soon."""
 UPSTREAM = "upstream"
-SITE_IS_DOWN = " No other server is left, so the site is down."
+NONE_LEFT = " No other server is left"
+"""Like the next phrase, it is looked for in causes that earlier versions have stored."""
 UNTIL_ANSWERED = " This lasts until it answers a request."
 """Part of a cause that no check sees. Such a server is used again after a time, even if dead."""
 
@@ -121,7 +122,7 @@ class AppTroubles:
                 self._answers.setdefault(name, {})[address] = server.requests
                 texts = (text for text in status.trouble if text.startswith(beginning))
                 cause = sentence(f"{name}: {next(texts, beginning)}")
-                cause += "" if "online" in states else SITE_IS_DOWN
+                cause += "" if "online" in states else f"{NONE_LEFT}, so the app is down."
                 cause += UNTIL_ANSWERED if server.ejected and not server.backup else ""
                 yield _upstream(name, address, cause)
             elif server.requests == self._answers.get(name, {}).get(address, 0):
@@ -148,7 +149,7 @@ def _joined(troubles: Iterable[Trouble]) -> Iterable[Trouble]:
             continue
         group.sort(key=lambda trouble: (trouble.relation is not Relation.CAUSE, trouble.apps))
         apps = tuple(sorted({app for trouble in group for app in trouble.apps}))
-        yield replace(group[0], apps=apps, cause=f"{group[0].cause} {len(apps)} sites use it.")
+        yield replace(group[0], apps=apps, cause=f"{group[0].cause} {len(apps)} apps use it.")
 
 
 def _findings(status: AppStatus, *, leads: bool) -> Iterator[Trouble]:
@@ -188,7 +189,7 @@ def _upstream(name: str, address: str, cause: str) -> Trouble:
         apps=(name,),
         cause=cause,
         command=f"ood status {quote(name)}",
-        relation=Relation.CAUSE if SITE_IS_DOWN in cause else Relation.NONE,
+        relation=Relation.CAUSE if NONE_LEFT in cause else Relation.NONE,
     )
 
 
@@ -232,17 +233,21 @@ def _crashes(status: AppStatus, deaths: Callable[[], Iterable[DeathReport]]) -> 
     name, last_run = status.name, status.job.last_run if status.job else None
     down = [] if status.job else list(filter(_is_down, status.workers))
     if last_run is not None and last_run.outcome == "failed":
-        text, reason, seconds = f"The last run of {name} has failed", last_run.reason, 0.0
+        text, reason, seconds = f"The last run of {name} failed", last_run.reason, 0.0
     elif down:
         some = len(down) < status.wanted
-        text = f"{name} lacks {len(down)} of {status.wanted} workers" if some else f"{name} is down"
+        text = (
+            f"{name} is missing {len(down)} of {status.wanted} workers"
+            if some
+            else f"{name} is down"
+        )
         reason = down[0].reason
         seconds = 0.0 if any(worker.state in GIVEN_UP for worker in down) else RESTARTING_SECONDS
     elif any(worker.restarts for worker in status.workers) and keeps_dying(
         list(deaths()), wall_time()
     ):
         text, reason, seconds = (
-            f"The workers of {name} keep dying",
+            f"The workers of {name} keep crashing",
             next(iter(deaths())).reason,
             0.0,
         )

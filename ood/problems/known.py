@@ -58,7 +58,7 @@ def data(apps: Iterable[str], faults: Callable[[str], Sequence[str]]) -> Iterato
 def for_all_apps(texts: Sequence[str]) -> Iterator[Trouble]:
     """:param texts: what every app's status repeats, such as edges that keep exiting."""
     if texts:
-        cause = sentence(f"All sites: {'; '.join(texts)}")
+        cause = sentence(f"All apps: {'; '.join(texts)}")
         yield Trouble(kind="service", subject="ood", cause=cause, command="ood doctor")
 
 
@@ -69,7 +69,7 @@ def backups(
     if status.state not in TROUBLES:
         return
     hint = f" ({status.hint})" if status.hint else ""
-    what = "are late" if status.state == LATE else f"have failed: {status.error}{hint}"
+    what = "are overdue" if status.state == LATE else f"have failed: {status.error}{hint}"
     cause = f"{sentence(f'Backups {what}')} {_last_good(status)}"
     is_test = status.state != LATE and status.good and status.good == status.tried
     sites = () if status.state == LATE else tuple(_FAILED_SITE.findall(status.error))
@@ -96,8 +96,8 @@ def _last_good(status: BackupStatus) -> str:
     if affected and any(app.good != status.good for app in apps.values()):
         return f"Last good backup of {'; of '.join(affected)}."
     if status.good:
-        return f"The last good one is from {time(status.good)}."
-    return "There is no good one yet."
+        return f"The last good backup is from {time(status.good)}."
+    return "No backup has succeeded yet."
 
 
 def balancer(down: Iterable[tuple[str, str, str]]) -> Iterator[Trouble]:
@@ -106,7 +106,7 @@ def balancer(down: Iterable[tuple[str, str, str]]) -> Iterator[Trouble]:
         yield Trouble(
             kind="balancer",
             subject=f"{server} of {service}",
-            cause=sentence(f"The server {server} of the balancer's {service} is down: {reason}"),
+            cause=sentence(f"Server {server} of load balancer service {service} is down: {reason}"),
             command=f"ood lb show-servers {quote(service)}",
         )
 
@@ -147,7 +147,7 @@ class Certificates:
                     kind="certificate",
                     subject=status.name,
                     apps=apps,
-                    cause=sentence(f"The certificate of {status.name} {fault}"),
+                    cause=sentence(f"The certificate for {status.name} {fault}"),
                     command=f"ood cert show {quote(status.name)}",
                 )
 
@@ -161,6 +161,6 @@ class Certificates:
             return f"has expired{reason}"
         expires = f"expires on {status.not_after[:10]}"
         if status.source == "acme":
-            return f"{expires}, and can't be renewed{reason}" if reason else ""
+            return f"{expires} and can't be renewed{reason}" if reason else ""
         end = datetime.fromisoformat(status.not_after.replace("Z", "+00:00"))
         return f"{expires}; replace its file{reason}" if end - self._now() < EXPIRY_WARNING else ""

@@ -46,7 +46,7 @@ class Probe(BackgroundService):
     def __call__(self) -> tuple[Trouble, ...] | None:
         """:raises UnavailableError: the last look has failed, or hangs."""
         if self._began is not None and self._clock.seconds() - self._began > HANG_SECONDS:
-            raise UnavailableError("the check doesn't finish")
+            raise UnavailableError("the check hangs")
         if self._error:
             raise UnavailableError(self._error)
         return self._found

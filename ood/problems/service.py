@@ -1,7 +1,7 @@
 """The one list of problems.
 
-No part raises or clears a problem. Each is a source that says what is wrong now, and the list
-compares, so that a problem can neither be lost nor stay for ever.
+Nothing raises or clears a problem directly. Sources are polled for what is wrong now, and the list
+is updated to match, so a problem can neither get lost nor outlive its cause.
 """
 
 from __future__ import annotations
@@ -36,6 +36,7 @@ from ood.model.monitoring.problems import (
     Trouble,
 )
 from ood.problems.ledger import Ledger, Moment, Record
+from ood.problems.wording import display_name, resolved
 
 LOOK_SECONDS = 5.0
 """Interval between looks at the sources: a small part of the two minutes to an announcement."""
@@ -44,7 +45,7 @@ BLIND_SECONDS = 30.0
 CAUSE_LENGTH_MAX = 1000
 """Characters of a cause, which may quote what a site has written."""
 
-_PREFIXES = {BEGAN: "", LASTS: "Still not solved: "}
+_PREFIXES = {BEGAN: "", LASTS: "Still unresolved: "}
 
 
 @implementer(IProblems)
@@ -85,7 +86,8 @@ class Problems(MultiService):
     def add(self, name: str, source: Source) -> None:
         """Add a source. One that is a service starts and stops with the list.
 
-        :param name: what it watches, to follow "ood can't check".
+        :param name: what it watches, to follow "ood can't check". It is stored with the source's
+            problems, so it must not change between versions.
         """
         assert name not in self._sources, name
         self._sources[name] = source
@@ -150,14 +152,14 @@ class Problems(MultiService):
         self._save()  # after the news: a crash in between repeats it, and doesn't lose it
 
     def _ending(self, problem: Problem) -> str:
-        """Announce an end, so that nobody takes a site that is out of service for a working one."""
+        """Announce a resolved problem, with a caveat if its apps are out of service."""
         states = [self._closed(app) for app in problem.apps]
         if not states or not all(states):
-            return f"Over: {problem.cause}"
+            return resolved(problem)
         why = (
-            f"{problem.apps[0]} {states[0]}" if len(states) == 1 else "its apps are out of service"
+            f"{problem.apps[0]} {states[0]}" if len(states) == 1 else "the apps are out of service"
         )
-        return f"Over ({why}): {problem.cause}"
+        return resolved(problem, why)
 
     def _ask(self, name: str, failures: list[Trouble]) -> list[Trouble] | None:
         try:
@@ -174,7 +176,8 @@ class Problems(MultiService):
             failure = Trouble(
                 kind="unwatched",
                 subject=name,
-                cause=f"ood can't check {name}: {str(error) or type(error).__name__}.",
+                cause=f"ood can't check {display_name(name)}: "
+                f"{str(error) or type(error).__name__}.",
                 command="journalctl -u ood",
                 after_seconds=BLIND_SECONDS,
             )

@@ -50,8 +50,8 @@ class BufferBudget:
         size = self._sizes[largest]
         if self._warning.allows():
             self.log.warn(
-                "clients' data takes {total} bytes in buffers, which is too much: closing the "
-                "largest connection or upload, {size} bytes",
+                "client buffers are over their limit, at {total} bytes: closing the largest "
+                "connection or upload, {size} bytes",
                 total=self.total,
                 size=size,
             )

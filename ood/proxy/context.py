@@ -179,7 +179,9 @@ class ProxyContext:
         :raises UnavailableError: no worker appears in time, or none takes the request.
         """
         if tries > limits.DISPATCH_TRIES_MAX:
-            raise UnavailableError(f"{app} accepts no connections", f"see: ood status {quote(app)}")
+            raise UnavailableError(
+                f"{app} is not accepting connections", f"see: ood status {quote(app)}"
+            )
         await self.when_available(app)
 
     def finish_page(self, page: LocalReply, app: str, request: Request, peer: Peer) -> LocalReply:

@@ -211,7 +211,7 @@ class Listener:
             else:
                 admit(self._receiver, sock, address, self.entry)
             if descriptor >= self._ceiling:
-                self._back_off(f"few descriptors are left; {_MORE_DESCRIPTORS}")
+                self._back_off(f"running out of file descriptors; {_MORE_DESCRIPTORS}")
                 return
 
     def _accept_failed(self, error: OSError) -> None:

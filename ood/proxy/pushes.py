@@ -69,7 +69,10 @@ class PushHandler(Handler):
 
     def start(self) -> None:
         if self._request.method != b"POST":
-            text = "This address takes POST requests: add it to your repository as a push webhook."
+            text = (
+                "This address accepts only POST requests: add it to your repository as a push "
+                "webhook."
+            )
             self._downstream.page(LocalReply(405, text, fields=b"Allow: POST\r\n"))
             return
         self._downstream.touch(limits.BODY_IDLE_SECONDS)

@@ -137,7 +137,7 @@ class ReverseProxy(Service):
         if limit.active():
             limit.cancel()
         if silent:
-            raise UnavailableError(f"nobody answers on {', '.join(silent)}")
+            raise UnavailableError(f"no response on {', '.join(silent)}")
 
     async def settle(self) -> None:
         """Stop accepting; return when earlier clients have sent their requests.

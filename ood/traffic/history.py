@@ -75,7 +75,7 @@ class HistoryKeeper(Service):
         seconds: Callable[[], float] = lambda: wall_time().timestamp(),
         zone: tzinfo | None = None,
     ) -> None:
-        self._file = SqliteFile(path, "the history of apps", historyfile.TABLES, in_thread)
+        self._file = SqliteFile(path, "the traffic history", historyfile.TABLES, in_thread)
         self._zone = zone
         self._clock = clock
         self._traffic = traffic
@@ -134,7 +134,7 @@ class HistoryKeeper(Service):
                 rows = [*lazy] if last else await in_slices(self._clock, lazy, APPS_A_TURN)
                 await self._write(begin, [row for row in rows if row], last=last)
         except Exception:
-            self.log.failure("the history of apps failed")
+            self.log.failure("recording traffic history failed")
         finally:
             self._busy = False
 

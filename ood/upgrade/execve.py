@@ -88,8 +88,8 @@ def check_foreground() -> None:
     :raises UnavailableError: ood runs as a twistd daemon, without ``--nodaemon``.
     """
     if not {"-n", "--nodaemon"} & {*sys.orig_argv}:
-        reason = "ood runs as a twistd daemon, and can't be updated in place"
-        raise UnavailableError(reason, "restart it; only a systemd service is updated in place")
+        reason = "ood runs as a twistd daemon, and can't be upgraded in place"
+        raise UnavailableError(reason, "restart it; only a systemd service is upgraded in place")
 
 
 def check_next(home: str) -> None:

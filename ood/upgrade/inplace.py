@@ -71,7 +71,7 @@ class InPlaceUpgrade:
         if self._begun:
             return  # it was already requested
         self._begun = True
-        self._background.run("taking the next version", self._upgrade())
+        self._background.run("upgrading ood", self._upgrade())
 
     async def _upgrade(self) -> None:
         await deferLater(self._clock, ANSWER_SECONDS)
@@ -80,11 +80,11 @@ class InPlaceUpgrade:
         try:
             await self._hand_over()
         except Exception:  # stopped parts can't be started again
-            self.log.failure("the next version can't take over; ood stops")
+            self.log.failure("the new version can't take over; ood is stopping")
             signal.raise_signal(signal.SIGTERM)  # the service manager starts it again
 
     async def _hand_over(self) -> None:
-        self.log.info("another version of ood takes over; workers keep running")
+        self.log.info("another version of ood is taking over; workers keep running")
         self._edges.retire()
         stops = [maybeDeferred(part.stopService) for part in self._others]
         await DeferredList(stops, consumeErrors=True)

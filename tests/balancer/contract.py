@@ -109,7 +109,7 @@ def doubles_are_refused(engine):
     """A service or server that exists can't be added."""
     execute(engine, AddService(SERVICE, RR), AddServer(SERVICE, SERVER, PLAIN))
     again = (AddService(SERVICE, RR), AddServer(SERVICE, SERVER, PLAIN))
-    assert execute(engine, *again) == ["it exists already"] * 2
+    assert execute(engine, *again) == ["it already exists"] * 2
 
 
 @clause
@@ -140,7 +140,7 @@ def ranges_are_checked(engine):
 def a_failure_stops_nothing(engine):
     """A failing step does not affect the steps before and after it."""
     steps = (AddService(SERVICE, RR), AddService(SERVICE, RR), AddServer(SERVICE, SERVER, PLAIN))
-    assert execute(engine, *steps) == ["it exists already"]
+    assert execute(engine, *steps) == ["it already exists"]
     assert list(read(engine)[SERVICE].servers) == [SERVER]
 
 

@@ -105,7 +105,7 @@ class UnavailableTests(SynchronousTestCase):
     def test_silent_kernel_causes_an_error_instead_of_a_hang(self):
         with self.assertRaises(IpvsUnavailableError) as caught:
             NetlinkChannel(Scripted(), "IPVS")
-        self.assertIn("did not answer", str(caught.exception))
+        self.assertIn("did not respond", str(caught.exception))
 
     def test_an_interrupted_dump_is_repeated(self):
         """A dump is repeated if the table changes while it is being read."""

@@ -213,7 +213,7 @@ class SplitTests(SynchronousTestCase):
             self.assertEqual(self.carried(), [[], [0]])
             self.successResultOf(self.balancer.configure(()))
         (fault,) = self.kernel.refusals(read_services([{**SERVICE, "host": "0.0.0.0"}]))
-        self.assertIn("one address, not all", str(fault))
+        self.assertIn("a wildcard address", str(fault))
 
     def test_relay_with_itself_as_a_server_is_rejected(self):
         """A relay with itself as a server is rejected, because it would loop forever."""

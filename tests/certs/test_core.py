@@ -42,7 +42,7 @@ class NameTests(SynchronousTestCase):
     def test_private_and_unsignable_names_are_rejected_with_a_reason(self) -> None:
         """Private names and names that no CA would sign are rejected with a reason."""
         for name, reason in (
-            ("localhost", "single word"),
+            ("localhost", "not a fully qualified"),
             ("shop.localhost", "below .localhost"),
             ("printer.local", "below .local"),
             ("db.internal", "below .internal"),
@@ -50,10 +50,10 @@ class NameTests(SynchronousTestCase):
             ("nas.home.arpa", "below .home.arpa"),
             ("1.168.192.in-addr.arpa", "below .arpa"),
             ("x.onion", "below .onion"),
-            ("intranet", "single word"),
-            ("*.com", "single word"),
-            ("192.0.2.1", "is an address"),
-            ("2001:db8::1", "is an address"),
+            ("intranet", "not a fully qualified"),
+            ("*.com", "not a fully qualified"),
+            ("192.0.2.1", "is an IP address"),
+            ("2001:db8::1", "is an IP address"),
             ("my_shop.example.com", "my_shop in"),
             ("-a.example.com", "-a in"),
             ("a..example.com", "an empty label in"),

@@ -85,7 +85,7 @@ class CrashTests(IssuingCase):
         self.machine.turn(10)
         self.failureResultOf(asked, AcmeError)
         problem = self.machine.service.journal.entry(NAME).problem
-        self.assertIn("can't be kept", problem)
+        self.assertIn("can't be saved", problem)
         blocked.rmdir()
         self.machine.turn(HOUR)
         self.assertIn(NAME, self.machine.issued.by_name)

@@ -118,7 +118,7 @@ class RefusedTests(FormsCase):
             (b"PK\x03\x04\x14\0", "unpack it"),
             (b"", "it is empty"),
             (b"rubbish", "no certificate in it; supported formats: PEM, DER"),
-            (self.pem[:300], "cut off"),
+            (self.pem[:300], "truncated"),
         ):
             with self.subTest(words), self.assertRaisesRegex(ValueError, words):
                 read_certificates(content)
@@ -134,8 +134,8 @@ class RefusedTests(FormsCase):
             (self.pem, "but a certificate"),
             (self.certificates[0].public_bytes(DER), "no private key in it"),
             (ssh, "an SSH key"),
-            (public, "only the public half"),
-            (make_pair(["a.test"], now)[1][:90], "cut off"),
+            (public, "only a public key"),
+            (make_pair(["a.test"], now)[1][:90], "truncated"),
         ):
             with self.subTest(words), self.assertRaisesRegex(ValueError, words):
                 read_key(content)

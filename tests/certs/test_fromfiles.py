@@ -94,9 +94,9 @@ class AddTests(OwnCase):
         Path(paths.key).write_bytes(other)
         self.assertIn("it is not the key of", self.refused(paths))
         ended = self.write(["shop.example.com"], lifetime=timedelta(minutes=-5))
-        self.assertIn("has expired on 2025-12-31", self.refused(ended))
+        self.assertIn("expired on 2025-12-31", self.refused(ended))
         self.assertIn("no app has such a domain", self.refused(self.write(["other.example.com"])))
-        self.assertIn("names no host", self.refused(self.write([])))
+        self.assertIn("contains no host name", self.refused(self.write([])))
         paths = self.write(["shop.example.com"])
         for path in (paths.cert, paths.key):
             good = Path(path).read_bytes()

@@ -281,7 +281,7 @@ class SaidTests(PartCase):
         self.converge()
         self.assertEqual((self.app().state, self.app().trouble), ("none", ()))
         self.converge("intranet")
-        self.assertIn("single word", self.app().trouble[0])
+        self.assertIn("not a fully qualified", self.app().trouble[0])
 
     def test_app_with_tls_passthrough_needs_no_certificate(self) -> None:
         app = App(cwd="/", port=3001, domains=(SHOP,), running=True, tls="passthrough")
@@ -343,7 +343,7 @@ class SaidTests(PartCase):
         self.find("shop.localhost")
         renewed = self.part.renew_certificate("shop.localhost")
         error = self.failureResultOf(renewed, ConflictError).value
-        self.assertIn("ood signs itself", error.message)
+        self.assertIn("a self-signed certificate", error.message)
 
     def test_roots_put_right(self) -> None:
         """An invalid CA roots file is reported, and read again on each renewal request."""

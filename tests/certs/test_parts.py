@@ -207,7 +207,7 @@ class SettingsTests(SynchronousTestCase):
 
     def test_account_binding_needs_both_settings_and_a_private_key_file(self) -> None:
         """External account binding needs both settings and a readable, private key file."""
-        self.assertIn("go together", self.refused(acme_eab_kid="a"))
+        self.assertIn("must be set together", self.refused(acme_eab_kid="a"))
         secret = Path(self.mktemp()).absolute()
         pair = {"acme_eab_kid": "a", "acme_eab_key_file": str(secret)}
         self.assertIn("can't be read", self.refused(**pair))

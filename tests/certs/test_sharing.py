@@ -94,7 +94,10 @@ class SharingTests(SynchronousTestCase):
         self.assertEqual([status.trouble for status in part.loaded()], [""])
         self.clock.advance(61 * DAY)
         (problem,) = Certificates(self.clock, part.loaded, lambda _: True, self.now)()
-        self.assertIn("can't be renewed: no certificates are ordered while a maj", problem.cause)
+        self.assertIn(
+            "can't be renewed: no certificates are ordered while the cluster has no quorum",
+            problem.cause,
+        )
 
     def test_issuing_journals_are_merged(self) -> None:
         for machine, name in (("one", "a.example.com"), ("two", "b.example.com")):

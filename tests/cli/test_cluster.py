@@ -51,7 +51,7 @@ class StatusTests(CliCase):
         self.assertEqual(result.status, 3)
         self.assertIn("unreachable", result.out)
         self.assertIn("ood cluster remove server3", result.out)
-        self.assertIn("If one more fails", result.out)
+        self.assertIn("If another server fails", result.out)
 
     def test_other_machines_are_unknown_without_a_majority(self) -> None:
         """Without a majority, the other machines' states are shown as unknown."""
@@ -127,7 +127,7 @@ class FormingTests(CliCase):
         self.cluster.machines = (HERE, OTHER)
         result = self.ood("cluster", "leave")
         self.assertEqual(result.status, 0, result.err)
-        self.assertIn("sites keep running", result.out)
+        self.assertIn("apps keep running", result.out)
         self.assertNotIn("cluster address", result.out)
 
     def test_leave_asks_before_it_takes_the_database_of_a_site_that_stays(self) -> None:

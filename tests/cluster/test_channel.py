@@ -175,7 +175,7 @@ class AskTests(ChannelCase):
         await until(lambda: come)
         clock.advance(7)
         error = await self.fails(UnavailableError, asked)
-        self.assertIn("two did not answer within 7 s", error.message)
+        self.assertIn("two did not respond within 7 s", error.message)
         asked = one.members.ask("two", "GET", "/cluster/slow")
         await until(lambda: len(come) == 2)
         asked.cancel()
@@ -377,7 +377,7 @@ class JoinTests(ChannelCase):
         """A duplicate machine name is rejected, and the token stays valid."""
         one, _ = await self.start("one", "two")
         token = await one.invite()
-        await self.refused("has a machine two already", one, token)
+        await self.refused("already has a server named two", one, token)
         await self.join(one, token, "three")
 
     async def test_failed_preparation_leaves_members_and_token_unchanged(self) -> None:

@@ -110,7 +110,7 @@ class NewerVersionTests(SynchronousTestCase):
             replace(self.document, settings=Settings(access_log="common")),
         ):
             error = self.assertRaises(ConflictError, self.written, new)
-            self.assertIn("update ood on this machine", error.hint)
+            self.assertIn("upgrade ood on this server", error.hint)
 
     def test_newer_format_is_named(self) -> None:
         error = self.assertRaises(StoreError, self.codec.decode, stored(schema=2))

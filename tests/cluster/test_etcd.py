@@ -272,5 +272,5 @@ class NewerVersionTests(TestCase):
         older.startService()
         self.addCleanup(older.stopService)
         await until(lambda: older.problem)
-        self.assertIn("admits no older one", etcd_failure(older.problem).message)
+        self.assertIn("rejects older versions", etcd_failure(older.problem).message)
         self.flushLoggedErrors()

@@ -108,7 +108,7 @@ class EtcdProcessTests(TestCase):
         self.etcd.process = self.etcd.new_process()
         self.etcd.process.startService()
         await until(lambda: "ended" in self.etcd.process.problem)
-        self.assertRegex(self.etcd.process.problem, r"it has ended \(.*wal.*\); see ")
+        self.assertRegex(self.etcd.process.problem, r"it exited \(.*wal.*\); see ")
 
     async def test_etcd_has_its_own_user_and_cannot_read_other_files(self):
         """Under root, etcd has its own user and group, and can't read the cluster's other files."""

@@ -135,7 +135,7 @@ class EtcdTests(SharedSuite, TestCase):
         await process.stopService()
         await until(lambda: not self.one.majority and not lease.held)
         error: Any = await self.assertFailure(self.one.put({"a": b"1"}), UnavailableError)
-        self.assertIn("no majority", error.message)
+        self.assertIn("no quorum", error.message)
         process.startService()
         await until(lambda: self.one.majority)
         self.assertTrue((await self.two.alone("order")).held)

@@ -122,7 +122,7 @@ class MemberTests(RestoredCase):
         for host, text in (("web.cl", '"r":"k3"'), ("git.cl", "g2")):
             wait_until(lambda host=host, text=text: text in self.answer(host), f"{host} answers")
         wait_until(lambda: "etcd --config-file" in machine.shell("ps", "ax"), "etcd runs")
-        self.assertIn("can't reach a majority of the 4 machines", machine.run("cluster").stdout)
+        self.assertIn("no quorum (a majority of the 4 servers)", machine.run("cluster").stdout)
         self.check_metrics("metrics-member.txt")
 
         machine.ood("cluster", "leave", "--force")

@@ -73,7 +73,9 @@ class SmtpTests(CourierCase):
         for tls in ("starttls", "tls"):
             for pair in (Authority("other").pair("127.0.0.1"), self.authority.pair("a.example")):
                 server = self.server(tls, pair)
-                self.assertIn("can't be trusted", self.deliver(smtp=server.target()["smtp"])[1])
+                self.assertIn(
+                    "untrusted certificate", self.deliver(smtp=server.target()["smtp"])[1]
+                )
                 self.assertEqual(server.logins, 0)
 
     def test_private_ca_is_trusted_and_the_greeting_is_a_domain(self) -> None:
@@ -152,7 +154,7 @@ class ProgramTests(CourierCase):
             lambda: self.exim("exit 0", f"== {ADDRESS} defer (111): Connection refused"),
         ):
             prepare()
-            self.assertRegex(self.deliver()[1], "can't pass it on: .*Connection refused")
+            self.assertRegex(self.deliver()[1], "can't deliver it: .*Connection refused")
             self.assertEqual(self.deliver(test=False), (0, ""))
 
     def test_apprise_gets_its_url_in_a_file_and_its_errors_lose_the_token(self) -> None:

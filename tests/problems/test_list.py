@@ -95,6 +95,30 @@ class AnnouncementTests(ListCase):
         self.have(MINUTE)
         self.assertEqual(self.told()[1:], ["database lasts", "database lasts", "database ended"])
 
+    def test_resolution_names_the_subject_and_the_duration(self) -> None:
+        self.have(5 * MINUTE, DATABASE)
+        self.have(MINUTE)
+        self.assertEqual(
+            self.events[-1].text,
+            "Resolved: the problem with PostgreSQL is over (lasted 5 minutes). "
+            "The alert was: PostgreSQL is stopped.",
+        )
+
+    def test_resolution_translates_stored_terms_but_not_names(self) -> None:
+        busy = Trouble(kind="processor", subject="the processors", cause="Busy.")
+        self.have(MINUTE, busy, replace(FORECAST, subject="/srv/sites"))
+        self.have(MINUTE)
+        self.assertIn("with the CPUs is over", self.events[-2].text)
+        self.assertIn("with the disk /srv/sites is over", self.events[-1].text)
+
+    def test_reworded_problem_is_not_announced_again_and_stays_silenced(self) -> None:
+        self.have(MINUTE, DATABASE, FORECAST)
+        self.problems.silence(self.problems.lasting()[0].id, DAY)
+        self.restart()
+        self.have(HOUR, *(replace(old, cause="Reworded.") for old in (DATABASE, FORECAST)))
+        self.assertEqual(self.told(), ["database began", "disk began"])
+        self.assertIsNotNone(self.problems.lasting()[0].silenced_until)
+
     def test_list_is_current_before_anything_is_told(self) -> None:
         self.troubles = [DATABASE]
         self.assertEqual(self.listed(), ["database"])

@@ -139,7 +139,7 @@ class HandOffTests(HandOffTestCase):
         client.send(GET)
         answer = await client.end()
         self.assertIn(b"503 Service Unavailable", answer)
-        self.assertIn(b"site accepts no connections", answer)
+        self.assertIn(b"site is not accepting connections", answer)
 
     async def test_waiting_for_a_worker(self) -> None:
         """Connections wait while an app starts and are then handed off."""

@@ -196,7 +196,7 @@ class TwoMachines(TestCase):
         changes = [self.one.update(with_email(f"{name}@a.example")) for name in "abc"]
         for change in changes:
             error = await self.assertFailure(change, NoMajorityError)
-            self.assertIn("no majority of the cluster's machines answers", error.message)
+            self.assertIn("the cluster has no quorum", error.message)
             self.assertTrue(error.hint)
         self.assertLess(clock.seconds() - began, 2 * CHANGE_SECONDS)
         await self.assertFailure(self.one.update(unchanged), UnavailableError)

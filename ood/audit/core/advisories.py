@@ -20,10 +20,10 @@ UNRATED = "high"
 MALICIOUS_CODE = "CWE-506"
 _GITHUB = re.compile(r"GHSA(?:-[a-z0-9]{4}){3}")
 _EFFECTS = {
-    "anybody can run programs on this server": {77, 78, 94, 95, 502},
-    "anybody can get past the site's logins": {285, 287, 288, 306, 862, 863},
-    "anybody can reach the site's files": {22, 23},
-    "anybody can reach the site's database": {89},
+    "an attacker can run programs on this server": {77, 78, 94, 95, 502},
+    "an attacker can bypass the app's authentication": {285, 287, 288, 306, 862, 863},
+    "an attacker can access the app's files": {22, 23},
+    "an attacker can access the app's database": {89},
 }
 """The worst case in plain words, by the numbers of the Common Weakness Enumeration."""
 

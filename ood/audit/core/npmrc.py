@@ -55,7 +55,7 @@ def registry_of(settings: Mapping[str, str], package: str) -> Registry:
         place = _place(url)
         authorization = _authorization(settings, place)
     except ValueError:
-        raise ScanError("its settings have an invalid registry or login") from None
+        raise ScanError("the app's npm settings have an invalid registry or credentials") from None
     if parts.username is not None and not authorization:
         authorization = _basic(f"{unquote(parts.username)}:{unquote(parts.password or '')}")
     return Registry(f"{parts.scheme}:{place}", authorization)
@@ -107,7 +107,7 @@ def of_file(name: str, text: str, env: Mapping[str, str]) -> dict[str, str]:
     try:
         return {filled(key): filled(value) for key, value in FILES[name](text)}
     except (yaml.YAMLError, ValueError, RecursionError):
-        raise ScanError(f"its {name} can't be read") from None
+        raise ScanError(f"the app's {name} can't be read") from None
 
 
 def _npm(text: str) -> Entries:

@@ -79,12 +79,12 @@ def _within_line(updates: Iterable[str], version: str) -> str:
 def _remedy(package: Affected, updates: Sequence[str]) -> str:
     if updates:
         return (
-            f"No version {semver.line(package.version)}.x closes it: a developer has to update "
+            f"No {semver.line(package.version)}.x version has a patch: a developer has to upgrade "
             f"to {updates[0]}"
         )
     if package.stretches:
-        return "No version closes it yet"
-    return "It is not known which version closes it"
+        return "No patch is available yet"
+    return "No patched version is known"
 
 
 def fixes(packages: Iterable[Affected], found: Sequence[Hole]) -> tuple[Fix, ...]:
@@ -154,7 +154,11 @@ def finding(report: AuditReport, group: Sequence[Hole], *, running: bool = True)
         group, key=lambda hole: (not hole.malware, not hole.fixed_in, hole.effect == hole.title)
     )
     version = fixed_version(report.fixes, hole.package, hole.version) if hole.fixed_in else ""
-    number = "a critical hole:" if len(group) == 1 else f"{len(group)} critical holes, such as:"
+    number = (
+        "a critical vulnerability:"
+        if len(group) == 1
+        else f"{len(group)} critical vulnerabilities, including:"
+    )
     remedy = f"Fixed in {version}" if version else hole.remedy
     quoted, cause = quote(report.app), f"has {number} {hole.effect}. {remedy}"
     if hole.malware:

@@ -34,12 +34,12 @@ def why_not_public(name: str) -> str:
     """Return why no public CA can certify ``name``; empty if one can."""
     bare = name.removeprefix("*.")
     if _NUMBERS.fullmatch(bare):
-        return f"{name} is an address, not a name"
+        return f"{name} is an IP address, not a domain name"
     if "." not in bare:
-        return f"{name} is a single word, which means nothing outside this network"
+        return f"{name} is not a fully qualified domain name"
     suffix = _below(bare, (*LOCAL_SUFFIXES, *RESERVED_SUFFIXES))
     if suffix:
-        return f"names below .{suffix} mean nothing outside this network"
+        return f"names under .{suffix} are not public"
     wrong = next((label for label in bare.split(".") if not _LABEL.fullmatch(label)), None)
     if wrong is not None:
         return f"{wrong or 'an empty label'} in {name} is not allowed in a certificate"

@@ -96,7 +96,7 @@ class SharedAnswers:
         try:
             await self._put(values)
         except UnavailableError as error:
-            self.log.info("can't send a challenge to the other machines: {error}", error=error)
+            self.log.info("can't send a challenge to the other servers: {error}", error=error)
 
     async def begin(self, token: str, answer: SharedAnswer) -> None:
         """Publish an answer, and wait for the other machines to be ready to serve it."""

@@ -212,7 +212,7 @@ class SharedDirectory:
     def stop(self) -> Deferred[None]:
         if self._timer is not None and self._timer.active():
             self._timer.cancel()
-        self._waiting.fail(UnavailableError("ood stops"))
+        self._waiting.fail(UnavailableError("ood is stopping"))
         return self._background.stop()
 
     def _compare(self, names: Iterable[str]) -> None:
@@ -227,7 +227,7 @@ class SharedDirectory:
                     self._records.write(name, _unpacked(wanted))
                     changed.add(name)
             except OSError as error:  # it is compared again soon
-                self.log.error("{name} can't be kept: {error}", name=name, error=error)
+                self.log.error("{name} can't be saved: {error}", name=name, error=error)
                 continue
             if wanted == theirs:
                 self._unsent.pop(name, None)

@@ -34,7 +34,7 @@ LEASE_CHECK_SECONDS = 1.0
 """Interval at which the ordering machine checks that it still holds the lease."""
 BACKOFF_SECONDS = 60.0
 """Time for which a machine that can't order lets others try."""
-NO_MAJORITY = "no certificates are ordered while a majority of the cluster's machines is missing"
+NO_MAJORITY = "no certificates are ordered while the cluster has no quorum"
 
 
 Ask = Callable[[str, str, str], "Deferred[CertificateStatus]"]
@@ -102,8 +102,8 @@ class SharedCertificateManager(CertificateManager):
         Fails with :class:`~ood.errors.UnavailableError` if there is no majority.
         """
         if not self._shared.majority:
-            reason = "this machine can't reach a majority of its cluster"
-            return fail(UnavailableError(reason, "nothing can be changed until it can"))
+            reason = "this server has no quorum"
+            return fail(UnavailableError(reason, "nothing can be changed until quorum returns"))
         return self._replica.save()
 
     def order_problem(self, name: str) -> str:
@@ -127,7 +127,7 @@ class SharedCertificateManager(CertificateManager):
         elif status.source == "acme" and not self.ordering:
             machine = self._turn.machine if self._turn else ""
             if machine in {"", self._me}:
-                raise UnavailableError("no machine orders certificates yet", "try again shortly")
+                raise UnavailableError("no server orders certificates yet", "try again shortly")
         return None if machine == self._me else self._peers.ask(machine, action, status.name)
 
     def remove_from_files(self, name: str) -> None:

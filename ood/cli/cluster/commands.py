@@ -45,8 +45,8 @@ class BackupError(OodError):
 
 cluster = group(
     "cluster",
-    "Run the same sites on several machines, which stay up when one of them fails.\n\n"
-    "Without a command, it shows the machines. See: ood help cluster.md",
+    "Run apps on several servers, so that they stay up when a server fails.\n\nWithout a "
+    "command, it lists the cluster's servers. See: ood help clusters",
     "sudo ood cluster create",
     "ood cluster",
     "sudo ood cluster leave",
@@ -59,23 +59,23 @@ subcommand = partial(command, parent=cluster)
 
 FILE = click.Path(exists=True, dir_okay=False)
 NAME = click.option(
-    "--name", metavar="NAME", help="Name of this machine in the cluster  [default: its host name]"
+    "--name", metavar="NAME", help="Name of this server in the cluster  [default: its host name]"
 )
 ADDRESS = click.option(
-    "--address", metavar="IP", help="Address of this machine for the others, if it has several."
+    "--address", metavar="IP", help="Address at which the other servers reach this one."
 )
 
 
 APPS = click.option(
     "--apps",
     type=click.Choice(("keep", "remove")),
-    help="What happens to apps that this machine already has.",
+    help="What to do with this server's existing apps.",
 )
 
 
 @subcommand("status", "ood cluster", "ood cluster status --json")
 async def status(session: CommandContext) -> None:
-    """Show all machines, and whether a majority of them responds."""
+    """Show the cluster's servers and whether it has quorum."""
     output = session.output
     status = await session.client.ask("GET", "/cluster")
     machines = status["machines"]
@@ -96,7 +96,7 @@ def _row(one: Value, status: Value) -> list[str]:
     if status["removed"] and one["here"]:
         state = "removed"
     elif not status["majority"]:  # then the others' state is unknown
-        state = "no majority" if one["here"] else "unknown"
+        state = "no quorum" if one["here"] else "unknown"
     return [name, one["address"], "witness" if one["witness"] else "server", state, one["version"]]
 
 
@@ -106,38 +106,40 @@ def _explain_status(status: Value) -> list[str]:
     needed = len(machines) // 2 + 1
     if status["removed"]:
         return [
-            "The other machines have removed this one, so it runs no sites. "
-            f"To make it standalone, with the sites and data that it had: {LEAVE}"
+            "This server was removed from the cluster and runs no apps. To run it standalone "
+            f"with its previous apps and data: {LEAVE}"
         ]
     if status.get("waiting") and not status["majority"]:
         return [
-            f"This machine has reached no majority of the {count(len(machines), 'machine')} since "
-            "it started. Sites with data here, jobs and floating addresses wait until it does.",
-            f"If the others are gone for good, or have removed it: {LEAVE}",
+            f"This server has had no quorum (a majority of the {count(len(machines), 'server')}) "
+            "since it started. Apps with data here, jobs and floating IPs are waiting for quorum.",
+            f"If the other servers are gone for good, or this one was removed: {LEAVE}",
         ]
     if not status["majority"]:
         return [
-            f"This machine can't reach a majority of the {count(len(machines), 'machine')}. Its "
-            "sites keep running, but until it can, nothing can be changed, no job runs and no "
-            "certificate is renewed.",
-            f"If the others have removed it: {LEAVE}",
+            f"This server has no quorum (a majority of the {count(len(machines), 'server')}). Its "
+            "apps keep running, but changes, jobs and certificate renewals are blocked.",
+            f"If this server was removed from the cluster: {LEAVE}",
         ]
     unreachable = [one["name"] for one in machines if not one["answering"]]
     spare = len(machines) - len(unreachable) - needed
     lines = [f"{one['name']}: {text}" for one in machines for text in one["troubles"]]
     if unreachable:
         remove = f"ood cluster remove {quote(unreachable[0])}"
-        lines.append(f"{', '.join(unreachable)}: if gone for good: {remove}")
+        lines.append(
+            f"Unreachable: {', '.join(unreachable)}. To remove a server that is gone for good: "
+            f"{remove}"
+        )
     if spare:
-        lines.append(f"{count(spare, 'machine')} can fail without affecting the others.")
+        lines.append(f"{count(spare, 'server')} can fail without affecting the others.")
     elif len(machines) < 3 and not unreachable:
         missing = "two more" if len(machines) == 1 else "a third one"
-        lines.append(f"To stay up when a machine fails, add {missing}: ood cluster invite")
+        lines.append(f"To stay up when a server fails, add {missing}: ood cluster invite")
     else:
-        lines.append("If one more fails, sites keep running, but nothing can be changed.")
+        lines.append("If another server fails, apps keep running, but nothing can be changed.")
     versions = {one["version"] for one in machines if one["version"]}
     if len(versions) > 1:
-        lines.append("The machines run different versions of ood; update all to the same.")
+        lines.append("The servers run different versions of ood; upgrade them to the same version.")
     return lines
 
 
@@ -148,24 +150,24 @@ def _explain_status(status: Value) -> list[str]:
     "--etcd",
     metavar="URL",
     multiple=True,
-    help="Use an existing etcd instead of one that ood runs; may be repeated.",
+    help="Use an existing etcd instead of ood's own; may be repeated.",
 )
 @click.option(
     "--etcd-ca",
     metavar="FILE",
     type=FILE,
-    help="Certificates of its CA (PEM), unless the system trusts it.",
+    help="CA certificates for etcd (PEM), if not the system's.",
 )
 @click.option(
-    "--etcd-cert", metavar="FILE", type=FILE, help="Client certificate and key for it (PEM)."
+    "--etcd-cert", metavar="FILE", type=FILE, help="Client certificate and key for etcd (PEM)."
 )
 @click.option(
-    "--etcd-login", metavar="FILE", type=FILE, help="User and password for it: NAME:PASSWORD."
+    "--etcd-login", metavar="FILE", type=FILE, help="User and password for etcd: NAME:PASSWORD."
 )
 def create(invocation: Invocation, etcd: tuple[str, ...], **options: str | None) -> None:
-    """Create a cluster of this machine, and show how to add the next one.
+    """Create a cluster on this server and show how to add another server.
 
-    Its sites keep running without interruption.
+    Its apps keep running without interruption.
     """
 
     from ood.cli.cluster.forming import create_cluster
@@ -189,18 +191,18 @@ def create(invocation: Invocation, etcd: tuple[str, ...], **options: str | None)
     "--token",
     metavar="TOKEN",
     required=True,
-    help="From: ood cluster invite. With - it is read from stdin.",
+    help="Token from ood cluster invite; - reads it from stdin.",
 )
 @click.option(
     "--witness",
     is_flag=True,
-    help="Only vote, and run no sites: for a small third machine.",
+    help="Vote but run no apps; for a small third server.",
 )
 @APPS
 @NAME
 @ADDRESS
 def join_command(invocation: Invocation, host: str, token: str, **options: Any) -> None:
-    """Add this machine to the cluster that HOST is in."""
+    """Add this server to the cluster that HOST is in."""
 
     from ood.cli.cluster.forming import join
 
@@ -215,7 +217,7 @@ def _given(options: dict[str, Any]) -> dict[str, Any]:
 
 @subcommand("invite", "ood cluster invite")
 async def invite_command(session: CommandContext) -> None:
-    """Show the command that adds one more machine."""
+    """Show the command that adds another server."""
     from ood.cli.cluster.forming import invite
 
     await invite(session)
@@ -225,12 +227,12 @@ async def invite_command(session: CommandContext) -> None:
 @click.option(
     "--force",
     is_flag=True,
-    help="Leave even without a majority, if the other machines are gone for good.",
+    help="Leave even without quorum, if the other servers are gone for good.",
 )
 async def leave_command(session: CommandContext, force: bool) -> None:
-    """Remove this machine from its cluster.
+    """Remove this server from its cluster.
 
-    It keeps running its present sites, as do the other machines.
+    Apps keep running, both here and on the other servers.
     """
     from ood.cli.cluster.forming import leave
 
@@ -238,15 +240,15 @@ async def leave_command(session: CommandContext, force: bool) -> None:
 
 
 @subcommand("remove", "ood cluster remove server2")
-@click.argument("machine")
+@click.argument("machine", metavar="SERVER")
 async def remove(session: CommandContext, machine: str) -> None:
-    """Remove a machine that won't return."""
+    """Remove a server that is gone for good."""
     from ood.cli.cluster.forming import database_places
 
     with session.waiting(f"removing {machine}"):
         apps = (await session.client.ask("GET", "/apps"))["apps"]
         hosted = sorted({app for app, place in await database_places(session) if place == machine})
-        await session.client.ask("DELETE", f"/cluster/machines/{url_quote(machine, safe='')}")
+        await session.client.ask("DELETE", f"/cluster/servers/{url_quote(machine, safe='')}")
     stranded = [
         app["name"] for app in apps if [on["name"] for on in app.get("machines", ())] == [machine]
     ]
@@ -258,16 +260,18 @@ async def remove(session: CommandContext, machine: str) -> None:
         if stranded:
             restore = shlex.join(("ood", "restore", *stranded, "--machine", machine))
             session.output.sentence(
-                f"No machine runs {', '.join(stranded)} now. To continue here: {restore}"
+                f"No server runs {', '.join(stranded)} now. To restore on this server: {restore}"
             )
         for app in (app for app in hosted if app not in stranded):
             restore = shlex.join(("ood", "restore", app, "--machine", machine))
-            session.output.sentence(f"The database of {app} was there. To restore it: {restore}")
+            session.output.sentence(
+                f"The database of {app} was on that server. To restore it: {restore}"
+            )
         session.output.sentence(
-            "It still holds shared secrets, such as certificate keys. If others "
-            "could read its disk, replace them: ood help cluster.md"
+            "The removed server still holds shared secrets, such as certificate keys. If others "
+            "could read its disk, rotate them: ood help reference/cluster"
         )
-        session.output.advise("To replace it: ood cluster invite")
+        session.output.advise("To add a replacement: ood cluster invite")
 
 
 @subcommand(
@@ -280,9 +284,9 @@ async def remove(session: CommandContext, machine: str) -> None:
 @click.argument("addresses", metavar="[IP]...", nargs=-1)
 @click.option("--off", is_flag=True, help="Release these addresses.")
 async def address(session: CommandContext, addresses: Sequence[str], off: bool) -> None:
-    """Assign IP addresses to one machine at a time, and to another one if that fails.
+    """Manage floating IPs, which move to another server when theirs fails.
 
-    Without an address, it shows the machine of each. All machines must be in one network.
+    Without an address, it shows which server has each IP. All servers must be on one network.
     """
     if off and not addresses:
         raise click.UsageError("--off needs the addresses")
@@ -292,7 +296,7 @@ async def address(session: CommandContext, addresses: Sequence[str], off: bool) 
                 path = f"{ADDRESSES}/{url_quote(address.partition('/')[0], safe='')}"
                 await session.client.ask("DELETE", path, timeout=ADD_SECONDS)
         else:
-            with session.waiting(f"assigning {address} to a machine"):
+            with session.waiting(f"assigning {address} to a server"):
                 await _add_address(session, address)
     await _show_addresses(session)
 
@@ -318,11 +322,11 @@ async def _show_addresses(session: CommandContext) -> None:
     if output.json:
         output.value({"addresses": addresses})
     elif not addresses:
-        output.say("There are no floating addresses.")
+        output.say("There are no floating IPs.")
         output.advise("To add one: sudo ood cluster address IP")
     else:
         rows = [[one["address"], ", ".join(one["machines"]) or "nowhere"] for one in addresses]
-        output.table(("address", "machine"), rows)
+        output.table(("address", "server"), rows)
         for line in _address_problems(addresses):
             output.sentence(line)
     if any(len(one["machines"]) != 1 for one in addresses):
@@ -344,7 +348,7 @@ def _address_problems(addresses: Iterable[Value]) -> Iterable[str]:
 @subcommand("backup", "ood cluster backup cluster.backup")
 @click.argument("file", type=click.Path(dir_okay=False))
 async def backup(session: CommandContext, file: str) -> None:
-    """Write everything that the machines share to FILE.
+    """Back up the cluster's shared state to FILE.
 
     It contains apps, settings and certificates with their keys, so nobody else must be able to
     read it. The apps' releases and data aren't included.
@@ -360,9 +364,9 @@ async def backup(session: CommandContext, file: str) -> None:
         session.output.value({"file": str(path)})
         return
     apps = count(len(content["document"]["apps"]), "app")
-    session.output.say(f"{path} has {apps}, all settings and certificates.")
+    session.output.say(f"{path} contains {apps}, all settings and certificates.")
     session.output.advise(
-        f"To restore it on any machine: sudo ood cluster restore {quote(str(path))}"
+        f"To restore it on any server: sudo ood cluster restore {quote(str(path))}"
     )
 
 
@@ -372,7 +376,7 @@ async def backup(session: CommandContext, file: str) -> None:
 @NAME
 @ADDRESS
 def restore(invocation: Invocation, file: str, **options: str | None) -> None:
-    """Create a new cluster of this machine from a backup."""
+    """Create a new cluster on this server from a backup."""
 
     from ood.cli.cluster.forming import create_cluster
 

@@ -30,13 +30,13 @@ async def create_cluster(session: CommandContext, path: str, body: dict[str, Any
     with session.waiting("creating a cluster"):
         await _become_member(session, f"/cluster{path}", body)
     if not session.output.json:
-        session.output.say("This machine is a cluster now. To add another one, run there:")
+        session.output.say("Created the cluster. To add another server, run this on it:")
     await invite(session)
     if not session.output.json:
         await _show_local_apps(session)
         values = body.get("backup", {}).get("values", ())
         floating = [one.removeprefix(FLOATING) for one in values if one.startswith(FLOATING)]
-        _show_floating(session, floating, "the machines of the backup may still have it")
+        _show_floating(session, floating, "a server of the old cluster may still have it")
 
 
 async def _show_local_apps(session: CommandContext) -> None:
@@ -44,17 +44,17 @@ async def _show_local_apps(session: CommandContext) -> None:
     apps = (await session.client.ask("GET", "/apps"))["apps"]
     names = [one["name"] for one in apps if not one["release"] and one["type"] != PROXY]
     if names:
-        bound = f"{', '.join(names)}: on this machine only, where the files are"
+        bound = f"{', '.join(names)}: on this server only, where the files are"
         spread = f"ood deploy {quote(names[0])} && ood config -a {quote(names[0])} --unset machines"
-        session.output.sentence(f"{bound}. To run it on all: {spread}")
+        session.output.sentence(f"{bound}. To run an app on all servers: {spread}")
 
 
 def _show_floating(session: CommandContext, addresses: Sequence[str], why: str) -> None:
     """Explain how to add a previous cluster's floating addresses to the new cluster."""
     if addresses:
         session.output.sentence(
-            f"{', '.join(addresses)}: not on this machine, because {why}. "
-            f"If not, in the new cluster: sudo ood cluster address {shlex.join(addresses)}"
+            f"{', '.join(addresses)}: not assigned to this server, because {why}. To assign it in "
+            f"the new cluster: sudo ood cluster address {shlex.join(addresses)}"
         )
 
 
@@ -65,8 +65,8 @@ async def join(session: CommandContext, body: dict[str, Any]) -> None:
         session.output.value(status)
         return
     names = [one["name"] for one in status["machines"] if not one["here"]]
-    session.output.say(f"This machine is in a cluster with {', '.join(names)} now.")
-    session.output.advise("To see all machines: ood cluster")
+    session.output.say(f"This server is now in a cluster with {', '.join(names)}.")
+    session.output.advise("To see all servers: ood cluster")
 
 
 async def invite(session: CommandContext) -> None:
@@ -79,9 +79,8 @@ async def invite(session: CommandContext) -> None:
     session.output.say(f"  {line}")
     until = invitation["expires"][:16].replace("T", " ")
     session.output.sentence(
-        f"The token is valid for one machine, until {until} UTC. A small machine that only "
-        "votes joins "
-        "with --witness."
+        f"The token is valid for one server, until {until} UTC. Add --witness for a small server "
+        "that only votes."
     )
 
 
@@ -105,26 +104,27 @@ async def leave(session: CommandContext, *, force: bool) -> None:
         session.output.value({"left": True, **({"stopped": stopped} if stopped else {})})
     else:
         session.output.sentence(
-            "This machine is standalone, and runs its sites with the data that they had. Jobs and "
-            "apps of type worker stay stopped until you start them. Cron jobs and background "
-            "workers are off; to turn them on: ood config -a APP -s runTasks true"
+            "This server is standalone and runs its apps with their previous data. Jobs and apps "
+            "of type worker stay stopped until you start them. Cron jobs and background workers "
+            "are off; to turn them on: ood config -a APP -s runTasks true"
             if was_removed
-            else "This machine has left the cluster; its sites keep running."
+            else "This server has left the cluster; its apps keep running."
         )
-        _show_floating(session, floating, "machines of the old cluster may still have it")
+        _show_floating(session, floating, "a server of the old cluster may still have it")
         if hosted:
             session.output.sentence(
-                f"{', '.join(hosted)}: the database is here, and other machines no longer reach it."
+                f"{', '.join(hosted)}: the database is here, and other servers can no longer "
+                "reach it."
             )
         for app, machine in (found for found in lacking.items() if found[0] in running):
             session.output.sentence(
-                f"{app} runs without its database, which is on {machine}. Form a cluster with that "
-                f"machine again, or: ood restore {quote(app)} --machine {quote(machine)}"
+                f"{app} runs without its database, which is on {machine}. Form a cluster with "
+                f"that server again, or: ood restore {quote(app)} --machine {quote(machine)}"
             )
         if stopped:
             session.output.sentence(
-                f"{', '.join(stopped)}: stopped here, because the data is on other machines. They "
-                "continue there when those join a new cluster with --apps keep."
+                f"{', '.join(stopped)}: stopped here, because the data is on other servers. The "
+                "apps resume there when those servers join a new cluster with --apps keep."
             )
 
 
@@ -144,7 +144,7 @@ async def database_places(session: CommandContext) -> list[tuple[str, str]]:
 
 async def _confirm_taking_databases(session: CommandContext, hosted: Sequence[str]) -> None:
     if staying := sorted({*hosted} & await _apps_elsewhere(session, only=False)):
-        lost = f"{', '.join(staying)} would keep running on other machines without the database."
+        lost = f"{', '.join(staying)} would keep running on other servers without the database."
         require_confirmation(session.output, f"{lost} Leave anyway?", "ood cluster leave")
 
 
@@ -222,6 +222,6 @@ async def _wait_for_restart(
             return status  # type: ignore[no-any-return]
         if clock.seconds() > deadline:
             raise failure or UnavailableError(
-                "ood can't reach a majority of the machines yet", "see: ood cluster, ood doctor"
+                "the cluster has no quorum yet", "see: ood cluster, ood doctor"
             )
         await session.sleep(POLL_SECONDS)

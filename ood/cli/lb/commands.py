@@ -258,7 +258,7 @@ def _hint(message: str) -> str:
         BAD_FORWARDER_PORT: "with g and i it must be the service's port; "
         "for another one use -f r or m",
         "Unsupported Protocol": f"allowed: {', '.join(TYPES)}",
-        "Socket in use": "ood itself listens there, or another service: choose another port",
+        "Socket in use": "ood or another service already listens there: choose another port",
     }
     return next((hint for begin, hint in hints.items() if message.startswith(begin)), "")
 

@@ -54,7 +54,7 @@ def import_services(
     if not imported.services:
         raise NothingToImportError(
             f"found no usable service in {file}",
-            "supported are keepalived.conf and the output of ipvsadm-save",
+            "use keepalived.conf or the output of ipvsadm-save",
         )
     if dry_run:
         invocation.output.value(imported.services)

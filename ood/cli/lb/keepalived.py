@@ -273,8 +273,8 @@ _PERSISTENCE_SECONDS = 360
 _RANGE = re.compile(r"(\d+\.\d+\.\d+\.)(\d{1,3})-(\d{1,3})")
 _IGNORED_BLOCKS = {
     "global_defs": "ood has its own settings",
-    "vrrp_instance": "ood doesn't move addresses between machines; keep keepalived for that",
-    "vrrp_sync_group": "ood doesn't move addresses between machines; keep keepalived for that",
+    "vrrp_instance": "VRRP is not imported; keep keepalived for that",
+    "vrrp_sync_group": "VRRP is not imported; keep keepalived for that",
 }
 
 

@@ -136,7 +136,9 @@ SERVICE_FIELDS = options(
         metavar="S",
         help="Seconds a client stays with its server; 0 is off.",
     ),
-    click.option("-n", "--netmask", metavar="MASK", help="Clients that persistence treats as one."),
+    click.option(
+        "-n", "--netmask", metavar="MASK", help="Netmask that groups clients for persistence."
+    ),
     click.option("-b", "--flags", metavar="FLAG,...", help="sh-port, mh-fallback, one-packet, ..."),
     click.option(
         "--drain", type=int, metavar="S", help="Seconds a removed server may keep its connections."
@@ -149,7 +151,9 @@ SERVICE_FIELDS = options(
     ),
     CHECK_FIELDS,
 )
-INTERFACE = click.option("--interface", metavar="NAME", help="Use its address instead of -O.")
+INTERFACE = click.option(
+    "--interface", metavar="NAME", help="Use this interface's address instead of -O."
+)
 SERVER = options(
     click.option(
         "-o", "--server-host", "server_host", metavar="ADDRESS", help="Address of the server."
@@ -163,12 +167,12 @@ SERVER = options(
         callback=port_callback("server_host"),
         help="Port of the server.",
     ),
-    click.option("--app", type=APP, metavar="APP", help="An app of ood instead of an address."),
+    click.option("--app", type=APP, metavar="APP", help="An ood app instead of an address."),
 )
 SERVER_ID = click.argument("server", required=False)
 SERVER_FIELDS = options(
     click.option(
-        "-f", "--forwarder", metavar="g|i|m|r", help="How packets reach it (default: automatic)."
+        "-f", "--forwarder", metavar="g|i|m|r", help="Forwarding method (default: automatic)."
     ),
     click.option(
         "-w", "--weight", type=int, metavar="N", help="Relative share of connections (default: 1)."
@@ -178,14 +182,14 @@ SERVER_FIELDS = options(
         "--upper-threshold",
         type=int,
         metavar="N",
-        help="Connections at which it gets no new ones.",
+        help="Stop sending new connections at this count.",
     ),
     click.option(
         "-l",
         "--lower-threshold",
         type=int,
         metavar="N",
-        help="Connections below which it gets new ones again.",
+        help="Resume new connections below this count.",
     ),
 )
 

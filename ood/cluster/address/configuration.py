@@ -188,8 +188,8 @@ def find_binding(
         if name == interface:
             return Binding(name, str(one.ip), length or address.max_prefixlen)
     raise NoInterfaceError(
-        f"{interface or 'this machine'} has no IPv{address.version} address of its own",
-        f"the machine needs one before it can take {floating.address}",
+        f"{interface or 'this server'} has no IPv{address.version} address of its own",
+        f"the server needs one before it can take {floating.address}",
     )
 
 

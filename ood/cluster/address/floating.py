@@ -238,9 +238,9 @@ class FloatingAddresses(BackgroundService):
         """Yield the reasons why this machine can't take over addresses."""
         problem = self._keepalived.problem
         if problem is not None:
-            yield f"this machine can't take a floating address: {problem}"
+            yield f"this server can't take a floating IP: {problem}"
         for address, error in self._problems.items():
-            yield f"{address} can't come here: {error}"
+            yield f"{address} can't be assigned to this server: {error}"
 
     # -- shared by all machines
 
@@ -274,7 +274,9 @@ def _free_router_id(taken: set[int]) -> int:
     for number in range(1, ROUTERS_MAX + 1):
         if number not in taken:
             return number
-    raise UnavailableError(f"{ROUTERS_MAX} addresses float already", "remove one first")
+    raise UnavailableError(
+        f"the cluster already has {ROUTERS_MAX} floating IPs", "remove one first"
+    )
 
 
 def _interfaces() -> Interfaces:

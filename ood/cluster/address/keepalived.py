@@ -49,14 +49,14 @@ def find_program() -> str:
     program = shutil.which(PROGRAM, path=_path())
     if program is None:
         raise NoKeepalivedError(
-            f"there is no program {PROGRAM}", f"install it: sudo apt install {PROGRAM}"
+            f"{PROGRAM} is not installed", f"install it: sudo apt install {PROGRAM}"
         )
     try:
         socket.socket(socket.AF_PACKET, socket.SOCK_RAW).close()
     except OSError:
         raise StartupError(
-            f"{PROGRAM} can't announce addresses: this ood may not open raw sockets",
-            "run ood as root; as a service, renew its unit: sudo ood install",
+            f"{PROGRAM} can't announce addresses: ood isn't permitted to open raw sockets",
+            "run ood as root; as a service, update its unit: sudo ood install",
         ) from None
     return program
 
@@ -150,7 +150,7 @@ class Keepalived:
             except OSError as error:
                 self.problem = StartupError(f"{error.filename or PROGRAM}: {error.strerror}")
             if self.problem is not None and str(before) != str(self.problem):
-                self.log.error("this machine can't take an address: {why}", why=str(self.problem))
+                self.log.error("this server can't take a floating IP: {why}", why=str(self.problem))
             with suppress(TimeoutError):
                 await self._changed.wait().addTimeout(RETRY_SECONDS, self._clock)
 

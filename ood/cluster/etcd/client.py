@@ -216,7 +216,7 @@ class Client:
         idempotent: bool = True,
     ) -> T:
         """Try the endpoints in turn. Resend a possibly applied request only if it is idempotent."""
-        reason = "no endpoint of etcd is known"
+        reason = "no etcd endpoint is known"
         for endpoint in endpoints or self._in_order():
             try:
                 return m.read(await self._gateway.ask(endpoint, path, message, seconds), kind)

@@ -44,7 +44,7 @@ def _endpoint(text: str) -> str:
         raise InvalidError([Fault("etcd", f"{text} isn't a URL", URL_ALLOWED)]) from None
     extra = url.path.strip("/") or url.query or url.username
     if url.scheme != "https" or not url.hostname or extra:
-        raise InvalidError([Fault("etcd", f"{text} isn't the address of an etcd", URL_ALLOWED)])
+        raise InvalidError([Fault("etcd", f"{text} isn't an etcd URL", URL_ALLOWED)])
     host = f"[{url.hostname}]" if ":" in url.hostname else url.hostname
     return f"https://{host}:{port}"
 
@@ -55,14 +55,14 @@ def write_files(directory: Path, contents: Mapping[str, str]) -> None:
     :raises InvalidError: a file's content is unusable.
     """
     if ":" not in contents.get(LOGIN_FILE, ":"):
-        raise InvalidError([Fault("etcd", "its login has no colon", "NAME:PASSWORD")])
+        raise InvalidError([Fault("etcd", "the credentials have no colon", "NAME:PASSWORD")])
     for name, content in contents.items():
         replace_file(directory / name, content.encode())
     try:
         ExternalCredentials(directory)
     except (ValueError, crypto.Error):
         allowed = "PEM files: the CA's certificate; a certificate with its key"
-        raise InvalidError([Fault("etcd", "its certificates can't be used", allowed)]) from None
+        raise InvalidError([Fault("etcd", "the certificates can't be used", allowed)]) from None
 
 
 def read_files(directory: Path) -> dict[str, str]:

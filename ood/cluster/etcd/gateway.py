@@ -64,7 +64,7 @@ class RefusedError(OodError):
     """
 
     def __init__(self, reason: str, grpc_code: int) -> None:
-        super().__init__(f"etcd refuses: {reason}")
+        super().__init__(f"etcd refused the request: {reason}")
         self.reason = reason
         self.grpc_code = grpc_code
 
@@ -164,7 +164,7 @@ class Gateway:
                 work = self._connections.fetch("POST", *request, ANSWER_BYTES_MAX)
                 response = await with_timeout(work, seconds, self._clock)
             except TimeoutError:
-                raise NoAnswerError(f"{endpoint} does not answer within {seconds:g} s") from None
+                raise NoAnswerError(f"{endpoint} did not respond within {seconds:g} s") from None
         if response.status != 200:
             raise _refusal(response.body)
         return response.body
@@ -217,12 +217,12 @@ def _translating_errors(endpoint: str) -> Iterator[None]:
         raise NoAnswerError(f"{endpoint} can't be reached: {error}", sent=False) from None
     except (RequestGenerationFailed, RequestTransmissionFailed, ResponseFailed) as error:
         if problem := tls_problem(error):
-            reason = f"{endpoint} and this machine don't agree on TLS: {problem}"
+            reason = f"the TLS handshake with {endpoint} failed: {problem}"
         else:
-            reason = f"the connection to {endpoint} broke: {'; '.join(map(str, causes(error)))}"
+            reason = f"the connection to {endpoint} was lost: {'; '.join(map(str, causes(error)))}"
         raise NoAnswerError(reason) from None
     except (OSError, SSL.Error) as error:
-        raise NoAnswerError(f"{endpoint} can't be asked: {error}", sent=False) from None
+        raise NoAnswerError(f"the request to {endpoint} failed: {error}", sent=False) from None
 
 
 class _Token(msgspec.Struct):
@@ -264,7 +264,7 @@ def _result(line: bytes) -> msgspec.Raw:
     try:
         part = msgspec.json.decode(line, type=_Part)  # noqa: TID251 - etcd wrote it
     except msgspec.MsgspecError as error:
-        raise NoAnswerError(f"etcd's answer can't be read: {error}") from None
+        raise NoAnswerError(f"etcd's response can't be read: {error}") from None
     if not part.result:
         raise _refusal(part.error or line)
     return part.result

@@ -129,7 +129,7 @@ def read(content: bytes | msgspec.Raw, kind: type[T]) -> T:
     try:
         return msgspec.json.decode(content, type=kind, strict=False)  # noqa: TID251 - etcd wrote it
     except msgspec.MsgspecError as error:
-        raise NoAnswerError(f"etcd's answer can't be read: {error}") from None
+        raise NoAnswerError(f"etcd's response can't be read: {error}") from None
 
 
 # -- conditions and operations of transactions

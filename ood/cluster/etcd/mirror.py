@@ -210,18 +210,17 @@ class Mirror(BackgroundService):
         try:
             watcher.changed(concerned)
         except Exception:
-            self.log.failure("a part of ood failed to apply shared data of the cluster")
+            self.log.failure("applying the cluster's shared state failed")
 
     def _set_quorum(self, has_quorum: bool, reason: str = "") -> None:
         if has_quorum == self.has_quorum:
             return
         self.has_quorum = has_quorum
         if has_quorum:
-            self.log.info("a majority of the cluster's machines responds")
+            self.log.info("the cluster has quorum")
         else:
             self.log.warn(
-                "no majority of the cluster's machines responds: sites keep running, but changes "
-                "are refused ({reason})",
+                "the cluster has no quorum: apps keep running, but changes are refused ({reason})",
                 reason=reason,
             )
         for callback in [*self._subscribers]:

@@ -140,7 +140,7 @@ def find_program() -> str:
     """:raises NoEtcdError: etcd is not installed."""
     program = shutil.which(PROGRAM)
     if program is None:
-        raise NoEtcdError(f"there is no program {PROGRAM}", "install it: apt install etcd-server")
+        raise NoEtcdError(f"{PROGRAM} is not installed", "install it: apt install etcd-server")
     return program
 
 
@@ -156,7 +156,7 @@ def check_version(program: str) -> None:
     found = _VERSION.search(done.stdout)
     if found and tuple(map(int, found.groups())) < OLDEST:
         raise ConflictError(
-            f"this machine's etcd is {found[0]}, and ood needs 3.4 or newer",
+            f"this server's etcd is {found[0]}, and ood needs 3.4 or newer",
             "install a newer one; Debian 12 and Ubuntu 24.04 have it",
         )
 
@@ -261,7 +261,7 @@ class EtcdProcess(Service):
                 self.problem, pause = "", MAINTENANCE_SECONDS
             files.maintain()
         reason = files.reason()
-        self.problem = f"it has ended{reason and f' ({reason})'}; see {files.log}"
+        self.problem = f"it exited{reason and f' ({reason})'}; see {files.log}"
 
     async def _adopt(self, files: EtcdFiles) -> RunningProcess | None:
         """Return the etcd that an earlier run of ood left, if its configuration still matches."""
@@ -298,6 +298,6 @@ class EtcdProcess(Service):
         if not self._options.members:
             raise StartupError(
                 f"{self._directory} has lost its data",
-                "have another machine remove this one from the cluster, then join it again",
+                "remove this server from the cluster on another member, then join again",
             )
         return self._options.first_configuration()

@@ -54,7 +54,7 @@ class SpaceWatcher(BackgroundService):
         if not any(NO_SPACE in error for error in status.errors):
             self.problem = ""
             return
-        remedy = "ood is making room" if self._repairs else "compact it, and disarm its alarm"
+        remedy = "ood is freeing space" if self._repairs else "compact it, and disarm its alarm"
         self.problem = f"etcd's database is full, so nothing can be changed; {remedy}"
         if self._repairs and self._clock.seconds() >= self._next_repair:
             self._next_repair = self._clock.seconds() + REPAIR_SECONDS

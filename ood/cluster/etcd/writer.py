@@ -25,7 +25,7 @@ CHANGE_SECONDS = 5.0
 """Time to wait for a majority: a new leader is usually elected within two seconds."""
 PAUSE_SECONDS = 0.2
 """Pause after a failed attempt."""
-MAJORITY_HINT = "see which machines are unreachable: ood cluster status"
+MAJORITY_HINT = "see which servers are unreachable: ood cluster status"
 
 
 class NoMajorityError(UnavailableError, StoreError):
@@ -121,8 +121,6 @@ def no_majority(reason: str, *, uncertain: bool = False) -> NoMajorityError:
     :param uncertain: whether it may still take effect.
     """
     outcome = (
-        "the change may still take effect when they are back" if uncertain else "nothing changed"
+        "the change may still take effect when quorum returns" if uncertain else "nothing changed"
     )
-    return NoMajorityError(
-        f"no majority of the cluster's machines answers, so {outcome}: {reason}", MAJORITY_HINT
-    )
+    return NoMajorityError(f"the cluster has no quorum, so {outcome}: {reason}", MAJORITY_HINT)

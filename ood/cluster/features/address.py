@@ -101,8 +101,8 @@ class Addresses:
         address = floating.address
         for machine in self._members.machines.values():
             if machine.address == address:
-                reason = f"{address} is the address of {machine.name} itself"
-                raise ConflictError(reason, "choose an address that no machine has")
+                reason = f"{address} is {machine.name}'s own address"
+                raise ConflictError(reason, "choose an address that no server has")
         self._floating.check()
         await self._floating.add(floating)
         status = await self._settled(address, lambda one: bool(one.machines))
@@ -110,7 +110,7 @@ class Addresses:
             reasons = "; ".join(f"{name}: {one.reason}" for name, one in status.troubles.items())
             hints = [one.hint for one in status.troubles.values()]
             raise UnavailableError(
-                f"no machine has taken {address} yet{reasons and f' ({reasons})'}",
+                f"no server has taken {address} yet{reasons and f' ({reasons})'}",
                 hints[0] if hints else "does ood answer on its HTTP port there?",
             )
         return status
@@ -120,7 +120,7 @@ class Addresses:
         address = parse_address(address).address
         if address not in self._floating.addresses:
             raise NotFoundError(
-                f"{address} isn't an address of the cluster", "see: ood cluster address"
+                f"{address} isn't a floating IP of the cluster", "see: ood cluster address"
             )
         await self._floating.remove(address)
         status = await self._settled(address, lambda one: not one.machines)

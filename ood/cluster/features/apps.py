@@ -152,7 +152,7 @@ class ClusterApps(BackgroundService):
                 return {}
             keys = ", ".join(fault.key for fault in error.faults)
             reason = f"its version of ood can't read the setting {keys} of {name}"
-            raise ConflictError(reason, f"update ood on {machine} first") from None
+            raise ConflictError(reason, f"upgrade ood on {machine} first") from None
 
     async def _on_each(self, app: App, do: Callable[[str], Awaitable[Any]]) -> dict[str, Any]:
         """Call ``do`` concurrently for all responsive machines that run an app.
@@ -190,16 +190,16 @@ class ClusterApps(BackgroundService):
 
     async def lock(self, name: str) -> Right:
         if self._standing.state is State.REMOVED:
-            raise UnavailableError("the other machines have removed this one", "see: ood cluster")
+            raise UnavailableError("this server was removed from the cluster", "see: ood cluster")
         if not self._shared.majority:
-            reason = "this machine is cut off from the majority of the cluster"
+            reason = "this server has no quorum"
             raise UnavailableError(f"{reason}, so nothing can be changed", "see: ood cluster")
         right = await self._acquire(name, LOCK_SECONDS_MAX)
         if right is None and any(map(self._is_away, self._members.machines)):
             right = await self._acquire(name, RIGHT_SECONDS)  # the holder may have failed
         if right is None:
-            reason = f"{name} is already being deployed from another machine"
-            hint = f"wait until that has finished, or for {RIGHT_SECONDS} s after it was cut short"
+            reason = f"{name} is already being deployed from another server"
+            hint = f"wait for that deployment to finish, or {RIGHT_SECONDS} s if it was interrupted"
             raise ConflictError(reason, hint)
         try:
             await self._standing.confirm()  # the last holder has changed the document
@@ -231,8 +231,8 @@ class ClusterApps(BackgroundService):
             if obstacle:
                 warn(f"{name} will not run on {machine}: {obstacle}")
         if obstacles and all(obstacles.values()):
-            hint = f"deploy it from a machine that runs it: {', '.join(obstacles)}"
-            raise ReleaseError(f"no machine can run it: {next(iter(obstacles.values()))}", hint)
+            hint = f"deploy it from a server that runs it: {', '.join(obstacles)}"
+            raise ReleaseError(f"no server can run {name}: {next(iter(obstacles.values()))}", hint)
         written = (path for answer in found.values() if answer for path in answer["written"])
         return tuple(dict.fromkeys(written))
 
@@ -271,8 +271,8 @@ class ClusterApps(BackgroundService):
         await self._store.update(change)
         quoted = quote(",".join(self._machines(app)))
         self._remarks[name] = (
-            f"runs on {me} only, because it writes to {', '.join(written)}; "
-            f"to run it on all: ood config -a {quote(name)} -s machines {quoted} --overwrite"
+            f"runs on {me} only, because it writes to {', '.join(written)}; to run it on all "
+            f"servers: ood config -a {quote(name)} -s machines {quoted} --overwrite"
         )
 
     def _is_new(self, name: str) -> bool:
@@ -350,8 +350,8 @@ class ClusterApps(BackgroundService):
     def check_purged(self, name: str) -> None:
         for machine in self.postponed.owing(PURGE, name):
             raise ConflictError(
-                f"{machine} has yet to remove the data of the deleted {name}, which a new one "
-                "would get there",
+                f"{machine} still has the data of the deleted app {name}, which a new app of that "
+                "name would inherit",
                 f"wait until {machine} is back, choose another name, or if it is gone for good: "
                 f"ood cluster remove {quote(machine)}",
             )

@@ -106,7 +106,7 @@ class _MembersPort(ApiService):
         )
         root = MembersRoot(api.root, channel.routes, self._resource_for_guest)
         me = self._roster.me
-        sock = bind(me.address, me.port, what="the port for other machines", early=True)
+        sock = bind(me.address, me.port, what="the port for other servers", early=True)
         keep_alive(sock, SILENT_SECONDS)  # connections inherit it
         super().__init__(ApiSite(api, clock, root=root), sock, reactor, clock, tls=tls)
 
@@ -141,7 +141,7 @@ class _MembersPort(ApiService):
             join_request = msgspec.convert(json_body(request), JoinRequest)
         except msgspec.ValidationError as error:
             raise InvalidError(
-                [Fault("application", str(error))], "do both machines run the same version of ood?"
+                [Fault("application", str(error))], "do both servers run the same version of ood?"
             ) from None
         pin = pin_of_peer(request.channel.transport)
         joining = Deferred.fromCoroutine(self._join_handler.admit(pin, join_request))

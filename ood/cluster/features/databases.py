@@ -133,7 +133,7 @@ class DatabasePort(Factory):
         """Return the protocol for a new connection, or None to close it."""
         if len(self.open) >= CONNECTIONS_MAX:
             self.log.warn(
-                "port {port}: a site has {count} connections to its database, and gets no more",
+                "port {port}: an app has reached the limit of {count} database connections",
                 port=self.port,
                 count=CONNECTIONS_MAX,
             )
@@ -149,7 +149,7 @@ class DatabasePort(Factory):
             self._background.run("reaching a database", self._connect(site))
         else:
             self.log.warn(
-                "port {port} is for a site's database, not for user {user}",
+                "port {port} is for an app's database, not for user {user}",
                 port=self.port,
                 user=user,
             )
@@ -290,7 +290,8 @@ class SharedDatabases(BackgroundService):
             found = self._known.get(key)
             if found and not self._is_mine(key, found) and self._stored().get(key) == login:
                 self.log.warn(
-                    "the database of {app} is on {machine}; the one here is kept as that of {name}",
+                    "the database of {app} is on {machine}; the local database is kept under the "
+                    "name {name}",
                     app=key[0],
                     machine=found.machine,
                     name=self._databases.set_aside(*key),
@@ -322,7 +323,7 @@ class SharedDatabases(BackgroundService):
         others = self._members.machines.keys() - {self._members.me}
         if found is not None and found.machine in others:
             reason = f"the database of {app} is on {found.machine}"
-            gone = f"if that is gone for good: ood cluster remove {quote(found.machine)}"
+            gone = f"if that server is gone for good: ood cluster remove {quote(found.machine)}"
             raise ConflictError(reason, f"repeat the command there; {gone}")
 
     async def announce(self, app: str, engine: str) -> None:
@@ -382,8 +383,8 @@ class SharedDatabases(BackgroundService):
             name = "/".join(key)
             self._save({one: kept for one, kept in self._record.ports.items() if one != name})
             self.log.warn(
-                "port {port} is taken, so {app} has another one for its database: "
-                "ood restart {typed}",
+                "port {port} is taken, so the database of {app} now uses another port: ood "
+                "restart {typed}",
                 port=port,
                 app=key[0],
                 typed=quote(key[0]),
@@ -440,7 +441,10 @@ class SharedDatabases(BackgroundService):
             )
             if machine == self._members.me:
                 if not here:
-                    yield f"backups lack the {title} database of {key[0]}, which doesn't run here"
+                    yield (
+                        f"backups don't include the {title} database of {key[0]}, which doesn't "
+                        "run here"
+                    )
             elif here and (why := self._error(key, machine)):
                 if machine not in self._members.machines:
                     why += (
@@ -456,7 +460,7 @@ class SharedDatabases(BackgroundService):
         if machine not in self._members.machines:
             return f"{machine} has left the cluster"
         if self._shared.majority and machine not in self._members.answering:
-            return f"{machine} doesn't answer"
+            return f"{machine} doesn't respond"
         return self._errors.get(key, "")
 
     # -- for the other machines
@@ -467,9 +471,9 @@ class SharedDatabases(BackgroundService):
         if login is None:
             raise NotFoundError(f"{app} has no database in {engine} on {self._members.me}")
         if self._standing.state in {State.WAITING, State.REMOVED}:
-            raise UnavailableError(f"{self._members.me} has reached no majority since it started")
+            raise UnavailableError(f"{self._members.me} has had no quorum since it started")
         if len(self._forwarded) >= FORWARDED_MAX:
-            raise UnavailableError(f"{self._members.me} has {FORWARDED_MAX} connections already")
+            raise UnavailableError(f"{self._members.me} already has {FORWARDED_MAX} connections")
         endpoint = HostnameEndpoint(self._reactor, login.host, login.port, timeout=CONNECT_SECONDS)
         title = self._databases.engine(engine).title
         database = WaitingSide(self._forwarded)

@@ -164,7 +164,7 @@ class ClusterDispatcher(TaskService):
             error.hint = "; ".join(filter(None, (f"this was checked on {machine}", error.hint)))
         elif error.code == "no_route":
             error.message = f"{machine} runs an older ood, which lacks this command"
-            error.hint = f"update ood on {machine}"
+            error.hint = f"upgrade ood on {machine}"
         elif not isinstance(error, QuestionError):
             error.message = self._prefixed(machine, error.message)
         return error

@@ -60,7 +60,7 @@ ON_ONE_MACHINE = NO_ACTIONS | {
 }
 """Operations that change nothing about the sites of other machines; any other one may."""
 DOCUMENT_PARTS = ("settings", "apps", "services")
-AWAY = "it doesn't answer, and catches up when it is back"
+AWAY = "it doesn't respond and will catch up when it is back"
 
 
 class Effects(BackgroundService):
@@ -150,7 +150,7 @@ class Effects(BackgroundService):
         unread = self._store.unread
         for subject in unread.keys if name is None else {name} & unread.keys.keys():
             if not subject or unread.apps[subject].get("running"):
-                return f"its version of ood can't read {unread.describe(subject)}; update it"
+                return f"its version of ood can't read {unread.describe(subject)}; upgrade it"
         app = self._store.document.apps.get(name or "")
         return "; ".join(self._trouble(name)) if name and app and app.running else ""
 
@@ -167,7 +167,7 @@ class Effects(BackgroundService):
         if app and theirs.get("apps", {}).get(app) == ours.get("apps", {}).get(app):
             return ""
         if unknown := too_new(shared_part(self._store.document)):
-            return f"its version of ood can't read {', '.join(unknown)}; update it"
+            return f"its version of ood can't read {', '.join(unknown)}; upgrade it"
         raise UnavailableError("it still has an earlier configuration")
 
     def troubles(self) -> Iterator[Trouble]:
@@ -175,16 +175,16 @@ class Effects(BackgroundService):
         me, unread = self._members.me, self._store.unread
         causes = {}
         if self._store.fault:
-            causes[me] = f"follows no changes: {self._store.fault}"
+            causes[me] = f"can't apply changes: {self._store.fault}"
         elif unread.keys:
             keys = ", ".join(map(unread.describe, unread.keys))
-            causes[me] = f"can't read {keys}, and keeps the earlier state"
+            causes[me] = f"can't read {keys} and keeps the previous configuration"
         old = first_series(self._members.machines.values())
         tells = old and spokesman(self._members) == me
         if tells and (keys := ", ".join(too_new(shared_part(self._store.document)))):
-            causes |= dict.fromkeys(old, f"can't read {keys}, and follows no changes")
+            causes |= dict.fromkeys(old, f"can't read {keys} and can't apply changes")
         for name, cause in causes.items():
-            text = f"The version of ood on {name} {cause}. Update it."
+            text = f"The version of ood on {name} {cause}. Upgrade it."
             yield Trouble(kind="version", subject=name, cause=text, command="ood cluster")
 
 

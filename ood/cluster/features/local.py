@@ -238,7 +238,7 @@ class LocalApps(BackgroundService):
     async def _provision(self, name: str, app: App) -> None:
         """Provision an app; report a delay if that takes long."""
         if app.release is not None and not self.releases.has(name, app.release):
-            self.problems[name] = f"its release {app.release} is being copied to this machine"
+            self.problems[name] = f"its release {app.release} is being copied to this server"
         try:
             await self._provisioner.provision(name, app)
         finally:

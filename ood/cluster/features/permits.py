@@ -28,7 +28,7 @@ from ood.model.apps.types import JOB
 JOBS = "jobs/"
 RETRY_SECONDS = 2.0
 """Pause before a run is claimed again."""
-MAJORITY = "a majority of the cluster's machines"
+MAJORITY = "cluster quorum"
 
 
 def connect(cluster: Cluster, parts: Parts) -> None:

@@ -47,7 +47,7 @@ class Placement:
         known = [machine for machine in machines if machine in self._members.machines]
         if name in self._store.document.apps or not known or self._members.me in known:
             return None
-        return self._first(f"{name} is to run on", name, known)
+        return self._first(f"{name} is set to run on", name, known)
 
     def of_heir(self, name: str) -> str | None:
         """Choose the machine where a new site gets the data of a deleted one with its name."""
@@ -56,7 +56,7 @@ class Placement:
         machines = self._deleted.machines(name) or self._database_machines(name)
         if not machines or self._members.me in machines:
             return None
-        return self._first(f"the data of the deleted {name} is on", name, machines)
+        return self._first(f"the data of the deleted app {name} is on", name, machines)
 
     def check_here(self, name: str) -> None:
         """:raises OodError: an app doesn't run on this machine."""
@@ -67,7 +67,7 @@ class Placement:
             raise ConflictError(reason, f"repeat the command on {machine}")
         app = self._store.document.apps.get(name)
         if app is not None and app.type != PROXY and not self._local.runs_here(app):
-            raise ConflictError(f"{name} doesn't run on this machine", "see: ood cluster")
+            raise ConflictError(f"{name} doesn't run on this server", "see: ood cluster")
 
     def updates_here(self, name: str) -> bool:
         """Whether this is the one machine that updates an app automatically."""

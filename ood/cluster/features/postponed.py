@@ -103,7 +103,7 @@ class Postponed(BackgroundService):
 
     def _work(self) -> None:
         if self._unstored:
-            self._background.run("queuing commands for other machines", self._store())
+            self._background.run("queuing commands for other servers", self._store())
         self._start(self._due)
 
     def _start(self, commands: set[Command]) -> None:
@@ -143,4 +143,4 @@ class Postponed(BackgroundService):
 
     def _problems(self) -> Iterator[str]:
         for command, reason in self._failed.items():
-            yield f"it can't {command} on {command.machine}: {reason}"
+            yield f"can't {command} on {command.machine}: {reason}"

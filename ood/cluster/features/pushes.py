@@ -87,7 +87,7 @@ class SharedPushes(BackgroundService):
         except OodError as error:
             if error.code == "no_route":
                 reason = f"{app} has to be deployed on {machine}, whose ood is older"
-                raise OodError(reason, f"update ood on {machine}") from None
+                raise OodError(reason, f"upgrade ood on {machine}") from None
             raise
         return True
 
@@ -107,13 +107,13 @@ class SharedPushes(BackgroundService):
         self._parts.store.document.app(app)
         event = msgspec.convert(json_body(request), BranchEvent)
         if not self._parts.preview_queue.add(app, event, here=True):
-            raise UnavailableError("too many branches wait for their previews", "push again later")
+            raise UnavailableError("too many previews are queued", "push again later")
         return {}
 
     def _check_majority(self) -> None:
         """:raises UnavailableError: a deployment would be refused, so the push has to wait."""
         if not self._shared.majority:
-            reason = f"{self._members.me} can't reach a majority of the cluster's machines"
+            reason = f"{self._members.me} has no quorum"
             raise UnavailableError(reason, "see: ood cluster")
 
     async def renewed(self, app: str) -> None:

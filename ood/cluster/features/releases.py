@@ -63,7 +63,7 @@ class SharedRelease(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
         if self.archive.platform in {"", platform()}:
             return ""
         made_for, name = self.archive.platform, self.release.name
-        return f"release {name} has programs for {made_for}, and this machine is {platform()}"
+        return f"release {name} has binaries for {made_for}, but this server is {platform()}"
 
 
 class SharedReleases(BackgroundService):
@@ -186,7 +186,7 @@ class SharedReleases(BackgroundService):
         """Publish a complete release of this machine."""
         if not self.others(app):
             return
-        on_step("copying it to the other machines", "")
+        on_step("copying the release to the other servers", "")
         archive = await self._copies.pack(name, release.name)
         node = await self._node_for(name, app, release)
         shared = SharedRelease(release=release, archive=archive, node=node)
@@ -256,9 +256,9 @@ class SharedReleases(BackgroundService):
         """
         shared = self._known.get(name, {}).get(release)
         if shared is None:
-            raise ReleaseError(f"no machine offers release {release} of {name}", "deploy it again")
+            raise ReleaseError(f"no server has release {release} of {name}", "deploy it again")
         if problem := shared.obstacle():
-            raise ReleaseError(problem, "deploy it from a machine like this one")
+            raise ReleaseError(problem, "deploy it from a server of the same platform")
         await self._keep(name, shared)
         node = await self._node_here(app, shared)
         await self._copies.unpack(name, app, structs.replace(shared.release, node=node))
@@ -293,7 +293,7 @@ class SharedReleases(BackgroundService):
         me = self._members.machines.get(self._members.me)
         if me is not None and not me.witness and not self._is_keeping:
             self._is_keeping = True
-            self._background.run("fetching the releases of other machines", self._keep_spares(me))
+            self._background.run("fetching the releases of other servers", self._keep_spares(me))
 
     async def _keep_spares(self, me: Machine) -> None:
         """Catch up on the archives that were published while this machine was away."""
@@ -332,7 +332,7 @@ class SharedReleases(BackgroundService):
                 return
             unfinished.unlink()
             reasons.append(f"{machine}: its copy is damaged")
-        why = "; ".join(reasons) or "no other machine answers"
+        why = "; ".join(reasons) or "no other server responds"
         raise UnavailableError(f"release {release} of {name} can't be copied: {why}")
 
     async def _append(self, machine: str, name: str, release: str, unfinished: Path) -> None:

@@ -75,7 +75,7 @@ class Relocation(BackgroundService):
     def check_names(self, before: Sequence[str], after: Sequence[str]) -> None:
         known = sorted(self._members.machines)
         if unknown := [name for name in after if name not in (*known, *before)]:
-            problem = f"the cluster has no machine {', '.join(unknown)}"
+            problem = f"the cluster has no server {', '.join(unknown)}"
             raise InvalidError([Fault("machines", problem, ", ".join(known))])
 
     async def check(self, name: str, before: App, after: App, *, overwrite: bool) -> list[str]:
@@ -86,8 +86,8 @@ class Relocation(BackgroundService):
         warnings = self._database_warnings(name, new)
         here = {self._members.me, *self._members.answering}
         warnings += [
-            f"if {machine} is only cut off, {name} keeps running there, too, until it is back; "
-            "if that does harm, switch it off"
+            f"if {machine} is only disconnected, {name} also keeps running there until it "
+            "reconnects; shut that server down if this is unsafe"
             for machine in old
             if added and before.running and before.type in LASTING
             if machine in self._members.machines and machine not in {*new, *here}
@@ -96,27 +96,29 @@ class Relocation(BackgroundService):
             for machine in () if overwrite else added:
                 if await self._lacks_directory(machine, after.cwd):
                     error = UnsafeError(f"{machine} doesn't have {after.cwd}, where {name} is")
-                    error.hint = f"copy it there, or make a release: ood deploy {quote(name)}"
+                    error.hint = f"copy it there, or create a release: ood deploy {quote(name)}"
                     raise error
-            warnings.append(f"{after.cwd} is not copied: each machine runs {name} from its own")
+            warnings.append(
+                f"{after.cwd} is not copied: each server runs {name} from its own directory"
+            )
         for machine in (machine for machine in old if added or machine not in new):
             paths, is_current = await self._written_on(machine, name, before)
             if paths == []:
                 if not is_current:
                     warnings.append(
-                        f"{machine} doesn't respond. When it last looked, {name} had no data "
-                        "there; anything newer stays there"
+                        f"{machine} doesn't respond. At the last check, {name} had no data there; "
+                        "anything newer stays there"
                     )
                 continue
             what = f"{name} has data on {machine} ({', '.join(paths)})" if paths else ""
-            what = what or f"{name} may have data on {machine}, which can't tell now"
+            what = what or f"{name} may have data on {machine}, which can't be checked now"
             if added and not overwrite:
                 error = UnsafeError(f"{what}, and would run on {', '.join(added)} without it")
                 if machine not in new:
                     error.hint = self._how_to_move(name, machine, paths or ())
                 raise error
             back = f"ood config -a {quote(name)} -s machines {quote(','.join(old))} --overwrite"
-            warnings.append(f"{what}; that stays there, and is not copied. To go back: {back}")
+            warnings.append(f"{what}; the data stays there and is not copied. To undo: {back}")
         return warnings
 
     def _how_to_move(self, name: str, machine: str, paths: Sequence[str]) -> str:
@@ -129,7 +131,7 @@ class Relocation(BackgroundService):
         restore = f"ood restore {quote(name)} --machine {quote(machine)}"
         if len(moving) < len(hosts):
             restore += " --overwrite"
-        steps = ["repeat this with --overwrite"]
+        steps = ["repeat this command with --overwrite"]
         if machine in {self._members.me, *self._members.answering}:
             removals = (f"ood database remove {quote(name)} {quote(engine)}" for engine in moving)
             steps = [
@@ -145,7 +147,10 @@ class Relocation(BackgroundService):
             ]
         steps.append(restore)
         if outside := ", ".join(path for path in paths if path.startswith("/")):
-            steps.append(f"copy {outside} yourself, and all else that ood backup says it lacks")
+            steps.append(
+                f"copy {outside} yourself, and anything else that ood backup reports as not "
+                "included"
+            )
         return f"to move it with its data: {'; '.join(steps)}"
 
     def _database_hosts(self, name: str) -> dict[str, str]:
@@ -155,8 +160,8 @@ class Relocation(BackgroundService):
 
     def _database_warnings(self, name: str, machines: Sequence[str]) -> list[str]:
         return [
-            f"the database of {name} stays on {host}; backups and snapshots lack it while {name} "
-            "doesn't run there"
+            f"the database of {name} stays on {host}; backups and snapshots don't include it "
+            f"while {name} doesn't run there"
             for host in sorted({*self._database_hosts(name).values()} - {*machines})
         ]
 

@@ -97,7 +97,7 @@ class Shipping:
             )
 
     def _only_here(self, machine: str, what: str) -> ConflictError:
-        reason = f"{what} is on {self._members.me}, but the command is carried out on {machine}"
+        reason = f"{what} is on {self._members.me}, but the command runs on {machine}"
         return ConflictError(reason, f"copy it to {machine}, and repeat the command there")
 
     async def _is_same(self, machine: str, path: str) -> bool:
@@ -132,7 +132,7 @@ class Shipping:
             if not size:
                 raise ConflictError(f"{path} is empty")
             if size > UPLOAD_BYTES_MAX:
-                raise self._only_here(machine, f"{path}, which is too large to pass on,")
+                raise self._only_here(machine, f"{path}, which is too large to transfer,")
             wanted = {"name": name, "size": size}
             upload: Body = await self._ask(machine, "POST", f"{PREFIX}/uploads", wanted)
             try:
@@ -140,7 +140,7 @@ class Shipping:
                     wanted_bytes = min(UPLOAD_PIECE_BYTES, size - offset)
                     piece = await deferToThread(file.read, wanted_bytes)
                     if len(piece) < wanted_bytes:
-                        raise ConflictError(f"{path} has changed while it was read")
+                        raise ConflictError(f"{path} changed while it was being read")
                     await self._ask(machine, "PUT", f"{_path(upload)}?offset={offset}", piece)
             except (OodError, OSError):
                 await self._discard(machine, upload)

@@ -204,7 +204,7 @@ class Visitors(BackgroundService):
         if len(self._background):
             self._update_soon()
         elif self._members.me in self._names:  # else it was removed
-            self._background.run("announcing this machine's apps", self._update())
+            self._background.run("announcing this server's apps", self._update())
 
     async def _update(self) -> None:
         """Publish this machine's state and the certificate; schedule a retry after a failure."""
@@ -221,7 +221,7 @@ class Visitors(BackgroundService):
 
     def _listen(self) -> None:
         if self._sock is None:
-            what = "visitors of other machines"
+            what = "visitors of other servers"
             try:
                 self._sock = bind(self._address, self._port, what=what, early=True)
             except StartupError as error:

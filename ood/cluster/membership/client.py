@@ -168,12 +168,12 @@ class Client:
             return await with_timeout(work, seconds, self._clock)
         except TimeoutError:
             raise UnreachableError(
-                f"{machine} did not answer within {seconds:g} s",
-                "is it overloaded, or cut off? see: ood doctor",
+                f"{machine} did not respond within {seconds:g} s",
+                "is it overloaded or disconnected? see: ood doctor",
             ) from None
         except TooLongError:
             raise UnavailableError(
-                f"another machine's answer is longer than {ANSWER_BYTES_MAX} bytes", "ask for less"
+                f"another server's response is longer than {ANSWER_BYTES_MAX} bytes", "ask for less"
             ) from None
         except (ConnectError, *_BROKEN) as error:
             raise _unreachable(machine, error) from None
@@ -191,14 +191,14 @@ def _unreachable(machine: str, error: Exception) -> UnreachableError:
     """Return the error for a missing response."""
     if tls_problem(error):
         return BrokenError(
-            f"{machine} and this machine don't accept each other's certificates",
+            f"{machine} and this server don't accept each other's certificates",
             "was one of them removed from the cluster?",
         )
     if isinstance(error, ConnectError):
-        reason = os.strerror(error.osError) if error.osError else "it does not answer"
+        reason = os.strerror(error.osError) if error.osError else "it doesn't respond"
         return UnreachableError(f"{machine} can't be reached: {reason}", "see: ood doctor")
     return BrokenError(
-        f"the connection to {machine} broke", "ood may be restarting there; try again"
+        f"the connection to {machine} was lost", "ood may be restarting there; try again"
     )
 
 
@@ -229,7 +229,7 @@ async def _read(machine: str, response: Any) -> Any:
     except msgspec.DecodeError:
         raise UnavailableError(
             f"{machine} sent an invalid response (status {status})",
-            "do all machines run the same version?",
+            "do all servers run the same version?",
         ) from None
 
 
@@ -297,4 +297,4 @@ class Upgrade(Side):
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         super().connectionLost(reason)
         if self._head is not None and not self.accepted.called:
-            self.accepted.errback(UnavailableError("the other machine refuses the connection"))
+            self.accepted.errback(UnavailableError("the other server refuses the connection"))

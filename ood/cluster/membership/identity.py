@@ -179,7 +179,7 @@ class Identity:
             found = {pin_of(one.public_key()): one for one in x509.load_pem_x509_certificates(pem)}
             current = found.pop(pin_of(self._signer.public_key()), None)
             if current is None:
-                raise ValueError("it is of another CA")
+                raise ValueError("it was issued by another CA")
             self._trusted = list(found.values())
             return current
 
@@ -296,5 +296,5 @@ def _read(path: Path, load: Callable[[bytes], T]) -> T:
         reason = getattr(error, "strerror", None) or "it is damaged"
         raise StartupError(
             f"can't use {path}: {reason}",
-            "restore the file; or remove this machine from the cluster and have it join again",
+            "restore the file; or remove this server from the cluster and have it join again",
         ) from None

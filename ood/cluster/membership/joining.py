@@ -31,7 +31,7 @@ from ood.model.cluster.members import MEMBERS_PORT, Machine
 from ood.model.values.hostnames import parse_host
 
 JOIN_PATH = "/cluster/join"
-INVITE = "get another one on a machine of the cluster: ood cluster invite"
+INVITE = "create a new token on a cluster member: ood cluster invite"
 GUEST_NAME = "ood cluster join"
 """Common name in a machine's certificate before it is a member."""
 JOIN_SECONDS = 60.0
@@ -69,7 +69,7 @@ class JoinRequest(msgspec.Struct, frozen=True):
         """
         ip_address(self.machine.address)
         if parse_host(self.machine.name) != self.machine.name:
-            raise ValueError("the machine's name is not a host name")
+            raise ValueError("the server's name is not a host name")
 
 
 class Admission(msgspec.Struct, frozen=True):
@@ -125,7 +125,7 @@ class JoinHandler:
     async def _admit(self, invitation: str, machine: Machine, pin: str) -> Admission:
         before = await self._invitations.consume(invitation)
         if before is None:
-            raise ConflictError("the token has just been used by another machine", INVITE)
+            raise ConflictError("the token has just been used by another server", INVITE)
         try:
             machine = await self._roster.add(machine, pin)
             data = await self._prepare_join(machine)
@@ -143,8 +143,8 @@ class JoinHandler:
             await self._invitations.restore(invitation, before)
         except UnavailableError as error:
             self.log.warn(
-                "{name} did not join, but may be on the list of machines: {error}; "
-                "if so: ood cluster remove {name}",
+                "{name} did not join, but may be listed as a member: {error}; if so: ood cluster "
+                "remove {name}",
                 name=machine.name,
                 error=error,
             )
@@ -233,7 +233,7 @@ async def _greeting(
         raise ConflictError(f"the token {what}", INVITE) from None
     except UnreachableError as error:
         raise UnavailableError(
-            error.message, f"is ood running there, and can this machine reach port {port}?"
+            error.message, f"is ood running there, and can this server reach port {port}?"
         ) from None
     return msgspec.convert(answer, Greeting)
 
@@ -245,6 +245,6 @@ def _check_clock(greeting: Greeting, now: datetime) -> None:
         which = "ahead of" if ahead > 0 else "behind"
         apart = timedelta(seconds=round(abs(ahead)))
         raise ConflictError(
-            f"the clock of this machine is {apart} {which} that of {greeting.name}",
-            "set both by NTP: timedatectl set-ntp true",
+            f"the clock of this server is {apart} {which} that of {greeting.name}",
+            "synchronize both with NTP: timedatectl set-ntp true",
         )

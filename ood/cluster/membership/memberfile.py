@@ -41,7 +41,7 @@ def read_membership(home: Path) -> Membership:
         raise StartupError(f"can't read {path}: {error.strerror}") from None
     except msgspec.DecodeError as error:
         hint = (
-            "run here: sudo ood cluster leave --force; on another machine: ood cluster remove; "
+            "run here: sudo ood cluster leave --force; on another server: ood cluster remove; "
             "then join again"
         )
         raise StartupError(f"{path} is damaged: {error}", hint) from None

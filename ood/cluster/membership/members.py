@@ -161,7 +161,7 @@ class Members(TaskService):
     ) -> tuple[IStreamClientEndpoint, IOpenSSLClientConnectionCreator]:
         entry = self._roster.entries.get(host)
         if entry is None:
-            raise NotFoundError(f"the cluster has no machine {host}", "see: ood cluster")
+            raise NotFoundError(f"the cluster has no server {host}", "see: ood cluster")
         machine = entry.machine
         endpoint = TCP6ClientEndpoint if ":" in machine.address else TCP4ClientEndpoint
         tcp = endpoint(self._reactor, machine.address, machine.port, timeout=CONNECT_SECONDS)
@@ -193,5 +193,5 @@ class Members(TaskService):
         try:
             self._identity.renew()
         except OSError as error:
-            self.log.error("this machine's certificate can't be renewed: {error}", error=error)
+            self.log.error("this server's certificate can't be renewed: {error}", error=error)
         self._roster.update_entry()

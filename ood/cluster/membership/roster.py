@@ -134,13 +134,13 @@ class Roster:
                 continue  # it repeats its request, because the first response was lost
             if entry.machine.name == machine.name:
                 raise ConflictError(
-                    f"the cluster has a machine {machine.name} already",
-                    "choose another one with --name; or, if that machine is gone: "
-                    f"ood cluster remove {quote(machine.name)}",
+                    f"the cluster already has a server named {machine.name}",
+                    "choose another name with --name; or, if that server is gone: ood cluster "
+                    f"remove {quote(machine.name)}",
                 )
             if (entry.machine.address, entry.machine.port) == (machine.address, machine.port):
                 raise ConflictError(
-                    f"{entry.machine.name} has the address {machine.address} already",
+                    f"{entry.machine.name} already has the address {machine.address}",
                     f"if it is gone: ood cluster remove {quote(entry.machine.name)}",
                 )
         joined = msgspec.structs.replace(machine, joined=stamp(self._now()))
@@ -165,7 +165,7 @@ class Roster:
         async with self.changing():
             entry = read_entries(await self._shared.read(MACHINES)).get(name)
             if entry is None:
-                raise NotFoundError(f"the cluster has no machine {name}", "see: ood cluster")
+                raise NotFoundError(f"the cluster has no server {name}", "see: ood cluster")
             now = stamp(self._now()).encode()
             ended = [f"{REMOVED}{one}" for one, until in self._removed.items() if until < now]
             # A machine that never took part has no known certificate, but did receive the CA's key.
@@ -176,7 +176,7 @@ class Roster:
     def update_entry(self) -> None:
         """Update this machine's entry in the list if necessary."""
         if self._known and self._shared.majority and self._new_entry(self.entries) is not None:
-            self._background.run("announcing this machine to the cluster", self._update_entry())
+            self._background.run("announcing this server to the cluster", self._update_entry())
 
     async def _update_entry(self) -> None:
         try:
@@ -185,7 +185,7 @@ class Roster:
                 if entry is not None:
                     await self._put(entry)
         except UnavailableError:
-            self.log.info("this machine will be announced once there is a majority")
+            self.log.info("this server will be announced once the cluster has quorum")
 
     def _new_entry(self, entries: Mapping[str, Entry]) -> Entry | None:
         """Return this machine's new entry; None if it is up to date, or was removed."""

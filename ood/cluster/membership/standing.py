@@ -36,7 +36,9 @@ PAUSE_SECONDS = 2.0
 PATIENCE_SECONDS = 15.0
 """Time to wait for a majority if another machine answers: etcd may have to catch up first."""
 LEAVE = "sudo ood cluster leave --force"
-REMOVED = f"this machine was removed from the cluster and runs no sites; to go on alone: {LEAVE}"
+REMOVED = (
+    f"this server was removed from the cluster and runs no apps; to run it standalone: {LEAVE}"
+)
 
 
 class State(Enum):
@@ -83,8 +85,8 @@ class Standing:
             yield REMOVED
         elif self.state is State.WAITING:
             yield (
-                "it has reached no majority since it started, so sites with data here, jobs and "
-                f"floating addresses wait; if the other machines are gone for good: {LEAVE}"
+                "it has had no quorum since it started, so apps with data here, jobs and "
+                f"floating IPs wait; if the other servers are gone for good: {LEAVE}"
             )
 
 
@@ -144,8 +146,8 @@ class CheckedStanding(Standing, BackgroundService):
         super().startService()  # type: ignore[no-untyped-call]
         self.on_stop(self._members.subscribe(self._members_changed))
         self._members_changed()
-        self._background.run("confirming this machine's membership", self._keep_confirming())
-        self._background.run("asking the other machines", self._keep_asking())
+        self._background.run("confirming this server's membership", self._keep_confirming())
+        self._background.run("asking the other servers", self._keep_asking())
 
     def _become(self, state: State) -> None:
         if state is self.state or self._is_leaving():
@@ -171,7 +173,7 @@ class CheckedStanding(Standing, BackgroundService):
 
     async def confirm(self) -> None:
         if self._roster.excludes_me(read_entries(await self._shared.read(MACHINES))):
-            raise UnavailableError("the other machines have removed this one", "see: ood cluster")
+            raise UnavailableError("this server was removed from the cluster", "see: ood cluster")
         await completed(self._catch_up())
 
     async def _keep_confirming(self) -> None:

@@ -90,7 +90,9 @@ class LeasedRight:
             environment = {"PATH": os.defpath}
             start_program(self._reactor, command, environment, Path("/")).close()
         except (OSError, OodError) as error:  # a full disk must not block work that frees it
-            self.log.warn("process {pid} runs on if ood dies: {error}", pid=pid, error=error)
+            self.log.warn(
+                "process {pid} will keep running if ood crashes: {error}", pid=pid, error=error
+            )
 
         def ended() -> None:
             self._guarded.pop(pid, None)

@@ -21,7 +21,7 @@ from ood.model.services import Service
 
 DOCUMENT_BYTES_MAX = 1_400_000
 """Largest compressed document: etcd accepts 1.5 MiB. That is about ten thousand apps."""
-UPDATE_HINT = "update ood on this machine, or run the command on one with a newer version"
+UPDATE_HINT = "upgrade ood on this server, or run the command on one with a newer version"
 
 
 class _Parts(msgspec.Struct):
@@ -79,7 +79,7 @@ class Unread:
         return f"the setting {', '.join(self.keys[app])}" + (f" of {app}" if app else "")
 
     def refusal(self, app: str) -> ConflictError:
-        return ConflictError(f"this machine's ood can't read {self.describe(app)}", UPDATE_HINT)
+        return ConflictError(f"this server's ood can't read {self.describe(app)}", UPDATE_HINT)
 
 
 ALL_READ = Unread()
@@ -136,7 +136,7 @@ class DocumentCodec:
             reason = error.message if isinstance(error, InvalidError) else error
             raise StoreError(
                 f"the cluster's configuration can't be used here: {reason}",
-                "is this machine's ood older than that of the others? Then update it",
+                "upgrade ood on this server if the others run a newer version",
             ) from None
         apps, unread_apps, keys = self._apps(parts.apps, last)
         settings, unread_settings = _settings(parts.settings, last.settings)

@@ -186,7 +186,7 @@ class ClusterStore(BackgroundService):
                 if now.revision == shared.revision:
                     return new, shared
                 shared = self._decoded(now)
-        raise UnavailableError("other machines keep changing the configuration", "try again")
+        raise UnavailableError("other servers keep changing the configuration", "try again")
 
     def _with_edit(self, shared: Document, edited: Document) -> Document:
         """Apply manual edits of the file to the shared document."""
@@ -194,7 +194,7 @@ class ClusterStore(BackgroundService):
         try:
             check_conflicts(on_machine(document, edited.settings))
         except InvalidError as error:
-            problem = f"{self._file.path} conflicts with changes on other machines: {error.message}"
+            problem = f"{self._file.path} conflicts with changes on other servers: {error.message}"
             raise StoreError(problem, "fix it, then run: ood config --reload") from None
         return document
 

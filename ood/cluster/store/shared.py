@@ -75,7 +75,7 @@ class Shared(Service):
 
         def failed(failure: Failure) -> None:
             if not isinstance(failure.value, CancelledError):
-                self.log.failure("sharing data with the other machines failed", failure)
+                self.log.failure("sharing data with the other servers failed", failure)
 
         return self._run(work).addErrback(failed).cancel
 

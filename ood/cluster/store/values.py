@@ -199,9 +199,9 @@ class Values(MultiService):
 
 def _check_size(values: Mapping[str, bytes | None]) -> None:
     if len(values) > CHANGE_VALUES_MAX:
-        raise StoreError(f"{len(values)} values are too many for one change", "make several")
+        raise StoreError(f"{len(values)} values are too many for one change", "split the change")
     size = sum(len(name) + len(value or b"") for name, value in values.items())
     if size > CHANGE_BYTES_MAX:
         largest = max(values, key=lambda name: len(values[name] or b""))
         problem = f"{largest} is too large for the cluster: {size} bytes"
-        raise StoreError(problem, f"etcd takes {CHANGE_BYTES_MAX} in one change")
+        raise StoreError(problem, f"etcd accepts at most {CHANGE_BYTES_MAX} per change")

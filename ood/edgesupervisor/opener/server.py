@@ -94,7 +94,7 @@ class OpenerServer:
     def _opened(self, request: Request, asked: bytes) -> tuple[bytes, list[int]]:
         place = request.place
         if place not in self.openable.get(request.kind, ()):
-            raise PermissionError(errno.EACCES, "edges may not have it")
+            raise PermissionError(errno.EACCES, "proxy processes may not open it")
         if place in self._stuck or len(self._stuck) >= STUCK_MAX:
             raise TimeoutError
         sock = self._opening = self._opening or _start_opening()

@@ -59,7 +59,9 @@ class SmtpServer(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 def _address(value: Any) -> str:
     address = str(EMAIL.parse(value))
     if not _MAILBOX.fullmatch(address) or len(address) > ADDRESS_CHARACTERS_MAX:
-        raise ValueError(f"{json.dumps(value)} is not one plain address such as ann@example.org")
+        raise ValueError(
+            f"{json.dumps(value)} is not a single email address such as ann@example.org"
+        )
     return address
 
 
@@ -89,7 +91,7 @@ def _credential(server: dict[str, Any], key: str) -> str:
 def _server(value: Any) -> SmtpServer:
     keys = SmtpServer.__struct_fields__
     if not isinstance(value, dict) or "host" not in value or not value.keys() <= set(keys):
-        raise ValueError(f"smtp is an object with host, and optionally {', '.join(keys[1:])}")
+        raise ValueError(f"smtp must be an object with host, and optionally {', '.join(keys[1:])}")
     host = _host(value["host"])
     port = value.get("port", TLS_PORTS[0] if value.get("tls") == TLS else SUBMISSION_PORT)
     if type(port) is not int or not 0 < port < 1 << 16:
@@ -99,9 +101,9 @@ def _server(value: Any) -> SmtpServer:
         raise ValueError(f"the mail server's tls is not one of {', '.join(TLS_MODES)}")
     user, password = _credential(value, "user"), _credential(value, "password")
     if bool(user) != bool(password):
-        raise ValueError("a login at the mail server needs both a user and a password")
+        raise ValueError("authentication with the mail server needs both a user and a password")
     if tls == NO_TLS and user and not is_loopback(host):
-        raise ValueError("a password is sent without TLS only to this machine (localhost)")
+        raise ValueError("a password requires TLS, except on localhost")
     ca = _certificates(value["ca"]) if value.get("ca") else ""
     return SmtpServer(host=host, port=port, tls=tls, user=user, password=password, ca=ca)
 
@@ -117,7 +119,7 @@ def _certificates(value: Any) -> str:
     return "\n".join(found)
 
 
-ADDRESS = ValueType(_address, "an e-mail address", kinds.STRING)
+ADDRESS = ValueType(_address, "an email address", kinds.STRING)
 SMTP = ValueType(
     _server,
     "an SMTP server",

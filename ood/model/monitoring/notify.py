@@ -24,20 +24,20 @@ from ood.model.values.kinds import ValueType
 from ood.model.values.names import APPS
 
 KINDS: Mapping[str, str] = {
-    "worker": "a worker changed its state",
-    "death": "a worker died unexpectedly",
-    "errored": "an app's workers, or a program of the cluster, kept exiting early",
-    "recovered": "an errored app responds again, or all programs of the cluster run",
-    "restart": "a rolling restart started, progressed or ended",
-    "deploy": "a deployment or a roll-back ended",
+    "worker": "a worker changed state",
+    "death": "a worker exited unexpectedly",
+    "errored": "an app's workers or a cluster daemon kept exiting soon after starting",
+    "recovered": "an errored app responds again, or all cluster daemons are running again",
+    "restart": "a rolling restart started, progressed or finished",
+    "deploy": "a deployment or a rollback finished",
     "configured": "an app or the settings were changed, added or removed",
-    "certificate": "a certificate was obtained, or could not be",
-    "backup": "backups, or their tests, have failed, or work again",
-    "health": "an upstream or a server of the balancer went up or down",
-    "security": "a critical hole, an automatic security update, or signs of a break-in",
-    "freed": "ood removed files of its own from a disk that is getting full",
-    "problem": "a problem began, still lasts after a day, or ended",
-    "outage": "ood runs again after a crash or a power failure",
+    "certificate": "a certificate was issued, or a request for one failed",
+    "backup": "backups or their tests failed or are working again",
+    "health": "an upstream or load balancer server went up or down",
+    "security": "a critical vulnerability, an automatic security update, or an intrusion alert",
+    "freed": "ood removed some of its own files to free disk space",
+    "problem": "a problem began, is still unresolved after a day, or was resolved",
+    "outage": "ood is running again after a crash or a power failure",
 }
 
 
@@ -219,7 +219,7 @@ def restored(
         if MASK + "#" not in target.url:
             return target
         if target.url not in urls:
-            problem = f"{target.url} stands for a stored URL, but there is none like it"
+            problem = f"{target.url} is a masked URL that matches no stored URL"
             raise InvalidError([Fault("notify", problem, "the full URL")])
         return _with_secret(target, urls[target.url])
 
@@ -250,7 +250,7 @@ def _apprise(value: Any) -> str:
 
 def _event(value: Any) -> str:
     if not isinstance(value, str) or value not in SELECTORS:
-        raise ValueError(f"there are no events {json.dumps(value)}, only {', '.join(SELECTORS)}")
+        raise ValueError(f"unknown event {json.dumps(value)}; choose from {', '.join(SELECTORS)}")
     return value
 
 
@@ -270,15 +270,18 @@ _PARSERS: Mapping[str, Callable[[Any], Any]] = {
 def _target(value: Any) -> NotifyTarget:
     kinds = ", ".join(TARGET_KINDS)
     if not isinstance(value, dict):
-        raise ValueError(f"a target is an object with one of {kinds}")
+        raise ValueError(f"a notification channel must be an object with one of {kinds}")
     unknown = [key for key in value if key not in _PARSERS]
     if unknown:
-        raise ValueError(f"a target has no {json.dumps(unknown[0])}, only {', '.join(_PARSERS)}")
+        raise ValueError(
+            f"unknown key {json.dumps(unknown[0])}; a notification channel accepts "
+            f"{', '.join(_PARSERS)}"
+        )
     target = NotifyTarget(**{key: _PARSERS[key](item) for key, item in value.items()})
     if sum(bool(getattr(target, kind)) for kind in TARGET_KINDS) != 1:
-        raise ValueError(f"a target has exactly one of {kinds}")
+        raise ValueError(f"a notification channel needs exactly one of {kinds}")
     if (target.smtp or target.sender) and not target.email:
-        raise ValueError("only e-mail has a mail server and a sender")
+        raise ValueError("only email channels have a mail server and a sender")
     if target.heartbeat and (target.events or target.apps):
         raise ValueError("a heartbeat gets no messages, so it has no events or apps")
     return target
@@ -289,9 +292,9 @@ def _targets(value: Any) -> tuple[NotifyTarget, ...]:
         value = valuetypes.from_json(value)
     value = [value] if isinstance(value, dict) else value
     if not isinstance(value, list | tuple):
-        raise ValueError("is not a list of targets")
+        raise ValueError("is not a list of notification channels")
     if len(value) > TARGETS_MAX:
-        raise ValueError(f"has {len(value)} targets, more than {TARGETS_MAX}")
+        raise ValueError(f"has {len(value)} channels, more than {TARGETS_MAX}")
     return tuple(map(_target, value))
 
 

@@ -27,6 +27,9 @@ class Relation(Enum):
 class Trouble(msgspec.Struct, frozen=True, kw_only=True):
     """Something that a source finds wrong now. Its kind and subject identify it.
 
+    Both are hashed into the problem's id: rewording either would announce the problem again and
+    drop its silence after an upgrade.
+
     :ivar kind: a stable word for programs.
     :ivar subject: the app, server, disk or other thing that it is about.
     :ivar cause: whole sentences for people that name the subject; may change while it lasts.

@@ -36,7 +36,7 @@ def destination(text: str) -> Destination:
     try:
         return Destination(None if host is None else ip_network(host), port)
     except ValueError:
-        reason = "is neither a port, an address nor a network; the kernel sees no host names"
+        reason = "is not a port, an IP address or a network; host names aren't supported"
         raise ValueError(f"{text} {reason}") from None
 
 

@@ -16,7 +16,7 @@ SEVERITIES = (CRITICAL, "high", "moderate", "low", "info")
 ADVISORY_ID = re.compile(r"[A-Za-z0-9][A-Za-z0-9-]{0,63}")
 PACKAGE_NAME = re.compile(r"(?:@[\w~-][\w.~-]{0,99}/)?[\w~-][\w.~-]{0,213}", re.ASCII)
 
-_ADVISORY = kinds.checked_text(ADVISORY_ID.fullmatch, "is not the name of an advisory", "")
+_ADVISORY = kinds.checked_text(ADVISORY_ID.fullmatch, "is not an advisory ID", "")
 ADVISORIES = kinds.list_of(_ADVISORY.parse, "advisories such as GHSA-9qr9-h5gf-34mp")
 
 
@@ -102,7 +102,7 @@ class AuditReport(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     def unchecked(self) -> str:
         """Says since when the result is incomplete, and why."""
         since = f"since {self.checked[:16].replace('T', ' ')} UTC" if self.checked else "yet"
-        return f"not checked for known holes {since}: {self.fault}"
+        return f"not scanned for vulnerabilities {since}: {self.fault}"
 
 
 def fixed_version(fixes: Iterable[Fix], package: str, version: str) -> str:
@@ -117,6 +117,6 @@ def fixed_version(fixes: Iterable[Fix], package: str, version: str) -> str:
 def after_malware(app: str) -> str:
     """Return what to do once malware is removed."""
     return (
-        f"rotate the secrets that it could read: ood renew-secrets {quote(app)}, and those of "
-        "other services, such as registry tokens and deploy keys, by hand"
+        f"rotate the secrets that it could read: the app's own (ood rotate-secrets {quote(app)}) "
+        "and, by hand, external ones such as registry tokens and deploy keys"
     )

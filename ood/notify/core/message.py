@@ -112,7 +112,7 @@ def _shortened(text: str, length: int) -> str:
 
 def _summary(batch: Notification) -> str:
     text = batch.summary or batch.event.text
-    return f"{text} ({batch.count} such events since {batch.since})" if batch.count > 1 else text
+    return f"{text} ({batch.count} similar events since {batch.since})" if batch.count > 1 else text
 
 
 def sentence(batch: Notification, host: str) -> str:
@@ -135,13 +135,13 @@ def letter(batch: Notification, host: str) -> str:
     if batch.command:
         paragraphs.append(f"Run on {host}:\n    {_printable(batch.command)}")
     for app, lines in batch.logs.items():
-        paragraphs.append("\n    ".join((f"The last lines of the log of {app}:", *lines)))
+        paragraphs.append("\n    ".join((f"Last log lines of {app}:", *lines)))
     if problem is not None:
         facts = {"Server": host, "Since": _readable(problem.since)}
         if problem.ended:
             facts["Until"] = _readable(problem.ended)
         else:
-            facts["To silence it"] = f"ood problems silence {quote(problem.id)} --for 7d"
+            facts["To silence this alert"] = f"ood problems silence {quote(problem.id)} --for 7d"
     paragraphs.append("\n".join(f"{name}: {value}" for name, value in facts.items()))
     return "\n\n".join(paragraphs) + "\n"
 

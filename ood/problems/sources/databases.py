@@ -211,7 +211,7 @@ class DatabaseServers(Probe):
 
 def _trouble(server: _Server) -> Trouble:
     keeps_ending = server.own is not None and server.fault == STOPPED
-    fault = f"{STOPPED}, and doesn't start again" if keeps_ending else server.fault
+    fault = f"{STOPPED} and fails to restart" if keeps_ending else server.fault
     return Trouble(
         kind=KIND,
         subject=server.subject,

@@ -16,7 +16,7 @@ from ood.net.connect import connecting_socket, keep_alive
 from ood.net.stream import Stream
 from ood.problems.sources.core.greetings import STRANGER, Greeting, NeedsClientError
 
-STOPPED, SILENT = "is stopped", "doesn't answer"
+STOPPED, SILENT = "is stopped", "doesn't respond"
 PATIENCE_SECONDS = 300.0
 """Time to wait for a server that hangs: abandoned connections would fill its queue."""
 CONNECT_SECONDS = 4.0
@@ -60,7 +60,7 @@ class _Conversation(Stream):
                 self.write(request)
 
     def ended(self) -> None:
-        self._conclude("it closes each connection")
+        self._conclude("it closes every connection")
 
     def failed(self) -> None:
         if self.established.called:

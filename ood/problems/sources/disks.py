@@ -24,9 +24,11 @@ from ood.model.monitoring.resources import DiskUsage
 from ood.problems.probe import Probe
 from ood.problems.service import Problems
 from ood.problems.sources.core.growth import Growth
-from ood.problems.sources.core.words import duration, listed, needed_by, size
+from ood.problems.sources.core.words import listed, needed_by, size
 from ood.problems.sources.looking import SHARED, Errands, held, shared_paths
-from ood.problems.sources.places import MOUNTS, OOD, Place, Volume, places_of, volumes_of
+from ood.problems.sources.places import MOUNTS, OOD, SITES, Place, Volume, places_of, volumes_of
+from ood.problems.wording import display_name
+from ood.text.durations import rough_duration
 
 KIND = "disk"
 LOOK_SECONDS = 10.0
@@ -50,16 +52,16 @@ class _Resource(NamedTuple):
     :ivar failing: with less, writes fail: PostgreSQL takes 16 MB at once.
     """
 
-    noun: str
+    full: str
     reserve: int
     failing: int
     show: Callable[[float], str]
     du: tuple[str, ...]
 
 
-BYTES = _Resource("", SITES_BYTES_MAX, 32 << 20, size, ("sudo", "du", "-xh"))
+BYTES = _Resource("full", SITES_BYTES_MAX, 32 << 20, size, ("sudo", "du", "-xh"))
 INODES = _Resource(
-    " of files", 50_000, 100, lambda count: f"{count:,.0f} inodes", (*BYTES.du, "--inodes")
+    "out of inodes", 50_000, 100, lambda count: f"{count:,.0f} inodes", (*BYTES.du, "--inodes")
 )
 
 
@@ -173,7 +175,7 @@ class Disks(Probe):
                 continue
             if disk.volume.is_locked:
                 troubles.append(
-                    _trouble(disk, "has turned read-only", "sudo dmesg --level=err,crit")
+                    _trouble(disk, "has become read-only", "sudo dmesg --level=err,crit")
                 )
                 continue
             self._free_if_due(disk)
@@ -228,11 +230,11 @@ class Disks(Probe):
         for level in sorted(disk.levels, key=lambda level: not level.is_failing):
             if level.is_low(margin):
                 is_full = level.is_failing and level.free <= level.total * FULL_SHARE
-                state = f"is {'' if is_full else 'almost '}full{level.resource.noun} ({level})"
+                state = f"is {'' if is_full else 'almost '}{level.resource.full} ({level})"
                 return _trouble(disk, state, _du(disk, level), fails=level.is_failing)
         for level, growth in zip(disk.levels, disk.growths, strict=False):
             if level.total and (left := growth.predict(level.free)) is not None:
-                state = f"will be full{level.resource.noun} in about {duration(left)} ({level})"
+                state = f"will be {level.resource.full} in about {rough_duration(left)} ({level})"
                 return _trouble(disk, state, _du(disk, level), fails=False, seconds=0)
         return known if disk.levels and disk.growths[0].is_undecided else None
 
@@ -265,7 +267,8 @@ def _trouble(
     disk: _Disk, state: str, command: str, *, fails: bool = True, seconds: float = LASTING_SECONDS
 ) -> Trouble:
     volume, apps = disk.volume, tuple(sorted(disk.volume.apps))
-    cause = f"The disk {volume.path}, with the data of {listed([*volume.users])}, {state}"
+    users = [display_name(user) if user == SITES else user for user in volume.users]
+    cause = f"The disk {volume.path}, used by {listed(users)}, {state}"
     cause += needed_by(apps)
     if freed := [*dict.fromkeys(item for items in disk.freed.values() for item in items)]:
         cause += f" ood has removed {listed(freed)}."

@@ -37,10 +37,11 @@ CAUSES = frozenset(
 ACQUAINT_SECONDS = 120.0
 """Time after its first visitor at which a site's home page is requested, if it has never worked."""
 HOME_FAILS = " Its home page fails."
+"""Looked for in causes that earlier versions have stored."""
 """Part of a cause. After a restart of ood, only then does a working home page show a repair."""
 MAYBE_A_BOT = (
-    " Its home page worked when ood tried it. If the log shows that only a bot got errors, "
-    f"load a page {SERVED_MIN} times to end this problem."
+    " Its home page worked when ood requested it. If the log shows that only a bot got errors, "
+    f"load any page {SERVED_MIN} times to clear this alert."
 )
 """Part of a cause: a bot's errors look like those of visitors who sign in or send a form."""
 OF_WORKERS = (HANDED, PIPE, TCP)
@@ -258,7 +259,7 @@ class Errors(Probe):
                 continue
             which = f"{failed} of {served + failed} requests" if served else "every request"
             cause = f"{name} answers {which} with an error (status 5xx)."
-            cause = cause if failed else f"{name} runs, but doesn't serve its visitors."
+            cause = cause if failed else f"{name} is running but not serving its visitors."
             if suspect.death:
                 cause = f"{name} fails on {which}. {suspect.death}"
             elif failed and suspect.hanging:
@@ -266,7 +267,7 @@ class Errors(Probe):
             elif failed and not served and suspect.failures.home_works:
                 cause += MAYBE_A_BOT
             cause += HOME_FAILS if home_fails else ""
-            cause += f" The reason may also be in the log of {listed(behind)}." if behind else ""
+            cause += f" Also check the log of {listed(behind)}." if behind else ""
             yield Trouble(
                 kind=KIND,
                 subject=name,

@@ -92,9 +92,9 @@ def _trouble(app: str, variables: dict[str, str]) -> Trouble:
         subject=app,
         apps=(app,),
         cause=(
-            f"{app} runs with {shown}, which ood copied from its example .env or README. A switch "
-            "or a command from there can turn off logins or erase data. If the app needs a value, "
-            f"or doesn't restart without it, set it yourself: ood env {quote(app)} NAME=VALUE. "
+            f"{app} runs with {shown}, which ood copied from its example .env or README. Example "
+            "values like these can disable authentication or erase data. If the app needs one of "
+            f"these environment variables, set it yourself: ood env {quote(app)} NAME=VALUE. "
             "Remove the others."
         ),
         command=f"{join((*config, *unset))} && {join(('ood', 'restart', app))}",

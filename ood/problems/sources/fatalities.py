@@ -35,7 +35,7 @@ class Fatalities:
             return
         for death in app.deaths().deaths[:1]:
             if any(not is_scanned(request.path) for request in death.requests):
-                cause = sentence(f"A worker died during a request: {death.summary}")
+                cause = sentence(f"A worker crashed during a request: {death.summary}")
                 deaths = self._found.get(event.app, Fatal()).deaths + 1
                 self._found[event.app] = Fatal(deaths, self._masked(event.app, cause))
 

@@ -64,7 +64,7 @@ def _trouble(name: str, path: str, failed: list[int | None], workers: int) -> Tr
     return Trouble(
         kind=KIND,
         subject=name,
-        cause=f"{name} runs, but is not healthy: GET {without_query(path)} {answer}{some}.",
+        cause=f"{name} is running but not healthy: GET {without_query(path)} {answer}{some}.",
         command=f"ood log {quote(name)}",
         apps=(name,),
         after_seconds=LASTING_SECONDS,

@@ -41,8 +41,8 @@ def troubles(executable: Path, running: int, system: Path) -> list[Trouble]:
         Trouble(
             kind="python",
             subject="ood's Python",
-            cause=f"ood runs on Python 3.{running}, {fault}. Install ood again, in its clone, "
-            "or upgrade it from your apt repository.",
+            cause=f"ood runs on Python 3.{running}, {fault}. Reinstall ood from its git clone, or "
+            "upgrade it from your apt repository.",
             command=reinstall_command(executable.parents[1]),
         )
     ]

@@ -74,13 +74,16 @@ class RedirectLoops:
 
 def _trouble(name: str, proxy: str, trusted: Sequence[str]) -> Trouble:
     if not proxy:
-        who, fix = "A proxy in front", "Have it use HTTPS to this server, or stop redirecting."
+        who, fix = (
+            "A proxy in front of ood",
+            "Configure it to connect over HTTPS, or turn off the redirect.",
+        )
         command = f"ood config -a {quote(name)} -s https off"
     else:
         is_known = is_among(proxy, CLOUDFLARE)
         who = "Cloudflare" if is_known else f"A proxy or CDN at {proxy}"
         trust = "trust it" if is_known else "trust its addresses, but only if it is yours"
-        fix = f"Have it use HTTPS to this server (Cloudflare: SSL mode Full), or {trust}."
+        fix = f"Configure it to connect over HTTPS (Cloudflare: SSL mode Full), or {trust}."
         networks = ",".join((*trusted, "cloudflare" if is_known else proxy))
         command = f"ood config -s trustedProxies {quote(networks)}"
     return Trouble(

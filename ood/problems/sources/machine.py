@@ -129,11 +129,11 @@ class Processors(Probe):
         if sum(used.values()) >= least * cores and (lasts or not spinning.spinning(self._apps)):
             busiest = max(used, key=used.__getitem__)
             part = min(used[busiest] / cores, 1)
-            cause = f"The sites keep the server's processors busy; {busiest} takes {part:.0%}."
+            cause = f"The apps are overloading the server's CPU; {busiest} uses {part:.0%}."
             return [_busy(cause, f"ood status {quote(busiest)}", SITES_SECONDS)]
         if share < least or shared_paths() or (self._working() and not lasts):
             return []
-        cause = f"The server's processors stay busy, at {share:.0%}."
+        cause = f"The server's CPU usage remains high, at {share:.0%}."
         return [_busy(cause, "top -b -n 1 | head -n 15", OTHERS_SECONDS)]
 
 

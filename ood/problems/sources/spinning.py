@@ -42,13 +42,13 @@ def _trouble(app: NodeApp) -> Trouble | None:
     if not stuck:
         return None
     numbers = listed([str(worker.instance) for worker in stuck])
-    which = f"Worker {numbers} of {app.name} spins" if len(stuck) == 1 else ""
-    sign = "no longer responds" if blocked else "keeps a processor busy, almost without requests"
+    which = f"Worker {numbers} of {app.name} is stuck" if len(stuck) == 1 else ""
+    sign = "the event loop is blocked" if blocked else "high CPU usage with almost no requests"
     seconds = BLOCKED_SECONDS if blocked else BUSY_SECONDS
     return Trouble(
         kind=KIND,
         subject=app.name,
-        cause=f"{which or f'Workers {numbers} of {app.name} spin'}: the program {sign}.",
+        cause=f"{which or f'Workers {numbers} of {app.name} are stuck'}: {sign}.",
         command=f"ood restart {quote(app.name)}",
         apps=(app.name,),
         after_seconds=seconds if app.settings.is_site else BACKGROUND_SECONDS,

@@ -148,7 +148,7 @@ def not_from_proxy() -> LocalReply:
         403,
         "This server can't be visited directly.",
         "trustedProxiesOnly is set, and the client is not in trustedProxies.",
-        "On this machine, use the app's own port.",
+        "On the server itself, use the app's own port.",
     )
 
 

@@ -33,7 +33,7 @@ _REASONS = (
 def mismatch(names: Sequence[str], wanted: str) -> str:
     """Return the error message for a host name mismatch."""
     if not names:
-        return f"its certificate names no host, so it is not for {wanted}"
+        return f"its certificate has no host name, so it is not for {wanted}"
     listed = ", ".join(names[:NAMES_LISTED])
     more = f" and {len(names) - NAMES_LISTED} more" if len(names) > NAMES_LISTED else ""
     return f"its certificate is for {listed}{more}, not for {wanted}"
@@ -55,7 +55,7 @@ def explain_verify_error(
     if number == _NOT_YET:
         return f"{whose} is not valid before {lifetime[0]:%Y-%m-%d %H:%M} UTC"
     if number in _UNKNOWN_ISSUER:
-        where = f"a CA in {ca_file}" if ca_file else "a CA that this machine knows (caFile)"
+        where = f"a CA in {ca_file}" if ca_file else "a CA that this server trusts (caFile)"
         return f"its certificate is not signed by {where}"
     if number == _PURPOSE:
         return f"{whose} is not meant for servers"

@@ -125,7 +125,7 @@ class LoadBalancer:
             hint = f"start it: ood start {quote(self.name)}"
             return UnavailableError(f"{self.name} is stopped", hint, 0)
         return UnavailableError(
-            f"none of the servers of {self.name} responds", f"see: ood status {quote(self.name)}"
+            f"no upstream server of {self.name} responds", f"see: ood status {quote(self.name)}"
         )
 
     # Called by the controller.

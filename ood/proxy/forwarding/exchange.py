@@ -319,7 +319,7 @@ class Exchange(Handler):
         assert upstream is not None
         self._drop_upstream()
         connection = "the reused connection" if upstream.used else "the connection"
-        self._failure = upstream.tls_error or f"it ended {connection} without a response"
+        self._failure = upstream.tls_error or f"it closed {connection} without a response"
         if not upstream.used:  # a reused one may have closed just as the request arrived
             upstream.report_failure(self._failure)
             self._tried = (*self._tried, upstream.worker)

@@ -270,7 +270,7 @@ class WorkerPool:
     def _unavailable(self) -> UnavailableError:
         hint, obstacle = f"see: ood status {quote(self.name)}", self._obstacle
         if obstacle is None:
-            return UnavailableError(f"{self.name} has no worker that answers", hint)
+            return UnavailableError(f"{self.name} has no responding worker", hint)
         return UnavailableError(obstacle.reason, hint, obstacle.retry_seconds)
 
     # -- clients' sockets
@@ -373,7 +373,7 @@ class WorkerPools:
         found = self._apps.get(name) or self._others().get(name)
         if found is None:
             found = WorkerPool(name, self._clock, self._send)
-            found.update(Availability(f"{name} has no program that answers", 0))
+            found.update(Availability(f"{name} has no responding process", 0))
         return found
 
     def worker(self, number: int) -> Worker | None:

@@ -46,7 +46,7 @@ class MachineConnection(ClientConnection):
             request = replace(request, keep_alive=False)
         routed = read_passed_on(request)
         if routed is None:
-            page = localreply.malformed(400, "it does not say whose request it is")
+            page = localreply.malformed(400, "the client's address is missing")
             self._send_page(page, request, close=True)
             return
         self._open(routed.request)

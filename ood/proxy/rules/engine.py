@@ -97,7 +97,9 @@ class RuleEngine:
             return SiteRules(name, app, before, part_of)
         except Exception:
             # Otherwise this site would be open, and no other would get its rules.
-            self.log.failure("{app} is closed, because its rules can't be used", app=name)
+            self.log.failure(
+                "{app} refuses all requests because its rules can't be loaded", app=name
+            )
             return SiteRules(name, CLOSED)
 
     def use_files(self, files: Mapping[str, SiteFiles]) -> None:

@@ -47,7 +47,7 @@ _UNREADABLE = LocalReply(
     "Its file is not world-readable.",
     "To fix that: chmod o+r FILE",
 )
-_NO_ROOT = localreply.unavailable("the site's files can't be read", "Does the app's cwd exist?")
+_NO_ROOT = localreply.unavailable("the app's files can't be read", "Does the app's cwd exist?")
 _METHOD = LocalReply(
     405, "This page can only be read, not changed.", fields=b"Allow: GET, HEAD\r\n"
 )

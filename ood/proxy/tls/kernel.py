@@ -72,7 +72,7 @@ def probe() -> Support:
                 supported.add(cipher.number)
     except OSError as error:
         if error.errno == errno.ENOENT:
-            return Support(frozenset(), "its module tls is not loaded, or was not built")
+            return Support(frozenset(), "the tls module is not loaded, or was not built")
         return Support(frozenset(), error.strerror or str(error))
     return Support(frozenset(supported), "" if supported else "it supports none of the ciphers")
 

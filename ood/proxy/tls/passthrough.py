@@ -66,7 +66,7 @@ class TlsPassthrough(Stream):
     async def _wait(self) -> None:
         try:
             if self._tries > limits.DISPATCH_TRIES_MAX:
-                raise UnavailableError(f"{self._app} accepts no connections")
+                raise UnavailableError(f"{self._app} is not accepting connections")
             await self._context.apps.backends(self._app).when_available()
         except UnavailableError:
             self.close()  # only the app could send a response that its client can read

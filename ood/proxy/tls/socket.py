@@ -156,7 +156,7 @@ class TlsSocket:
                 self._connection._raise_ssl_error(self._ssl, sent)
         except SSL.WantWriteError:
             self._partial = True
-            raise BlockingIOError(errno.EAGAIN, "the kernel takes no more") from None
+            raise BlockingIOError(errno.EAGAIN, "the send buffer is full") from None
         except SSL.Error as error:
             raise self._broken(error) from None
         self._partial = False
@@ -182,7 +182,7 @@ class TlsSocket:
         try:
             self._connection.shutdown()
         except SSL.WantWriteError:
-            raise BlockingIOError(errno.EAGAIN, "the kernel takes no more") from None
+            raise BlockingIOError(errno.EAGAIN, "the send buffer is full") from None
         except SSL.Error:
             pass  # the peer has disconnected
         self._skip_close_notify = True

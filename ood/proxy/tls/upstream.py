@@ -296,7 +296,7 @@ class ClientHandshake:
         except SSL.WantReadError:
             raise BlockingIOError(errno.EAGAIN, "its answer has not come") from None
         except SSL.WantWriteError:
-            raise WriteFirstError(errno.EAGAIN, "the kernel takes no more") from None
+            raise WriteFirstError(errno.EAGAIN, "the send buffer is full") from None
         except SSL.Error as error:
             raise OSError(errno.EPROTO, self._why(connection, error)) from None
         except ValueError as error:

@@ -181,7 +181,7 @@ class AwayTests(AppsCase):
         await one.controller.delete("shop", purge=True)
         for attempt in (self.shop(one), one.controller.machines.prepare_restore("shop")):
             error = await self.fails(ConflictError, attempt)
-            self.assertIn("b has yet to remove the data of the deleted shop", error.message)
+            self.assertIn("b still has the data of the deleted app shop", error.message)
         self.restarted(two)
         await until(lambda: not [key for key in self.shared.values if key.startswith("later/")])
         await self.shop(one)
@@ -210,7 +210,7 @@ class AwayTests(AppsCase):
         one, _ = await self.begin_two()
         self.shared.majority = False
         error = await self.fails(UnavailableError, self.deploy(one))
-        self.assertIn("cut off", error.message)
+        self.assertIn("no quorum", error.message)
         self.assertEqual(copies(one), [self.release()])
 
 

@@ -75,7 +75,7 @@ class PlacementTests(AppsCase):
         error = await self.fails(UnsafeError, self.move(two))
         self.assertIn("shop has data on a (notes.db)", error.message)
         twice, warning = (await self.move(two, overwrite=True))["warnings"]
-        self.assertIn("if a is only cut off, shop keeps running there", twice)
+        self.assertIn("if a is only disconnected, shop also keeps running there", twice)
         self.assertIn("ood config -a shop -s machines a --overwrite", warning)
 
     async def test_files_outside_its_directories_are_left_only_on_request(self) -> None:

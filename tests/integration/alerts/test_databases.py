@@ -116,7 +116,7 @@ class DatabaseTests(WatchedTests):
         url = f"redis://:hidden-word@localhost:{port}"
         self.service.ood("database", "add", "shop", "--url", url)
         filler = fill(disk / "filler")
-        self.told(f"The disk {disk}, with the data of Redis at localhost:{port}, is full", "shop")
+        self.told(f"The disk {disk}, used by Redis at localhost:{port}, is full", "shop")
         filler.unlink()
         self.told(OVER, "The disk")
 

@@ -85,11 +85,11 @@ class DiskTests(WatchedTests):
         with contextlib.suppress(OSError):
             for number in count():
                 (disk / str(number)).touch()
-        mail = self.told(f"The disk {disk}", "is full of files", "shop needs it")
+        mail = self.told(f"The disk {disk}", "is out of inodes", "shop needs it")
         self.assertIn(str(disk), self.follow(mail))
         for path in disk.iterdir():
             path.unlink()
-        self.told(OVER, "full of files")
+        self.told(OVER, "out of inodes")
 
     def test_disk_that_turns_read_only_is_told(self) -> None:
         self.start()
@@ -100,7 +100,7 @@ class DiskTests(WatchedTests):
         subprocess.run(["mount", "--bind", disk, other], check=True)
         self.addCleanup(subprocess.run, ["umount", "--lazy", other], check=True)
         subprocess.run(["mount", "-o", "remount,ro", other], check=True)
-        self.told(f"The disk {disk}", "has turned read-only", "shop needs it")
+        self.told(f"The disk {disk}", "has become read-only", "shop needs it")
         subprocess.run(["mount", "-o", "remount,rw", other], check=True)
         self.told(OVER, "read-only")
 
@@ -109,7 +109,7 @@ class DiskTests(WatchedTests):
         self.start()
         self.service.ood("config", "-s", "backupTo", str(disk / "ood"))
         fill(disk / "filler")
-        self.told(f"The disk {disk}, with the data of backups, is full")
+        self.told(f"The disk {disk}, used by backups, is full")
         token = (self.service.home / "api-token").read_text().strip()
         answer = get(
             self.service.api_port,

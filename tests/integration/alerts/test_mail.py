@@ -152,8 +152,8 @@ class DeliveryTests(MailCase):
         long_ago = wall_time().timestamp() - 5 * 3600
         os.utime(self.service.home / "notify" / "running", (long_ago, long_ago))
         self.service.start()
-        self.server.wait_for("ood was away for about 5 hours", "crashed or was killed")
-        self.assertEqual(len(self.server.matching("was away")), 1)
+        self.server.wait_for("ood was down for about 5 hours", "crashed or was killed")
+        self.assertEqual(len(self.server.matching("was down")), 1)
 
     def test_undelivered_message_is_a_problem_and_arrives_after_a_restart(self) -> None:
         self.service.start()
@@ -165,7 +165,7 @@ class DeliveryTests(MailCase):
         self.service.stop()
         self.server.start()
         self.service.start()
-        self.server.wait_for("ood was away")
+        self.server.wait_for("ood was down")
         wait_until(lambda: "can't notify" not in self.problems(), "the problem is over")
         self.assertEqual(self.server.matching("can't notify"), [])
 
@@ -185,7 +185,7 @@ class DeliveryTests(MailCase):
             (home / "filler").write_bytes(bytes(4 << 20))
         self.server.refusals = ["451 try later"]
         self.service.start()
-        self.server.wait_for("ood was away")
+        self.server.wait_for("ood was down")
 
     def test_heartbeat_is_called_again_and_again_unless_its_check_is_unknown(self) -> None:
         monitor = self.chat()

@@ -56,7 +56,7 @@ class ProblemTests(SynchronousTestCase):
         return [problem for problem in found if problem["kind"] in OWN_KINDS]
 
     def wait_until_over(self, *words: str) -> None:
-        self.mail.wait_for("Over", *words)
+        self.mail.wait_for("Resolved", *words)
         self.assertEqual(self.problems(), [])
 
     def upstream(self, port: int) -> ThreadingHTTPServer:
@@ -76,7 +76,7 @@ class ProblemTests(SynchronousTestCase):
         wait_until(
             lambda: get(service.http_port, "api.localhost").status and self.problems(), "it is seen"
         )
-        self.mail.wait_for(address, "the site is down", "ood status api")
+        self.mail.wait_for(address, "the app is down", "ood status api")
         # The next health check rewords the cause, which must not change during a command.
         wait_until(lambda: "refused" in self.problems()[0]["cause"], "a health check has failed")
         [problem] = self.problems()
@@ -117,12 +117,14 @@ class ProblemTests(SynchronousTestCase):
         service.ood("backup")
         service.ood("backup", "check")
         for command in ("status", "doctor"):
-            self.assertRegex(service.run(command).stdout, "last good one is .* old.*test restore")
+            self.assertRegex(
+                service.run(command).stdout, "last good backup is .* old.*test restore"
+            )
         self.place.rename(self.place.with_name("unmounted"))
         self.assertEqual(service.run("backup").returncode, 1)
         for command in ("status", "doctor"):
             self.assertEqual(service.run(command).stdout.count("Backups have failed"), 1)
-        self.mail.wait_for("Backups have failed", "The last good one is from")
+        self.mail.wait_for("Backups have failed", "The last good backup is from")
         self.place.with_name("unmounted").rename(self.place)
         service.ood("backup")
         self.wait_until_over("Backups")

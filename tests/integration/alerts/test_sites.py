@@ -99,7 +99,7 @@ class SiteTests(WatchedTests):
         self.told(OVER, "blog answers")
         self.assertEqual([found["subject"] for found in self.problems()], ["shop"])
         self.service.ood("stop", "shop")
-        self.told("Over (shop is stopped): shop answers")
+        self.told("Resolved (shop is stopped): ", "shop answers")
 
     def test_site_that_never_responds_is_told_once_a_visitor_has_given_up(self) -> None:
         self.service.add_script("shop", SITE)
@@ -138,7 +138,7 @@ class SiteTests(WatchedTests):
         broken = [self.break_path(site) for site in ("shop", "api")]
         self.assertEqual(get(port, "shop.localhost", "/en", X_Forwarded_Proto="https").status, 500)
         self.told("shop answers", "Its home page fails")
-        self.told("api runs, but is not healthy: GET /up returned 500")
+        self.told("api is running but not healthy: GET /up returned 500")
         for marker in broken:
             marker.unlink()
         self.told(OVER, "shop answers")
@@ -194,7 +194,7 @@ class SiteTests(WatchedTests):
         self.service.add_script("shop", LIMITED, "-s", "healthPath", "/up")
         self.mail.refusals.append("554 5.7.1 This looks like spam")
         self.break_path("shop")
-        self.assertNotIn("last lines", self.told("not healthy", "ood log shop").text)
+        self.assertNotIn("Last log lines", self.told("not healthy", "ood log shop").text)
 
     def test_sites_that_drop_every_connection_are_told(self) -> None:
         for site in ("handed", "proxied"):
@@ -293,7 +293,7 @@ class SiteTests(WatchedTests):
         self.service.run("start", "job")
         self.told("The last run of job has failed", "refused")
         self.service.ood("delete", "job")
-        self.told("Over (job was deleted)", "refused")
+        self.told("Resolved (job was deleted)", "refused")
         self.assertEqual(self.mail.matching(key), [])
 
     def test_former_value_of_a_variable_is_not_mailed_even_after_a_restart(self) -> None:
@@ -322,7 +322,7 @@ class SiteTests(WatchedTests):
         self.service.add_script("shop", SITE)
         self.service.ood("config", "-a", "shop", "-s", "healthPath", "/up")
         broken = self.break_path("shop", "up")
-        self.told("shop runs, but is not healthy: GET /up returned 500")
+        self.told("shop is running but not healthy: GET /up returned 500")
         broken.unlink()
         self.told(OVER, "not healthy")
 
@@ -332,7 +332,7 @@ class SiteTests(WatchedTests):
         self.break_path("shop", "up")
         self.told("not healthy")
         self.service.ood("maintenance", "shop", "on")
-        self.told("Over (shop is in maintenance)")
+        self.told("Resolved (shop is in maintenance)")
 
     def test_health_checks_let_a_site_sleep_even_if_checks_wake_it(self) -> None:
         self.service.add_script("shop", SITE)
@@ -345,9 +345,9 @@ class SiteTests(WatchedTests):
     def test_one_spinning_worker_of_two_is_told_and_the_command_replaces_it(self) -> None:
         self.service.add_script("shop", SITE, "--instances", "2")
         self.service.ood("config", "-a", "shop", "-s", "killTimeout", "1s")
-        for path, sign in (("/spin", "keeps a processor busy"), ("/block", "no longer responds")):
+        for path, sign in (("/spin", "high CPU usage"), ("/block", "event loop is blocked")):
             self.visit("shop", path)
-            mail = self.told("of shop spins", sign)
+            mail = self.told("of shop is stuck", sign)
             self.follow(mail)
             if path == "/spin":
                 self.told(OVER, sign)
@@ -385,4 +385,4 @@ class SiteTests(WatchedTests):
         self.told("blog answers", meanwhile=visit_both)
         self.assertIn("redirect-loop", {found["kind"] for found in self.problems()})
         self.service.ood("stop", "files.example")
-        self.told("Over (files.example is stopped)", "redirect loop")
+        self.told("Resolved (files.example is stopped)", "redirect loop")

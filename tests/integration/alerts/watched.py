@@ -37,7 +37,7 @@ require('http').createServer((request, response) => {
 }).listen(process.env.PORT);
 """
 """Fails for ``/PATH`` while there is a file ``broken-PATH``."""
-OVER = "Over: "
+OVER = "Resolved: "
 
 
 class WatchedTests(SynchronousTestCase):

@@ -105,9 +105,9 @@ class HttpProbeTests(ProbeCase):
     async def test_answer_that_is_not_http_fails_the_probe(self):
         for answer in (b"SSH-2.0\r\n", b"x" * 9999):
             found = await self.probe(self.serve(answer), type="http")
-            self.assertEqual(found, "the answer is not HTTP")
+            self.assertEqual(found, "the response is not HTTP")
         found = await self.probe(self.serve(b""), type="http")
-        self.assertEqual(found, "it closed the connection without an answer")
+        self.assertEqual(found, "it closed the connection without a response")
 
     async def test_silent_server_fails_the_probe_at_the_timeout(self):
         """A server that accepts but never responds fails the probe at the timeout."""
@@ -137,7 +137,7 @@ class ExpectingProbeTests(ProbeCase):
         self.assertIsNone(await self.probe(port, type="tcp", send=r"PING\r\n", expect="PONG"))
         self.assertEqual(self.requests, [b"PING\r\n"])
         found = await self.probe(port, type="tcp", send="PING", expect="OK")
-        self.assertEqual(found, "it closed the connection without an answer")
+        self.assertEqual(found, "it closed the connection without a response")
 
     def datagrams(self, answer):
         """Start a UDP server that replies with ``answer``, or stays silent if it is empty."""
@@ -170,7 +170,7 @@ class ExpectingProbeTests(ProbeCase):
         port = self.datagrams(b"\x01\x02")
         self.assertIsNone(await self.probe(port, type="udp", send="x", expect=r"\x02"))
         found = await self.probe(port, type="udp", send="x", expect="no")
-        self.assertEqual(found, "its answer does not contain no")
+        self.assertEqual(found, "the response does not contain no")
         silent = self.datagrams(b"")
         self.assertIsNone(await self.probe(silent, type="udp"))
         found = await self.probe(silent, type="udp", send="x", timeout=0.2)

@@ -183,7 +183,7 @@ class FreshTests(PartCase):
             secret.chmod(0o644)
             self.begin("shop.ood-test.com", acme_eab_kid="kid-1", acme_eab_key_file=str(secret))
             await self.until(
-                lambda: "others can read" in str(self.part.app_certificate("shop")), "refusal"
+                lambda: "other users can read" in str(self.part.app_certificate("shop")), "refusal"
             )
             self.begin("shop.ood-test.com")
             await self.served("shop.ood-test.com")

@@ -98,7 +98,7 @@ class RollingUpgradeTests(MachinesCase):
         done = self.new.run(*command)
         self.assertEqual(done.returncode, 3, done.stderr)
         (line,) = done.stderr.splitlines()
-        self.assertIn(f"Not in effect on {machine.name}: it doesn't answer", line)
+        self.assertIn(f"Not in effect on {machine.name}: it doesn't respond", line)
 
     def test_commands_take_effect_everywhere_or_say_where_not(self) -> None:
         site = self.new.directory / "site"
@@ -130,7 +130,7 @@ class RollingUpgradeTests(MachinesCase):
         ):
             done = self.new.run(*command)
             self.assertEqual(done.returncode, 1, done.stderr)
-            self.assertIn("update ood on server1 first", done.stderr)
+            self.assertIn("upgrade ood on server1 first", done.stderr)
         self.new.ood("stop", "shop")
         self.assertEqual(self.answer(self.old).status, 503)
         self.old.ood("start", "shop")
@@ -205,7 +205,7 @@ class RollingUpgradeTests(MachinesCase):
         self.assertEqual(self.answer(self.other).status, 200)
         stop = self.history(self.new, "stop_app")[0]
         self.assertEqual(stop["outcome"], "partial")
-        self.assertIn("not in effect on server3: it doesn't answer", stop["detail"])
+        self.assertIn("not in effect on server3: it doesn't respond", stop["detail"])
         again = self.new.run("--json", "stop", "shop")
         (missed,) = json.loads(again.stderr)["notInEffect"]
         self.assertEqual((again.returncode, missed["machine"]), (3, "server3"))

@@ -171,9 +171,9 @@ class MajorityLostTests(MachinesCase):
         two.kill()
         three.kill()
         wait_until(lambda: not one.api("/cluster")["majority"], "the majority is missed")
-        self.assertIn("no majority", one.run("cluster").stdout)
+        self.assertIn("no quorum", one.run("cluster").stdout)
         for refused in (("config", "--set", "accessLog", "combined"), ("cluster", "leave")):
-            self.assertIn("no majority", one.run(*refused).stderr)
+            self.assertIn("no quorum", one.run(*refused).stderr)
         self.assertIn("leave --force", one.run("cluster", "remove", "server2").stderr)
         one.ood("cluster", "leave", "--force")
         one.ood("cluster", "create")

@@ -10,7 +10,7 @@ from tests.integration.cluster.case import SITE, MachinesCase
 from tests.support.machines import Machine
 from tests.support.ood import wait_until
 
-REFUSED = "no majority of the cluster's machines answers"
+REFUSED = "the cluster has no quorum"
 
 
 class PartedTests(MachinesCase):

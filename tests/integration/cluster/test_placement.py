@@ -79,7 +79,7 @@ class PinnedSiteTests(PlacementCase):
         source = self.two.directory / "notes"
         self.write(source, "v1", migrates=True)
         init = ("init", "notes", str(source), "--domain", "notes.example", "-s", "machines")
-        self.assertIn("no machine sever1", self.refused(self.two, *init, "sever1"))
+        self.assertIn("no server sever1", self.refused(self.two, *init, "sever1"))
         self.two.ood(*init, "server1")
         self.two.ood("start", "notes")
         self.assertEqual(self.visit_once(self.three, "notes.example", "/a"), "v1 server1 /a")
@@ -123,12 +123,12 @@ class PinnedSiteTests(PlacementCase):
 
     def machines_cannot_leave_the_data_behind(self) -> None:
         change = ("config", "-a", "notes", "-s", "machines")
-        self.assertIn("no machine sever2", self.refused(self.two, *change, "sever2"))
+        self.assertIn("no server sever2", self.refused(self.two, *change, "sever2"))
         for machines in ("server2", "server1,server2"):
             error = self.refused(self.three, *change, machines)
             self.assertIn("notes has data on server1 (notes.txt)", error)
         done = self.three.run(*change, "server2", "--overwrite")
-        self.assertIn("that stays there", " ".join((done.stdout + done.stderr).split()))
+        self.assertIn("the data stays there", " ".join((done.stdout + done.stderr).split()))
         wait_until(lambda: self.visit_once(self.two, "notes.example") == "v1 server2", "it moved")
 
     def purge_leaves_nothing_on_any_machine(self) -> None:

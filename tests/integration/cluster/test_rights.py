@@ -121,14 +121,14 @@ class StaleMachineTests(RightsCase, ClusterCase):
         self.change(one, "config", "-a", "report", "-s", "machines", "server1")
         self.change(one, "deploy", "shop")
         self.assertEqual(self.noted("shop"), ["server3", "server1"])
-        self.assertIn("lost the majority", deploying.communicate()[1])
+        self.assertIn("lost quorum", deploying.communicate()[1])
         self.assertEqual(deploying.returncode, 1)
         wait_until(lambda: len(self.noted("report")) > 1, "the job runs on its new machine")
         self.assertEqual(self.noted("report")[:2], ["server3", "server1"])
         told = partial(three.run, "status", "report")
-        wait_until(lambda: "waits for a majority" in told().stdout, "the next run waits")
+        wait_until(lambda: "waits for cluster quorum" in told().stdout, "the next run waits")
         wait_until(
-            lambda: "report: a run waits for a majority" in str(three.api("/problems")).lower(),
+            lambda: "report: a run waits for cluster quorum" in str(three.api("/problems")).lower(),
             "that is a problem",
         )
         self.assertPleased(visitor)
@@ -140,7 +140,7 @@ class StaleMachineTests(RightsCase, ClusterCase):
         three.start()
         wait_until(lambda: three.api("/cluster")["waiting"], "it has reached nobody")
         self.assertIn("leave --force", three.run("cluster").stdout)
-        self.assertIn("waits for a majority", three.run("status", "diary").stdout)
+        self.assertIn("waits for cluster quorum", three.run("status", "diary").stdout)
         self.assertIdle(three)
 
     def check_moved_job_is_not_run_as_missed(self) -> None:
@@ -166,7 +166,7 @@ class StaleMachineTests(RightsCase, ClusterCase):
         three.start()
         status = three.run("cluster")
         self.assertEqual(status.returncode, 3)
-        self.assertIn("have removed this one", status.stdout)
+        self.assertIn("was removed from the cluster", status.stdout)
         self.assertIdle(three)
         three.ood("cluster", "leave", "--force")
         wait_until(lambda: self.noted("diary") != self.diary, "it runs its site standalone")

@@ -65,4 +65,4 @@ class SeeingTests(ClusterCase):
         wait_until(lambda: "server2 doesn't answer" in self.first_line(three), "it is missed")
         self.assertEqual(self.row(three), ["online", "1/1", "?", "1/1"])
         self.assertIn("if one more fails, changes are refused", one.run("doctor").stdout)
-        wait_until(lambda: "server2 doesn't answer" in following.read_text(), "who follows knows")
+        wait_until(lambda: "server2 doesn't respond" in following.read_text(), "who follows knows")

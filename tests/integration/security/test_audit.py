@@ -125,11 +125,11 @@ class MalwareTests(AuditTestCase):
         del listed["versions"]["1.2.1"], self.registry.files["/parser/-/parser-1.2.1.tgz"]
         self.registry.files["/parser"] = json.dumps(listed).encode()
         self.registry.advise("parser", POLLUTION, "critical", "=1.2.1", title="Malware in parser")
-        self.assertIn("renew-secrets", self.service.run("audit").stdout)
+        self.assertIn("rotate-secrets", self.service.run("audit").stdout)
         self.assertIn("is malware. Replace it with 1.2.0", self.findings()["parser"]["cause"])
 
         done = self.service.run("update", self.name, "--security")
-        self.assertIn("renew-secrets", done.stdout + done.stderr)
+        self.assertIn("rotate-secrets", done.stdout + done.stderr)
         self.assertEqual(get(self.service.http_port, self.name).body, b"1.2.0\n")
         self.assertEqual(self.findings(), {})
 
@@ -172,8 +172,8 @@ class FindingTests(AuditTestCase):
         status = self.service.run("status")
         self.assertEqual(status.returncode, 3)
         self.assertIn(
-            f"{self.name}: web 15.1.0 has a critical hole: anybody can run programs on this "
-            f"server. Fixed in 15.1.9.\n  ood update {self.name} --security\n",
+            f"{self.name}: web 15.1.0 has a critical vulnerability: an attacker can run programs "
+            f"on this server. Fixed in 15.1.9.\n  ood update {self.name} --security\n",
             status.stdout,
         )
         self.assertNotIn("modern", status.stdout)
@@ -188,7 +188,7 @@ class FindingTests(AuditTestCase):
         self.service.start()
         self.registry.fault = (503, b"")
         audit = self.service.run("audit", self.name)
-        self.assertRegex(audit.stdout, r"not checked for known holes since .* status 503")
+        self.assertRegex(audit.stdout, r"not scanned for vulnerabilities since .* HTTP 503")
         self.assertEqual(self.findings().keys(), {"web", "parser", "packages"})
         self.assertIn("nothing was changed", self.refusal())
 
@@ -291,7 +291,7 @@ class UpdateTests(AuditTestCase):
         publish(self.registry, "web", "15.9.0", "16.0.7")
         self.registry.advise("web", REACT2SHELL, "critical", "<16.0.7")
         refusal = self.refusal()
-        self.assertIn("No version 15.x closes it: a developer has to update to 16.0.7", refusal)
+        self.assertIn("No 15.x version has a patch: a developer has to upgrade to 16.0.7", refusal)
         self.assertIn(f"--acknowledge {REACT2SHELL}", refusal)
         self.assertEqual(len(self.service.json("releases", self.name)["releases"]), 1)
 
@@ -354,7 +354,7 @@ class UpdateTests(AuditTestCase):
         wait_until(self.findings, "the holes are back")
         self.service.ood("deploy", self.name)  # would be refused during another update
         self.assertEqual(self.served(), BEFORE)
-        self.assertIn("web 15.1.0 has a critical hole", events.read_text())
+        self.assertIn("web 15.1.0 has a critical vulnerability", events.read_text())
 
 
 class ManagerCase(AuditTestCase):

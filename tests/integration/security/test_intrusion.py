@@ -50,13 +50,13 @@ class BreakInTests(ConfinedTestCase):
         self.persist(site)
         self.look_around_and_spread(site, neighbour)
         told = (
-            f"has written the executable {site.temporary}/.x/kworker",
-            f"has written the executable {site.data}/kinsing",
+            f"wrote the executable {site.temporary}/.x/kworker",
+            f"wrote the executable {site.data}/kinsing",
             f"tried to run {site.temporary}/.x/kworker, which was blocked",
             f"tried to run {site.data}/kinsing, which was blocked",
-            f"keeps a processor busy with {site.temporary}/spin",
+            f"high CPU usage by {site.temporary}/spin",
         )
-        wait_until(lambda: "keeps a processor busy" in str(self.signs(site)), "it is told", 180)
+        wait_until(lambda: "high CPU usage" in str(self.signs(site)), "it is told", 180)
         status = service.run("status")
         self.assertEqual(status.returncode, 3)
         for text in told:

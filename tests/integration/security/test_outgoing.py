@@ -61,4 +61,4 @@ class OutgoingTests(ConfinedTestCase):
         refused = self.init(self.planned(), allowOutgoing="none", confine=False)
         self.assertIn("allowOutgoing can't be enforced", refused.stderr)
         refused = self.init(self.planned(), allowOutgoing="mail.example:25")
-        self.assertIn("no host names", refused.stderr)
+        self.assertIn("host names aren't supported", refused.stderr)

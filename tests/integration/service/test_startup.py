@@ -68,7 +68,7 @@ class Refused(SynchronousTestCase):
             with socket.create_server(("127.0.0.1", port)):
                 line = self.refused()
             self.assertRegex(line, rf":{port} is in use by .* \(pid {os.getpid()}\)")
-            self.assertIn("stop that, or choose another port", line)
+            self.assertIn("stop that program, or choose another port", line)
         self.service.start()
 
     def test_occupied_port_as_daemon(self) -> None:

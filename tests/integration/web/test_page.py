@@ -518,7 +518,7 @@ class RenewTests(WebPageCase):
         self.show("#/certificates")
         row.get_by_text("waiting").first.wait_for()
         self.button(f"Renew {SHOP}").click()
-        self.page.locator(".toast.bad", has_text="there is no CA to ask").wait_for()
+        self.page.locator(".toast.bad", has_text="no CA is configured").wait_for()
         self.page.evaluate(TIDY)
         self.show("#/settings")
         for key, value in (("acmeDirectory", self.ca.url), ("acmeCaFile", str(self.ca.ca_file))):

@@ -66,7 +66,7 @@ class OddCertificateTests(OutgoingTestCase):
             (NAME, b"api.exampl\0", "can't be read"),
             (NAME, b"*pi.example", "can't be read"),
             (NAME, b"*.*.example", "can't be read"),
-            (_DNS + size + NAME, _EMAIL + size + NAME, "names no host"),
+            (_DNS + size + NAME, _EMAIL + size + NAME, "no host name"),
             (_DNS + size + NAME, _ADDRESS + size + NAME, "can't be read"),
         ):
             self.assertIn(reason, await self.refused(changed(before, after)))

@@ -77,7 +77,7 @@ class TrustTests(OutgoingTestCase):
         self.assertIn("*.wild.example", why)
         self.assertIn("not for b.a.wild.example", why)
         why = await self.refusal(CA.pair(), newest=SSL.TLS1_2_VERSION)
-        self.assertIn("names no host", why)
+        self.assertIn("has no host name", why)
 
     async def test_expired_certificate_is_refused_with_its_date(self) -> None:
         why = await self.refusal(CA.pair(LOOPBACK, ends=-timedelta(days=3)))
@@ -87,7 +87,7 @@ class TrustTests(OutgoingTestCase):
         why = await self.refusal(OTHER_CA.pair(LOOPBACK))
         self.assertEqual(f"its certificate is not signed by a CA in {self.ca}", why)
         why = await self.refusal(GOOD, "serverName=api.example")
-        self.assertIn("not signed by a CA that this machine knows (caFile)", why)
+        self.assertIn("not signed by a CA that this server trusts (caFile)", why)
 
     async def test_the_systems_authorities(self) -> None:
         """Without caFile the system's CAs are trusted, honouring SSL_CERT_FILE."""

@@ -137,14 +137,16 @@ class Admin:
     @deferred
     async def remove(self, name: str) -> None:
         if name not in self._machines:
-            raise NotFoundError(f"there is no machine {name} in this cluster", SEE)
+            raise NotFoundError(f"there is no server {name} in this cluster", SEE)
         if name == self._me.name:
-            raise ConflictError(f"{name} is this machine", "to remove it: ood cluster leave")
+            raise ConflictError(f"{name} is this server", "to remove it: ood cluster leave")
         if await self._responds(name):
-            raise ConflictError(f"{name} still responds", "run on it: sudo ood cluster leave")
+            raise ConflictError(
+                f"{name} still responds", "run on that server: sudo ood cluster leave"
+            )
         if not self._link.values.mirror.has_quorum:
             raise UnavailableError(
-                f"{name} can't be removed while no majority of the machines responds",
+                f"{name} can't be removed while the cluster has no quorum",
                 "if the others are gone for good, start over here: sudo ood cluster leave --force",
             )
         await self._remove_member(self._machines[name])
@@ -166,7 +168,7 @@ class Admin:
             try:
                 await self._rollover.replace()
             except OodError as error:
-                log.warn("the cluster's CA is replaced later: {error}", error=str(error))
+                log.warn("replacing the cluster's CA is postponed: {error}", error=str(error))
 
     async def _remove_member(self, machine: Machine) -> None:
         """Remove a machine from etcd, then from the list of members."""
@@ -193,7 +195,8 @@ class Admin:
         has_quorum = self._link.values.mirror.has_quorum and not removed
         if not (has_quorum or removed or force):
             raise UnavailableError(
-                "no majority of the machines can be reached, and they would still count this one",
+                "the cluster has no quorum, so the other servers would still count this one as a "
+                "member",
                 "if they are gone for good: ood cluster leave --force",
             )
         document = (removed_document if removed else standalone_document)(
@@ -212,7 +215,7 @@ class Admin:
             except OodError as error:
                 self.leaving = False
                 error.hint = (
-                    "try again in a minute; if another machine is gone for good, remove that "
+                    "try again in a minute; if another server is gone for good, remove that "
                     "first: ood cluster"
                 )
                 raise
@@ -263,7 +266,7 @@ async def become_standalone(
     await deferToThread((home.path / MEMBER_FILE).unlink)
     await close()
     await deferToThread(shutil.rmtree, home.path / CLUSTER_DIRECTORY, ignore_errors=True)
-    log.info("this machine is no longer in a cluster")
+    log.info("this server is no longer in a cluster")
     try:
         await renew()
     except UnavailableError as error:

@@ -44,8 +44,8 @@ async def _change_members(
         except (RefusedError, NoAnswerError, UnavailableError) as error:
             if clock.seconds() > end:
                 raise UnavailableError(
-                    f"etcd doesn't change its members: {error.message}",
-                    "see which machines are unreachable: ood cluster",
+                    f"etcd refused the membership change: {error.message}",
+                    "see which servers are unreachable: ood cluster",
                 ) from None
         await deferLater(clock, PAUSE_SECONDS)
 

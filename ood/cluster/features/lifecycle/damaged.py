@@ -97,7 +97,7 @@ class DamagedCluster:
         self.store = FixedStore(
             standalone_document(known, machine) if machine else known, self._error
         )
-        self.log.error("{fault}. Sites keep running without the other machines", fault=str(fault))
+        self.log.error("{fault}. Apps keep running without the other servers", fault=str(fault))
 
     def connect(self, parts: Parts) -> None:
         """Add the problem to every app's status."""

@@ -30,16 +30,16 @@ def check_apps_choice(document: Document, wanted: str, *, witness: bool = False)
     :raises QuestionError: the machine has apps and no choice was made.
     """
     if wanted not in ("", KEEP, REMOVE):
-        raise InvalidError([Fault("apps", "is not right", f"{KEEP}, {REMOVE}")])
+        raise InvalidError([Fault("apps", "is not valid", f"{KEEP}, {REMOVE}")])
     names = [*document.apps, *(one.id for one in document.services)]
     if not names or (wanted and not (witness and wanted == KEEP)):
         return
     shown = ", ".join(names[:NAMES_SHOWN]) + (", ..." if len(names) > NAMES_SHOWN else "")
-    keep = Choice(KEEP, "the cluster takes them over; they run on this machine only, as before")
-    remove = Choice(REMOVE, "the cluster's apps take their place; their files stay")
+    keep = Choice(KEEP, "add them to the cluster; they run on this server only, as before")
+    remove = Choice(REMOVE, "replace them with the cluster's apps; their files are kept")
     choices = (remove,) if witness else (keep, remove)
     raise QuestionError(
-        f"this machine has apps of its own ({shown}); what happens to them?", "apps", choices
+        f"this server already has apps ({shown}); what should happen to them?", "apps", choices
     )
 
 
@@ -57,7 +57,7 @@ def check_namesake(shared: Document, machine: Machine, has_data: Callable[[str],
     if names:
         restore = join(("ood", "restore", *names, "--machine", machine.name))
         raise ConflictError(
-            f"{', '.join(names)} ran on a former machine named {machine.name}, and would run here "
+            f"{', '.join(names)} ran on a former server named {machine.name}, and would run here "
             "without the data",
             f"join under another name (--name NAME), then: {restore}",
         )
@@ -118,7 +118,7 @@ def _reunited(name: str, shared: App, local: App, machine: Machine, former: Form
         return shared
     raise ConflictError(
         f"the cluster also has an app {name}",
-        f"to use the cluster's: --apps {REMOVE}; to keep both, give one another name",
+        f"to use the cluster's: --apps {REMOVE}; to keep both, rename one",
     )
 
 

@@ -149,7 +149,7 @@ class Founder:
         except InvalidError as error:
             raise StoreError(
                 f"the backup can't be used: {error.message}",
-                f"it was written by ood {backup.version}; this machine runs {ood.__version__}",
+                f"it was written by ood {backup.version}; this server runs {ood.__version__}",
             ) from None
         machine = _machine(place)
         local = without(self._store.document, document.apps)
@@ -287,8 +287,8 @@ class Founder:
             await roster.undo_add(machine, pin)
         except OodError as error:
             self.log.warn(
-                "{name} did not join, but the others may count it: {error}; "
-                "on one of them: ood cluster remove {name}",
+                "{name} did not join, but the other servers may list it as a member: {error}; on "
+                "one of them: ood cluster remove {name}",
                 name=machine.name,
                 error=str(error),
             )
@@ -310,8 +310,8 @@ class Founder:
         for port in ports:
             if not port_is_free(port):
                 raise ConflictError(
-                    f"port {port} is in use on this machine, and the cluster needs it",
-                    f"see who listens there: sudo ss -ltnp sport = :{port:d}",
+                    f"port {port} is in use on this server, and the cluster needs it",
+                    f"see what is listening: sudo ss -ltnp sport = :{port:d}",
                 )
         await deferToThread(check_next, str(self._home.path))
 

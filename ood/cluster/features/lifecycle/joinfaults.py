@@ -21,9 +21,9 @@ def check_source_address(machine: Machine, source: str, members: Iterable[Machin
     old = ", ".join(member.name for member in members if is_first_series(member))
     if old and source != machine.address:
         raise ConflictError(
-            f"this machine connects from {source}, not from {machine.address}, which the version "
+            f"this server connects from {source}, not from {machine.address}, which the version "
             f"of ood on {old} doesn't accept",
-            f"update ood on {old} first, or join with --address {quote(source)}",
+            f"upgrade ood on {old} first, or join with --address {quote(source)}",
         )
 
 
@@ -31,12 +31,12 @@ def etcd_failure(reason: str) -> OodError:
     """Return the error for an etcd that has exited, or doesn't get ready."""
     if TOO_OLD in reason:
         return ConflictError(
-            "the version of this machine's etcd is incompatible with the cluster's, which admits "
-            "no older one: Debian 12 has 3.4, Debian 13 has 3.5",
-            "compare etcd --version on both machines, and put the cluster's version from etcd.io "
-            "into /usr/local/bin here; or create the cluster on the machine with the oldest",
+            "the version of this server's etcd is incompatible with the cluster's, which rejects "
+            "older versions: Debian 12 has 3.4, Debian 13 has 3.5",
+            "compare etcd --version on both servers, and put the cluster's version from etcd.io "
+            "into /usr/local/bin here; or create the cluster on the server with the oldest etcd",
         )
     return UnavailableError(
         f"etcd can't be used: {reason}",
-        "the machines must reach each other on TCP ports 2017 to 2019: check firewalls",
+        "the servers must reach each other on TCP ports 2017 to 2019: check firewalls",
     )

@@ -42,12 +42,12 @@ def machine_address(wanted: str | None, interfaces: Mapping[str, Sequence[str]])
     first = [one for one in found if ":" not in one] or list(found)
     if not first:
         raise InvalidError(
-            [Fault("address", "this machine has no address at which others could reach it")],
+            [Fault("address", "this server has no address at which others could reach it")],
             "connect it to a network first",
         )
     if len(first) > 1:
         choices = tuple(Choice(one, found[one]) for one in first)
-        question = "at which address do the other machines reach this one?"
+        question = "at which address do the other servers reach this one?"
         raise QuestionError(question, "address", choices)
     return first[0]
 
@@ -60,13 +60,13 @@ def _check_address(
     except ValueError:
         address = ""
     if not address or all(address not in addresses for addresses in interfaces.values()):
-        allowed = ", ".join(found) or "an address of this machine"
+        allowed = ", ".join(found) or "an address of this server"
         raise InvalidError(
-            [Fault("address", f"{wanted} is not an address of this machine", allowed)]
+            [Fault("address", f"{wanted} is not an address of this server", allowed)]
         )
     if ip_address(address).is_loopback:
         raise InvalidError(
-            [Fault("address", f"no other machine reaches {wanted}", ", ".join(found))]
+            [Fault("address", f"other servers can't reach {wanted}", ", ".join(found))]
         )
     return address
 
@@ -94,14 +94,14 @@ def parse_member(text: str) -> tuple[str, int]:
 
     :raises InvalidError: it is neither a name nor an address.
     """
-    allowed = "a name or an IP address, and maybe a port, as in 10.0.0.1:2017"
+    allowed = "a name or an IP address, with an optional port, as in 10.0.0.1:2017"
     try:
         parts = urlsplit(f"//{text}" if text.count(":") < 2 or "[" in text else f"//[{text}]")
         if parts.hostname and not (parts.path or parts.query or parts.username):
             return parts.hostname, parts.port or MEMBERS_PORT
     except ValueError:
         pass
-    raise InvalidError([Fault("host", f"{text} isn't a machine", allowed)])
+    raise InvalidError([Fault("host", f"{text} isn't a server address", allowed)])
 
 
 def address_towards(host: str, port: int) -> str:
@@ -116,4 +116,4 @@ def address_towards(host: str, port: int) -> str:
             return str(probe.getsockname()[0])
     except OSError as error:
         reason = f"{host} can't be reached: {error.strerror}"
-        raise UnavailableError(reason, "specify the machine's IP address") from None
+        raise UnavailableError(reason, "specify the server's IP address") from None

@@ -135,7 +135,7 @@ class Rollover(BackgroundService):
         try:
             await self.replace()
         except OodError as error:
-            self.log.info("the cluster's CA is replaced later: {error}", error=str(error))
+            self.log.info("replacing the cluster's CA is postponed: {error}", error=str(error))
 
     async def replace(self) -> None:
         """Replace the CA if a removed machine knows its key; wait until all machines switch.
@@ -157,10 +157,10 @@ class Rollover(BackgroundService):
             for step in steps(self._identity.shared_authority(), new, others):
                 for machine in machines:
                     if not lease.held:
-                        raise UnavailableError("this machine has lost the majority")
+                        raise UnavailableError("this server has lost quorum")
                     await self._set(machine, step)
             await self._shared.put({**dict.fromkeys(removed), PRESENT: _pin(new).encode()})
-        self.log.info("the cluster has a new CA, which removed machines don't know")
+        self.log.info("the cluster has a new CA, which removed servers don't know")
 
     async def _until_quiet(self) -> None:
         """Wait until all machines know of the removal: restarts of etcd would delay that."""
@@ -184,7 +184,7 @@ class Rollover(BackgroundService):
         """
         responsive = sorted(self._members.answering)
         if 2 * len(responsive) <= len(self._members.machines):
-            raise UnavailableError("too few machines respond")
+            raise UnavailableError("too few servers respond")
         return responsive
 
     async def _ask(self, machine: str) -> KnownAuthority:

@@ -168,7 +168,7 @@ def _missing(name: str) -> Plain:
         time=stamp(wall_time()),
         instance=-1,
         stream="ood",
-        text=f"{name} doesn't answer: its lines are missing until it does",
+        text=f"{name} doesn't respond: its log lines are missing until it does",
     )
     return {**msgspec.to_builtins(line), "machine": name}
 

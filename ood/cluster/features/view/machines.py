@@ -107,11 +107,11 @@ class OtherMachines:
         machines = self._members.machines
         answering = sum(map(self.answers, machines))
         return [
-            Metric("ood_cluster_machines", "Machines of the cluster.", len(machines), {}),
-            Metric("ood_cluster_machines_answering", "Those that answer.", answering, {}),
+            Metric("ood_cluster_machines", "Servers in the cluster.", len(machines), {}),
+            Metric("ood_cluster_machines_answering", "Servers that respond.", answering, {}),
             Metric(
                 "ood_cluster_majority",
-                "1 if this machine is connected to a majority.",
+                "1 if this server has quorum.",
                 self._shared.majority,
                 {},
             ),

@@ -38,11 +38,13 @@ def machine_troubles(cluster: Plain) -> Iterator[Trouble]:
     )
     causes = {}
     if not cluster["majority"]:
-        text = "No majority of the machines answers: sites run, jobs wait, changes are refused."
+        text = (
+            "The cluster has no quorum: apps keep running, but jobs wait and changes are refused."
+        )
         causes = {"the cluster": text}
     elif next((machine["here"] for machine in able), False):
         causes = {
-            machine["name"]: f"The machine {machine['name']} ({machine['address']}) doesn't answer."
+            machine["name"]: f"Server {machine['name']} ({machine['address']}) doesn't respond."
             for machine in machines
             if not machine["answers"]
         }
@@ -70,7 +72,7 @@ def stranded_troubles(members: IMembers, apps: Mapping[str, App]) -> Iterator[Tr
             kind="machine",
             subject=f"the apps of {machine}",
             apps=tuple(names),
-            cause=f"No machine runs {', '.join(names)}: {machine} is no longer in the cluster.",
+            cause=f"No server runs {', '.join(names)}: {machine} is no longer in the cluster.",
             command=join(("ood", "restore", *names, "--machine", machine)),
         )
 

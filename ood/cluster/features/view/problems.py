@@ -62,7 +62,7 @@ class ProblemReporter(BackgroundService):
         for text in sorted(problems - self._reported):
             self._events.publish("errored", f"{me}: {text}")
         if not problems:
-            self._events.publish("recovered", f"{me}: all programs of the cluster run again")
+            self._events.publish("recovered", f"{me}: all cluster daemons are running again")
         self._reported = problems
         self._withdraw()
         self._withdraw = (

@@ -116,7 +116,7 @@ def mongodb(_login: Login) -> Greeting:
         return Verdict(STRANGER)
     while len(data) < int.from_bytes(data[:4], "little"):
         data = yield b""
-    return Verdict("" if MONGODB_PRIMARY in data else "it takes no writes")
+    return Verdict("" if MONGODB_PRIMARY in data else "it rejects writes")
 
 
 def redis(login: Login) -> Greeting:

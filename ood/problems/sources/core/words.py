@@ -1,4 +1,4 @@
-"""Names, sizes and times in the causes of problems."""
+"""Names and sizes in the causes of problems."""
 
 from __future__ import annotations
 
@@ -24,10 +24,3 @@ def size(count: float) -> str:
     if count >= 1 << 30:
         return f"{count / (1 << 30):.1f} GB"
     return f"{count / (1 << 20):.0f} MB" if count >= 1 << 20 else f"{count / 1024:.0f} KB"
-
-
-def duration(seconds: float) -> str:
-    """Return a rough time, as for a forecast."""
-    if seconds >= 2 * 3600:
-        return f"{seconds / 3600:.0f} hours"
-    return f"{max(seconds / 60, 2):.0f} minutes"

@@ -206,13 +206,13 @@ def _redirect(row: Row) -> tuple[str, str, Redirect]:
     """Return host, path and redirect; an empty host matches any."""
     status = _status(row.rest)
     if not row.target and status != GONE:
-        raise ValueError("it names no target")
+        raise ValueError("it has no target")
     source = parse_url(row.source)
     address = _ADDRESS.match(source)
     host = parse_host(address[1]).removeprefix("www.") if address else ""
     source = (source[address.end() :] or "/") if address else source
     if not source.startswith("/"):
-        raise ValueError(f"{source} is not a path, which begins with /")
+        raise ValueError(f"{source} is not a path that begins with /")
     path, mark, query = source.partition("?")
     if status == GONE:
         return host, parse_path(path) + mark + query, Redirect("", GONE)
@@ -242,6 +242,6 @@ def _status(cells: tuple[str, ...]) -> int:
         status = int(match[1]) if match else named
         if status is not None:
             if status not in (*REDIRECT_STATUSES, GONE):
-                raise ValueError(f"{status} is not the status of a redirect")
+                raise ValueError(f"{status} is not a redirect status")
             return status
     return STATUS_DEFAULT

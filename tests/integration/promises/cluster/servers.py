@@ -19,9 +19,7 @@ from tests.support.vrrp import ADDRESS, has_address
 
 WRITE_SECONDS = 15
 """A client gives up after this time: a machine that has lost power never answers."""
-UNREACHABLE = re.compile(
-    r"majority|server\d\W.{0,20}(?:can't be reached|doesn't (?:respond|answer))"
-)
+UNREACHABLE = re.compile(r"quorum|server\d\W.{0,20}(?:can't be reached|doesn't (?:respond|answer))")
 """How ood refuses a command when machines miss each other's heartbeats."""
 ATTEMPTS = 5
 

@@ -1,0 +1,46 @@
+"""Text for resolved problems, and for stored names that can't be reworded."""
+
+from __future__ import annotations
+
+import re
+from datetime import datetime
+
+from ood.model.monitoring.problems import Problem
+from ood.text.durations import rough_duration
+
+_TERMS = {"sites": "apps", "machines": "servers", "processors": "CPUs", "target": "channel"}
+_OWN_SUBJECTS = frozenset({"unwatched", "processor", "notification"})
+"""Kinds of problems whose subjects contain no name that the admin has chosen."""
+_SUBJECTS = {
+    "certificate": "the certificate for {}",
+    "deployment": "the deployment of {}",
+    "disk": "the disk {}",
+    "unwatched": "monitoring {}",
+    "upstream": "upstream {}",
+}
+"""Phrases by kind, for subjects that are unclear on their own."""
+
+
+def display_name(stored: str) -> str:
+    """Translate a name that is part of stored state or of the API into the manual's terms."""
+    return re.sub(r"\w+", lambda word: _TERMS.get(word[0], word[0]), stored)
+
+
+def resolved(problem: Problem, caveat: str = "") -> str:
+    """Announce the end of a problem. The first sentence becomes the subject of the email.
+
+    It doesn't claim that the subject works: that may have other problems, or have been removed.
+    """
+    assert problem.ended is not None
+    name = display_name(problem.subject) if problem.kind in _OWN_SUBJECTS else problem.subject
+    subject = _SUBJECTS.get(problem.kind, "{}").format(name)
+    since, ended = (
+        datetime.fromisoformat(time.replace("Z", "+00:00"))
+        for time in (problem.since, problem.ended)
+    )
+    lasted = rough_duration((ended - since).total_seconds())
+    label = f"Resolved ({caveat})" if caveat else "Resolved"
+    return (
+        f"{label}: the problem with {subject} is over (lasted {lasted}). "
+        f"The alert was: {problem.cause}"
+    )
