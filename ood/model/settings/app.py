@@ -25,7 +25,7 @@ class AppSettings(SnapshotSettings, frozen=True, kw_only=True):
         Maintenance | None,
         Key(
             MAINTENANCE,
-            "Message and waiting time of maintenance mode.",
+            "Message and retry time shown in maintenance mode.",
             set_by="ood maintenance",
             needs=Needs.NOTHING,
             for_edges=True,
@@ -55,7 +55,7 @@ class AppSettings(SnapshotSettings, frozen=True, kw_only=True):
         NodeChoice | None,
         Key(
             NODE_CHOICE,
-            "The version of Node in use, and what requires it.",
+            "The Node.js version in use, and the file or setting that requires it.",
             set_by="ood config -s node",
             needs=Needs.RESTART,
         ),
@@ -73,7 +73,7 @@ class AppSettings(SnapshotSettings, frozen=True, kw_only=True):
         Mapping[str, str],
         Key(
             program.TEXTS,
-            "Choices made when the sources were examined.",
+            "Answers to the questions that ood asked about the source code.",
             set_by="ood init and ood deploy",
             needs=Needs.NOTHING,
             shape=True,
@@ -83,7 +83,7 @@ class AppSettings(SnapshotSettings, frozen=True, kw_only=True):
         str | None,
         Key(
             APP,
-            "The app that this one is a clone of.",
+            "The app that this app was cloned from.",
             set_by="ood clone",
             needs=Needs.NOTHING,
             for_edges=True,
@@ -93,7 +93,7 @@ class AppSettings(SnapshotSettings, frozen=True, kw_only=True):
         bool,
         Key(
             kinds.BOOLEAN,
-            "False for a clone that was made without its original's secrets.",
+            "False for a clone that was created without its original's secrets.",
             set_by="ood clone",
             needs=Needs.NOTHING,
         ),
@@ -102,7 +102,7 @@ class AppSettings(SnapshotSettings, frozen=True, kw_only=True):
         str,
         Key(
             kinds.TEXT,
-            "A digest of the source and ref that a clone has inherited. Any others are its own.",
+            "Digest of the source and ref that a clone inherited from its original.",
             set_by="ood clone",
             needs=Needs.NOTHING,
         ),
@@ -111,8 +111,8 @@ class AppSettings(SnapshotSettings, frozen=True, kw_only=True):
         tuple[str, ...],
         Key(
             APPS,
-            "Names from before ood rename. Their paths still lead to the app's files, so no other "
-            "app can have them.",
+            "Previous names of the app, recorded by ood rename. Their paths still lead to the "
+            "app's files, so no other app can use these names.",
             needs=Needs.NOTHING,
             for_edges=True,
         ),
@@ -121,7 +121,7 @@ class AppSettings(SnapshotSettings, frozen=True, kw_only=True):
         Mapping[str, str],
         Key(
             program.TEXTS,
-            "Origins of values that no user has set.",
+            "Where each value that no user has set came from.",
             set_by="ood deploy",
             needs=Needs.NOTHING,
         ),

@@ -17,12 +17,12 @@ DAYS_MAX = 365
 _PATTERNS = kinds.list_of(kinds.as_text, "patterns such as feature/*,fix/*")
 _SECRET = checked_text(
     re.compile(r"[!-~]{8,}").fullmatch,
-    "is too short, or has other characters",
+    "is too short or contains invalid characters",
     "at least 8 ASCII characters, without spaces",
 )
 _FORGE_URL = checked_text(
     re.compile(r"https?://[\w.-]+(:\d{1,5})?(/[\w./-]*)?", re.ASCII).fullmatch,
-    "is not a URL without a login",
+    "is not a URL without credentials",
     "a URL such as https://git.example.com",
 )
 
@@ -38,43 +38,58 @@ def _record(kind: ValueType, doc: str) -> Key:
 class PreviewSettings(TaskSettings, frozen=True, kw_only=True):
     preview_branches: Annotated[
         tuple[str, ...],
-        _option(_PATTERNS, "Branches that get a preview; unsetting it removes all previews."),
+        _option(_PATTERNS, "Branches that get a preview. Unsetting this removes all previews."),
     ] = ()
     preview_from: Annotated[
-        str | None, _option(APP, "The app that previews are cloned from; by default this one.")
+        str | None, _option(APP, "App that previews are cloned from; by default this app.")
     ] = None
     preview_data: Annotated[
-        bool, _option(BOOLEAN, "Whether new previews get their original's files and databases.")
+        bool,
+        _option(
+            BOOLEAN, "Whether new previews get a copy of the original app's files and databases."
+        ),
     ] = False
     preview_secrets: Annotated[
-        bool, _option(BOOLEAN, "Whether new previews get their original's environment variables.")
+        bool, _option(BOOLEAN, "Whether new previews get the original app's environment variables.")
     ] = False
     preview_unisolated: Annotated[
-        bool, _option(BOOLEAN, "Whether new previews are no more restricted than their original.")
+        bool,
+        _option(
+            BOOLEAN,
+            "Whether new previews run without isolation, restricted only as the original app is.",
+        ),
     ] = False
     preview_domain: Annotated[
-        str | None, _option(DOMAIN, "Previews are subdomains of this; by default of the app's.")
+        str | None, _option(DOMAIN, "Parent domain of the previews; by default the app's domain.")
     ] = None
     preview_password: Annotated[
         str | None,
-        _option(_SECRET, "The password of all previews; unset it to get a new one.", secret=True),
+        _option(_SECRET, "Password of all previews. Unset it to generate a new one.", secret=True),
     ] = None
     previews_max: Annotated[
         int, _option(kinds.integer(1, PREVIEWS_MAX), "Maximum number of previews.")
     ] = 5
     preview_days: Annotated[
-        int, _option(kinds.integer(1, DAYS_MAX), "Days that a preview lasts without a push.")
+        int,
+        _option(
+            kinds.integer(1, DAYS_MAX),
+            "Number of days without a push after which a preview is removed.",
+        ),
     ] = 7
     preview_size: Annotated[
-        int, _option(kinds.SIZE, "Disk space above which a preview is removed.")
+        int, _option(kinds.SIZE, "Disk usage above which a preview is removed.")
     ] = 3 << 30
     forge_token: Annotated[
         str | None,
-        _option(_SECRET, "The git server's token for previews' commit statuses.", secret=True),
+        _option(
+            _SECRET,
+            "API token of the git server, used to report previews as commit statuses.",
+            secret=True,
+        ),
     ] = None
     forge_url: Annotated[
         str | None,
-        _option(_FORGE_URL, "The git server's home page; by default the host of the source."),
+        _option(_FORGE_URL, "Base URL of the git server; by default the host in source."),
     ] = None
     preview_of: Annotated[str | None, _record(APP, "The app that this one is a preview of.")] = None
     preview_branch: Annotated[str, _record(TEXT, "The branch that this preview shows.")] = ""

@@ -1,4 +1,4 @@
-"""The settings of an app that say what it runs, how, and from which sources."""
+"""App settings for the program, its workers, its sandbox and its source."""
 
 from collections.abc import Mapping
 from typing import Annotated
@@ -39,8 +39,8 @@ class ProgramSettings(
         str,
         Key(
             kinds.choice(*APP_TYPES),
-            "Type of app: node is a server that ood runs, worker a program without a port, job a "
-            "scheduled program; proxy forwards to other servers, static serves files.",
+            "Type of app: node (a web app that ood runs), worker (a program without a port), job "
+            "(a scheduled program), proxy (a reverse proxy) or static (a static site).",
             needs=Needs.RESTART,
             for_edges=True,
             in_project=True,
@@ -54,7 +54,7 @@ class ProgramSettings(
         Key(
             kinds.ABSOLUTE_PATH,
             "Working directory.",
-            default_doc="given or found by `ood init`",
+            default_doc="set by `ood init`",
             needs=Needs.RESTART,
             for_edges=True,
             chooses_node=True,
@@ -106,7 +106,7 @@ class ProgramSettings(
         tuple[str, ...],
         Key(
             program.ARGUMENTS,
-            "Arguments for Node itself.",
+            "Command-line options for Node.js itself.",
             types=PROGRAMS,
             needs=Needs.RESTART,
             in_project=True,
@@ -135,8 +135,8 @@ class ProgramSettings(
         str | None,
         Key(
             NODE_VERSION,
-            "Acceptable versions of Node, such as 22; downloaded if the machine doesn't have one. "
-            "By default what the app's files require (engines, .nvmrc and others).",
+            "Node.js version or range of versions, such as 22; downloaded if it isn't installed. "
+            "By default, the version that the app requires (in engines, .nvmrc or similar).",
             types=BUILT,
             needs=Needs.NOTHING,  # until it changes nodeChoice
             in_project=True,
@@ -166,8 +166,8 @@ class ProgramSettings(
         int | str,
         Key(
             program.INSTANCES,
-            "Number of workers. Within a range it follows the load; with 0-N, the app sleeps "
-            "while nobody visits it.",
+            "Number of workers. A range turns on autoscaling; with 0-N, an idle app scales to "
+            "zero.",
             types=LASTING,
             needs=Needs.NOTHING,
             in_project=True,
@@ -179,8 +179,8 @@ class ProgramSettings(
         int,
         Key(
             kinds.DURATION,
-            "Time without requests and open WebSockets after which an app with instances 0-N "
-            "sleeps.",
+            "Time without requests or open WebSockets after which an app with instances 0-N "
+            "scales to zero.",
             types=(NODE,),
             needs=Needs.NOTHING,
             in_project=True,
@@ -191,7 +191,7 @@ class ProgramSettings(
         bool,
         Key(
             kinds.BOOLEAN,
-            "Whether health checks from outside wake an app and keep it awake, as visitors do.",
+            "Whether external health checks wake a sleeping app and keep it awake.",
             types=(NODE,),
             needs=Needs.NOTHING,
             for_edges=True,
@@ -203,7 +203,7 @@ class ProgramSettings(
         tuple[str, ...],
         Key(
             DOMAINS,
-            "Additional host names of the app.",
+            "Additional domains of the app.",
             types=SITES,
             needs=Needs.NOTHING,
             for_edges=True,
@@ -234,8 +234,8 @@ class ProgramSettings(
         str | None,
         Key(
             USER,
-            "User that the app runs as; by default the owner of its directory. Only root can "
-            "choose another one; new creates one for the app.",
+            "System user that the app runs as; by default the owner of its directory. The value "
+            "new creates a user for the app. Only root can change this.",
             types=BUILT,
             needs=Needs.RESTART,
             chooses_owner=True,
@@ -257,8 +257,8 @@ class ProgramSettings(
         str,
         Key(
             kinds.choice("auto", "guard", "cluster", "never"),
-            "How connections reach Node: handed over by ood's guard module or cluster's channel, "
-            "always proxied (never), or auto.",
+            "How connections reach Node.js: handed off through ood's preload module (guard) or "
+            "the Node.js cluster channel (cluster), always proxied (never), or detected (auto).",
             types=(NODE,),
             needs=Needs.RESTART,
             in_project=True,
@@ -280,7 +280,7 @@ class ProgramSettings(
         int,
         Key(
             kinds.DURATION,
-            "Time a new worker has to start answering.",
+            "How long a new worker can take to start responding.",
             types=LASTING,
             needs=Needs.NOTHING,
             in_project=True,
@@ -291,8 +291,8 @@ class ProgramSettings(
         int,
         Key(
             kinds.DURATION,
-            "Time a worker has to finish its requests when it is stopped, and the same again to "
-            "exit.",
+            "How long a stopping worker can take to finish its requests. It then has the same "
+            "time to exit before it is killed.",
             types=PROGRAMS,
             needs=Needs.NOTHING,
             in_project=True,
@@ -339,8 +339,8 @@ class ProgramSettings(
         int,
         Key(
             kinds.DURATION,
-            "Time a worker can be silent while other visitors wait for it, before it is replaced; "
-            "0 is no limit.",
+            "How long a worker can be unresponsive, with other requests waiting, before it is "
+            "replaced; 0 means no limit.",
             types=(NODE,),
             needs=Needs.NOTHING,
             in_project=True,
@@ -362,7 +362,7 @@ class ProgramSettings(
         int,
         Key(
             kinds.DURATION,
-            "A worker that exits before this time has failed to start properly.",
+            "Minimum uptime of a worker; an earlier exit counts as a failed start.",
             types=LASTING,
             needs=Needs.NOTHING,
             in_project=True,
@@ -373,7 +373,8 @@ class ProgramSettings(
         int,
         Key(
             kinds.integer(1, 1000),
-            "Consecutive exits before minUptime after which the app is errored.",
+            "Number of consecutive failed starts (see minUptime) after which the app is marked as "
+            "errored.",
             types=LASTING,
             needs=Needs.NOTHING,
             in_project=True,
@@ -384,7 +385,7 @@ class ProgramSettings(
         int,
         Key(
             kinds.DURATION,
-            "First delay after an exit before minUptime; it doubles up to 15 s.",
+            "Initial delay after a failed start (see minUptime); it doubles each time, up to 15 s.",
             types=LASTING,
             needs=Needs.NOTHING,
             in_project=True,
@@ -395,7 +396,7 @@ class ProgramSettings(
         int,
         Key(
             kinds.DURATION,
-            "Minimum delay before a worker that died is replaced.",
+            "Minimum delay before a worker that exited is replaced.",
             types=LASTING,
             needs=Needs.NOTHING,
             in_project=True,
@@ -432,7 +433,7 @@ class ProgramSettings(
         float | None,
         Key(
             program.PROCESSORS,
-            "Processor time that a worker and its child processes can use.",
+            "CPU time that a worker and its child processes can use.",
             types=PROGRAMS,
             needs=Needs.RESTART,
             in_project=True,
@@ -443,8 +444,9 @@ class ProgramSettings(
         bool | None,
         Key(
             kinds.BOOLEAN,
-            "Whether a restart starts the new worker before it stops the old one. If not, "
-            "requests wait in between. By default, ood finds out what the app needs.",
+            "Whether a restart starts the new worker before stopping the old one. Set it to false "
+            "for a single-instance app; requests then wait during restarts. If unset, ood detects "
+            "such apps.",
             default_doc="`true` for type node, `false` for type worker",
             types=LASTING,
             needs=Needs.NOTHING,
@@ -455,7 +457,7 @@ class ProgramSettings(
         str | None,
         Key(
             program.SCHEDULE,
-            "When the workers are gracefully restarted.",
+            "Schedule for graceful restarts of the workers.",
             types=LASTING,
             needs=Needs.NOTHING,
             in_project=True,
@@ -466,7 +468,7 @@ class ProgramSettings(
         str | None,
         Key(
             program.SCHEDULE,
-            "When the job runs (type job).",
+            "Schedule of the job (type job).",
             types=(JOB,),
             needs=Needs.NOTHING,
             in_project=True,
@@ -478,7 +480,7 @@ class ProgramSettings(
         Key(
             program.TIMEZONE,
             "Time zone of schedule and cronRestart.",
-            default_doc="the machine's",
+            default_doc="the server's",
             types=PROGRAMS,
             needs=Needs.NOTHING,
             in_project=True,
@@ -488,8 +490,8 @@ class ProgramSettings(
         bool | tuple[str, ...],
         Key(
             program.WATCH,
-            "Whether workers are gracefully restarted when files in cwd change, or only the named "
-            "files and directories.",
+            "Whether to restart the workers gracefully when files in cwd change; or a list of the "
+            "files and directories to watch.",
             types=LASTING,
             needs=Needs.NOTHING,
             in_project=True,
@@ -513,8 +515,8 @@ class ProgramSettings(
         int,
         Key(
             kinds.integer(0, 1),
-            "1 keeps an extra worker without requests, which replaces one that dies; its "
-            "NODE_APP_INSTANCE is a higher number.",
+            "Number of idle standby workers that take over when a worker crashes. A spare has a "
+            "higher NODE_APP_INSTANCE than the other workers.",
             types=(NODE,),
             needs=Needs.NOTHING,
             in_project=True,
@@ -538,7 +540,7 @@ class ProgramSettings(
         tuple[str, ...],
         Key(
             APPS,
-            "Apps that must answer before this one starts; after 30 s it starts anyway.",
+            "Apps that must be responding before this app starts. After 30 s, it starts anyway.",
             types=(NODE, WORKER, PROXY, STATIC),
             needs=Needs.NOTHING,
             group=Group.WORKERS,
@@ -548,9 +550,9 @@ class ProgramSettings(
         str | None,
         Key(
             APP,
-            "The site that this app is a part of, such as its API: it is started, stopped, "
-            "restarted, updated, rolled back and deleted together with the site, whose guards "
-            "cover it. Updates and rollbacks include it only if both have the same source.",
+            "Makes this app a component of another app, for example its API. A component is "
+            "started, stopped, restarted and deleted with that app, and shares its access rules. "
+            "If both have the same source, they are also updated and rolled back together.",
             needs=Needs.NOTHING,
             for_edges=True,
             group=Group.WORKERS,
@@ -560,8 +562,8 @@ class ProgramSettings(
         tuple[int, ...],
         Key(
             program.PORTS,
-            "Ports, among those that the app itself listens on, that other machines can use. "
-            "HTTPS and all request rules don't apply there.",
+            "Ports that the app itself listens on and that are opened to the network. HTTPS and "
+            "request rules don't apply to them.",
             types=(NODE,),
             needs=Needs.NOTHING,
             group=Group.ADDRESSES,
@@ -571,7 +573,7 @@ class ProgramSettings(
         tuple[str, ...],
         Key(
             MACHINES,
-            "Machines of the cluster that the app runs on; by default all except witnesses.",
+            "Cluster members that run the app; by default all except witnesses.",
             needs=Needs.NOTHING,
             for_edges=True,
         ),
@@ -580,7 +582,7 @@ class ProgramSettings(
         str | None,
         Key(
             kinds.TEXT,
-            "Where ood deploy and ood update get new releases from by default.",
+            "Default source of new releases for ood deploy and ood update, such as a git URL.",
             needs=Needs.BUILD,
             shape=True,
         ),
@@ -589,7 +591,7 @@ class ProgramSettings(
         str | None,
         Key(
             program.REF,
-            "Branch, tag or commit of the git repository; by default its default branch.",
+            "Branch, tag or commit to deploy; by default the repository's default branch.",
             needs=Needs.BUILD,
             shape=True,
         ),
@@ -598,7 +600,8 @@ class ProgramSettings(
         bool,
         Key(
             kinds.BOOLEAN,
-            "Whether a push to the git repository deploys it; set up by ood deploy APP --on-push.",
+            "Whether a push to the git repository triggers a deployment; set up by ood deploy APP "
+            "--on-push.",
             needs=Needs.NOTHING,
             basic=Basic(
                 Group.UPDATES,
@@ -612,14 +615,15 @@ class ProgramSettings(
         bool,
         Key(
             kinds.BOOLEAN,
-            "Whether ood closes critical holes in the app's packages, and installs Node's patch "
-            "releases, by itself.",
+            "Whether ood automatically patches critical vulnerabilities in the app's packages and "
+            "installs Node.js patch releases.",
             types=PROGRAMS,
             needs=Needs.NOTHING,
             basic=Basic(
                 Group.UPDATES,
                 "Security updates",
-                "Close critical holes in packages, and install patches of Node, automatically.",
+                "Automatically patch critical vulnerabilities in packages and install Node.js "
+                "patch releases.",
                 types=PROGRAMS,
             ),
         ),
@@ -628,7 +632,7 @@ class ProgramSettings(
         tuple[str, ...],
         Key(
             ADVISORIES,
-            "Advisories that don't concern the app; ood audit APP --acknowledge adds one.",
+            "Security advisories that don't affect the app; added by ood audit APP --acknowledge.",
             types=PROGRAMS,
             needs=Needs.NOTHING,
             group=Group.UPDATES,
@@ -638,7 +642,7 @@ class ProgramSettings(
         str,
         Key(
             program.DIRECTORY,
-            "The app's directory within its sources, if they contain several apps.",
+            "Subdirectory of the source code that contains the app, as in a monorepo.",
             needs=Needs.RESTART | Needs.BUILD,
             in_project=True,
             shape=True,
@@ -648,8 +652,8 @@ class ProgramSettings(
         tuple[str, ...],
         Key(
             program.SHARED,
-            "Files and directories that the app writes to; they are kept in its data directory "
-            "and available in every release.",
+            "Persistent files and directories, such as uploads. They are stored in the app's data "
+            "directory and shared by all releases.",
             needs=Needs.NOTHING,
             in_project=True,
         ),
@@ -658,9 +662,9 @@ class ProgramSettings(
         bool,
         Key(
             kinds.BOOLEAN,
-            "Whether the kernel keeps the app's programs to its own files, and from gaining "
-            "privileges or reaching other apps' ports.",
-            default_doc="`true` for new apps from a source",
+            "Whether the app runs in a sandbox, which restricts it to its own files and prevents "
+            "it from gaining privileges or connecting to other apps' ports.",
+            default_doc="`true` for new apps deployed from a source",
             types=BUILT,
             needs=Needs.RESTART,
             group=Group.PROGRAM,
@@ -670,7 +674,7 @@ class ProgramSettings(
         tuple[str, ...],
         Key(
             program.GRANTED_PATHS,
-            "Further files and directories that a confined app may read.",
+            "Additional files and directories that a sandboxed app may read.",
             types=BUILT,
             needs=Needs.RESTART,
             group=Group.PROGRAM,
@@ -680,7 +684,7 @@ class ProgramSettings(
         tuple[str, ...],
         Key(
             program.GRANTED_PATHS,
-            "Further files and directories that a confined app may read and write.",
+            "Additional files and directories that a sandboxed app may read and write.",
             types=BUILT,
             needs=Needs.RESTART,
             group=Group.PROGRAM,
@@ -690,8 +694,8 @@ class ProgramSettings(
         tuple[str, ...],
         Key(
             program.GRANTED_PATHS,
-            "Further programs, or directories of programs, that a confined app may run, even if "
-            "it can write there.",
+            "Additional programs, or directories of programs, that a sandboxed app may run, even "
+            "if they are writable by the app.",
             types=BUILT,
             needs=Needs.RESTART,
             group=Group.PROGRAM,
@@ -701,8 +705,8 @@ class ProgramSettings(
         tuple[str, ...],
         Key(
             APPS,
-            "Other apps whose own ports a confined app may connect to, besides its parts and "
-            "those in dependsOn.",
+            "Other apps whose ports a sandboxed app may connect to, besides its components and "
+            "the apps in dependsOn.",
             types=BUILT,
             needs=Needs.NOTHING,
             group=Group.PROGRAM,
@@ -724,7 +728,7 @@ class ProgramSettings(
         int | None,
         Key(
             kinds.integer(64, 1 << 22),
-            "Processes and threads that a confined app may have at once.",
+            "Maximum number of processes and threads of a sandboxed app.",
             default_doc="2048, or 64 for each worker",
             types=BUILT,
             needs=Needs.RESTART,
@@ -735,8 +739,8 @@ class ProgramSettings(
         tuple[str, ...],
         Key(
             program.VARIABLE_NAMES,
-            "Further variables in env that the install scripts of a confined app's dependencies "
-            "get.",
+            "Additional environment variables from env that are passed to the install scripts of "
+            "a sandboxed app's dependencies.",
             types=BUILT,
             needs=Needs.BUILD,
             group=Group.PROGRAM,
@@ -746,8 +750,8 @@ class ProgramSettings(
         tuple[str, ...],
         Key(
             program.PACKAGE_NAMES,
-            "Packages that the app loads, but that aren't dependencies in its package.json. Each "
-            "release gets them.",
+            "Packages to install in every release because the app needs them but doesn't list "
+            "them as dependencies in package.json.",
             types=BUILT,
             needs=Needs.BUILD,
             group=Group.PROGRAM,
@@ -797,7 +801,7 @@ class ProgramSettings(
         str | None,
         Key(
             kinds.TEXT,
-            "Shell command that starts a release; with none, ood serves its files.",
+            "Shell command that starts the app; none serves its files as a static site.",
             default_doc="detected",
             types=BUILT,
             needs=Needs.BUILD,
@@ -821,8 +825,8 @@ class ProgramSettings(
         bool | None,
         Key(
             kinds.BOOLEAN,
-            "Whether ood infers anything from source code and examples; if not, it follows only"
-            " settings and configuration files.",
+            "Whether ood infers settings from source code and example files. If false, it uses "
+            "only settings and configuration files.",
             default_doc="true",
             types=BUILT,
             needs=Needs.BUILD,
@@ -834,8 +838,8 @@ class ProgramSettings(
         tuple[str, ...],
         Key(
             program.PLAN_ENTRIES,
-            "Entries of the plan that ood leaves out, such as database:redis, secret:API_KEY or"
-            " edit:localhost.",
+            "Detected entries of the deployment plan to skip, such as database:redis, "
+            "secret:API_KEY or edit:localhost.",
             types=BUILT,
             needs=Needs.BUILD,
             in_project=True,

@@ -27,7 +27,7 @@ class ServiceSettings(
         int | None,
         Key(
             kinds.port(zero=True),
-            "HTTP port (80 for root, otherwise 8080); applied when the service restarts.",
+            "HTTP port (80 for root, otherwise 8080). Requires a restart of the service.",
             default_doc="80 for root, else 8080",
             needs=Needs.RESTART,
             for_edges=True,
@@ -39,7 +39,7 @@ class ServiceSettings(
         int | None,
         Key(
             kinds.port(zero=True),
-            "HTTPS port (443 for root, otherwise 8443); applied when the service restarts.",
+            "HTTPS port (443 for root, otherwise 8443). Requires a restart of the service.",
             default_doc="443 for root, else 8443",
             needs=Needs.RESTART,
             for_edges=True,
@@ -51,8 +51,8 @@ class ServiceSettings(
         str,
         Key(
             kinds.choice("all", "loopback"),
-            "Addresses of httpPort and httpsPort; loopback is for a web server in front of ood "
-            "(docs/guides/behind-nginx.md); applied when the service restarts.",
+            "Addresses that httpPort and httpsPort listen on. Use loopback behind another web "
+            "server (see: ood help behind-nginx). Requires a restart of the service.",
             needs=Needs.RESTART,
             per_machine=True,
             group=Group.PORTS,
@@ -62,7 +62,7 @@ class ServiceSettings(
         int,
         Key(
             kinds.port(),
-            "Port of the API on loopback; applied when the service restarts.",
+            "Loopback port of the API and the web interface. Requires a restart of the service.",
             needs=Needs.RESTART,
             per_machine=True,
             group=Group.PORTS,
@@ -72,8 +72,8 @@ class ServiceSettings(
         int | None,
         Key(
             kinds.integer(1, EDGES_MAX),
-            "Processes that take visitors' connections; by default one for each processor, four "
-            "at most, and one on a machine with less than 1 GB of memory.",
+            "Number of proxy processes; by default one per CPU, up to four, or one on a server "
+            "with less than 1 GB of memory.",
             needs=Needs.NOTHING,
             per_machine=True,
             group=Group.PORTS,
@@ -83,8 +83,8 @@ class ServiceSettings(
         ApiTls | None,
         Key(
             API_TLS,
-            "Address and certificates of the API for other machines; applied when the service "
-            "restarts (docs/guides/remote.md).",
+            "Address and certificates for remote access to the API (see: ood help api). Requires "
+            "a restart of the service.",
             needs=Needs.RESTART,
             per_machine=True,
             group=Group.PORTS,
@@ -94,8 +94,8 @@ class ServiceSettings(
         str | None,
         Key(
             DOMAIN,
-            "Public domain of the web interface and the API, with HTTPS. Logins there need a "
-            "second factor (docs/guides/public.md).",
+            "Public domain that serves the web interface and the API over HTTPS. Logging in there "
+            "requires a second factor (see: ood help access).",
             needs=Needs.NOTHING,
             for_edges=True,
             group=Group.PORTS,
@@ -115,7 +115,7 @@ class ServiceSettings(
         Key(
             kinds.choice("token", "loopback"),
             "Access to /metrics: token requires the API token, loopback allows every program on "
-            "this machine.",
+            "this server.",
             needs=Needs.NOTHING,
             group=Group.PORTS,
         ),
@@ -124,7 +124,7 @@ class ServiceSettings(
         str,
         Key(
             kinds.choice("auto", "ipvs", "userspace"),
-            "Engine of the L4 load balancer (ood lb); applied when the service restarts.",
+            "Engine of the L4 load balancer (ood lb). Requires a restart of the service.",
             needs=Needs.RESTART,
             per_machine=True,
             group=Group.PORTS,
@@ -134,8 +134,8 @@ class ServiceSettings(
         tuple[NotifyTarget, ...],
         Key(
             NOTIFY,
-            "Who is told of problems; ood notify changes it. URLs and passwords are stored in "
-            "full, but shown masked.",
+            "Notification channels, managed with ood notify. URLs and passwords are stored in "
+            "full, but masked when shown.",
             needs=Needs.NOTHING,
             group=Group.NOTIFICATIONS,
             secret=True,
@@ -145,7 +145,7 @@ class ServiceSettings(
         Mapping[str, str],
         Key(
             COMMON_PAGES,
-            "HTML files for errors of unknown hosts, and of apps without their own.",
+            "Custom HTML error pages for unknown hosts, and for apps that have none of their own.",
             needs=Needs.NOTHING,
             for_edges=True,
             group=Group.REQUESTS,
@@ -155,8 +155,8 @@ class ServiceSettings(
         tuple[str, ...],
         Key(
             NETWORKS,
-            "Proxies whose X-Forwarded-* and Forwarded headers are trusted; cloudflare stands "
-            "for its networks.",
+            "Proxies whose X-Forwarded-* and Forwarded headers are trusted; cloudflare stands for "
+            "Cloudflare's networks.",
             needs=Needs.NOTHING,
             for_edges=True,
             group=Group.REQUESTS,
@@ -166,8 +166,8 @@ class ServiceSettings(
         bool,
         Key(
             kinds.BOOLEAN,
-            "Whether httpPort and httpsPort refuse all clients but trustedProxies "
-            "(docs/guides/behind-cloudflare.md).",
+            "Whether httpPort and httpsPort accept connections only from trustedProxies (see: ood "
+            "help behind-cloudflare).",
             needs=Needs.NOTHING,
             for_edges=True,
             group=Group.REQUESTS,
@@ -197,8 +197,7 @@ class ServiceSettings(
         int | None,
         Key(
             kinds.SIZE,
-            "Memory for cached responses and assets, in all processes together; by default a "
-            "sixteenth of the machine's.",
+            "Total memory for cached responses and assets; by default 1/16 of the server's memory.",
             needs=Needs.NOTHING,
             for_edges=True,
             per_machine=True,
@@ -208,9 +207,9 @@ class ServiceSettings(
         int | None,
         Key(
             kinds.SIZE_OR_ZERO,
-            "Memory and swap that must stay available: with less, ood kills a build, or else a "
-            "worker of the largest app. 0 turns this off.",
-            default_doc="a sixteenth of the memory, at most 256M",
+            "Memory and swap that must stay available. Below this, ood kills a build or, failing "
+            "that, a worker of the largest app. 0 turns this off.",
+            default_doc="1/16 of the memory, at most 256M",
             needs=Needs.NOTHING,
             per_machine=True,
         ),
@@ -219,14 +218,20 @@ class ServiceSettings(
         bool | None,
         Key(
             kinds.BOOLEAN,
-            "Whether you accept the CA's terms; without this, no certificates are ordered.",
+            "Whether you accept the terms of service of the certificate authority (CA). No "
+            "certificates are ordered until you do.",
             needs=Needs.NOTHING,
             group=Group.CERTIFICATES,
         ),
     ] = None
     acme_email: Annotated[
         str | None,
-        Key(EMAIL, "Contact address for the CA.", needs=Needs.NOTHING, group=Group.CERTIFICATES),
+        Key(
+            EMAIL,
+            "Contact email address for your account at the CA.",
+            needs=Needs.NOTHING,
+            group=Group.CERTIFICATES,
+        ),
     ] = None
     acme_directory: Annotated[
         str,
@@ -241,7 +246,7 @@ class ServiceSettings(
         tuple[str, ...],
         Key(
             CHALLENGES,
-            "Validation methods; after a failure, the next one is tried.",
+            "ACME challenge types, tried in this order.",
             needs=Needs.NOTHING,
             group=Group.CERTIFICATES,
         ),
@@ -250,8 +255,8 @@ class ServiceSettings(
         tuple[str, ...],
         Key(
             program.ARGUMENTS,
-            "Command that sets DNS records for dns-01 and wildcards; it gets add or remove, name "
-            "and value.",
+            "Command that sets DNS records for dns-01 challenges and wildcard certificates. Its "
+            "arguments are add or remove, the record's name, and its value.",
             needs=Needs.NOTHING,
             group=Group.CERTIFICATES,
             secret=True,
@@ -279,7 +284,7 @@ class ServiceSettings(
         str | None,
         Key(
             kinds.TEXT,
-            "Key ID of your account at the CA, if it requires one.",
+            "Key ID for external account binding (EAB), if the CA requires it.",
             needs=Needs.NOTHING,
             group=Group.CERTIFICATES,
         ),
@@ -288,7 +293,7 @@ class ServiceSettings(
         str | None,
         Key(
             kinds.ABSOLUTE_PATH,
-            "File with the key of that account; must be readable only by ood's user.",
+            "File that contains the EAB key; must be readable only by ood's user.",
             needs=Needs.NOTHING,
             group=Group.CERTIFICATES,
         ),
@@ -306,7 +311,7 @@ class ServiceSettings(
         str | None,
         Key(
             HTTPS_URL,
-            "Mirror of https://nodejs.org/dist, for downloading versions of Node.",
+            "Mirror of https://nodejs.org/dist, for downloading Node.js.",
             needs=Needs.NOTHING,
         ),
     ] = None
@@ -314,7 +319,7 @@ class ServiceSettings(
         int,
         Key(
             kinds.DURATION,
-            "Timeout of each command that installs or builds a site; 0 is no limit.",
+            "Timeout of each command that installs or builds an app; 0 means no limit.",
             needs=Needs.NOTHING,
         ),
     ] = 1_800_000
@@ -322,8 +327,9 @@ class ServiceSettings(
         str | None,
         Key(
             PLACE,
-            "Where backups go; ood backup --to sets it, and shows the recovery key.",
-            default_doc="`/var/backups/ood` for the home `/var/lib/ood`, else in its own home",
+            "Backup repository. Set it with ood backup --to, which also shows the recovery key.",
+            default_doc="`/var/backups/ood` if the state directory is `/var/lib/ood`, otherwise "
+            "inside the state directory",
             needs=Needs.NOTHING,
             per_machine=True,
         ),
@@ -356,8 +362,8 @@ class ServiceSettings(
         bool,
         Key(
             kinds.BOOLEAN,
-            "Whether ood checks for known holes, which sends the names and versions of each app's "
-            "packages to its registry.",
+            "Whether ood scans for known vulnerabilities. A scan sends the names and versions of "
+            "an app's packages to its package registry.",
             needs=Needs.NOTHING,
             group=Group.UPDATES,
         ),

@@ -83,7 +83,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
         tuple[Upstream, ...],
         Key(
             UPSTREAMS,
-            "Servers that requests are forwarded to (type proxy).",
+            "Upstream servers that requests are forwarded to (type proxy).",
             types=SITES,
             needs=Needs.NOTHING,
             for_edges=True,
@@ -95,7 +95,8 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
         str,
         Key(
             kinds.choice("leastConn", "roundRobin", "random", "ipHash", "cookie"),
-            "How the next server is chosen (type proxy); ipHash and cookie do the same as sticky.",
+            "Load balancing method (type proxy); ipHash and cookie are equivalent to setting "
+            "sticky.",
             types=SITES,
             needs=Needs.NOTHING,
             for_edges=True,
@@ -107,8 +108,8 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
         int,
         Key(
             kinds.DURATION,
-            "Interval between health checks of a server (type proxy), which request healthPath or "
-            "only connect; 0 is off.",
+            "Interval between health checks of an upstream server (type proxy); 0 turns them off. "
+            "A check requests healthPath if that is set, and otherwise only connects.",
             types=SITES,
             needs=Needs.NOTHING,
             for_edges=True,
@@ -120,7 +121,8 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
         int,
         Key(
             kinds.integer(1, 1000),
-            "Consecutive failures after which a server gets no requests (type proxy).",
+            "Number of consecutive failures after which an upstream server is considered down "
+            "(type proxy).",
             types=SITES,
             needs=Needs.NOTHING,
             for_edges=True,
@@ -132,7 +134,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
         int,
         Key(
             kinds.DURATION,
-            "How long a server gets no requests after failed ones (type proxy).",
+            "How long an upstream server is considered down after failed requests (type proxy).",
             types=SITES,
             needs=Needs.NOTHING,
             for_edges=True,
@@ -144,8 +146,8 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
         str,
         Key(
             kinds.choice("off", "ip", "cookie"),
-            "Whether clients stay with their worker or server, by address or by a cookie. With a "
-            "cookie, all requests are proxied.",
+            "Sticky sessions: keeps each client on one worker or upstream server, by IP address "
+            "or by cookie. With cookie, all requests are proxied.",
             types=SITES,
             needs=Needs.NOTHING,
             for_edges=True,
@@ -157,7 +159,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
         str,
         Key(
             DIRECTORY,
-            "Directory to serve (type static); by default the app's own.",
+            "Directory to serve (type static); by default the app's directory.",
             types=(STATIC,),
             needs=Needs.NOTHING,
             for_edges=True,
@@ -233,8 +235,9 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
         bool | int,
         Key(
             _CACHE,
-            "Whether ood keeps responses as their Cache-Control allows; with a time also those "
-            "without one, for anonymous visitors. All requests are then proxied.",
+            "Whether ood caches responses according to their Cache-Control header. With a "
+            "duration, responses without that header are also cached, for anonymous visitors. All "
+            "requests are then proxied.",
             types=(NODE, PROXY),
             needs=Needs.NOTHING,
             for_edges=True,
@@ -248,8 +251,8 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
         str,
         Key(
             kinds.choice("auto", "off", "only"),
-            "Plain HTTP: auto redirects browsers to HTTPS if the host has a certificate, off "
-            "never does, only always does.",
+            "When to redirect HTTP to HTTPS: for browsers, once the domain has a certificate "
+            "(auto), never (off), or always (only).",
             types=SITES,
             needs=Needs.NOTHING,
             for_edges=True,
@@ -262,8 +265,8 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
         int,
         Key(
             HSTS,
-            "Whether, and for how long, browsers may only use HTTPS. This can't be revoked before "
-            "it expires.",
+            "HTTP Strict Transport Security: whether, and for how long, browsers must use HTTPS. "
+            "This can't be revoked before it expires.",
             types=SITES,
             needs=Needs.NOTHING,
             for_edges=True,
@@ -290,8 +293,8 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
         str,
         Key(
             DIRECTORY,
-            "Directory with a front end's built pages, relative to the sources. ood serves its "
-            "files, and its index.html for pages that the app doesn't know.",
+            "Directory with a front end's build output, relative to the source code. ood serves "
+            "these files, and falls back to index.html for pages that the app doesn't handle.",
             types=(NODE,),
             needs=Needs.NOTHING,
             for_edges=True,
@@ -306,8 +309,8 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
         Mapping[str, Route],
         Key(
             rule_parsers.ROUTES,
-            "Other apps for requests below a path; strip removes the path, restore adds it again "
-            "to redirects and cookies.",
+            "Path prefixes that are routed to other apps; strip removes the prefix, and restore "
+            "adds it back to redirects and cookies.",
             types=SITES,
             needs=Needs.NOTHING,
             for_edges=True,
@@ -319,14 +322,14 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
         Mapping[str, Redirect],
         Key(
             rule_parsers.REDIRECTS,
-            "Redirects of paths or host names; those of host names keep path and query.",
+            "Redirects for paths or domains. A domain redirect keeps the path and query string.",
             types=SITES,
             needs=Needs.NOTHING,
             for_edges=True,
             in_project=True,
             proxied=True,
             group=Group.ADDRESSES,
-            basic=Basic(Group.ADDRESSES, "Redirects", "From a path or host name to another one."),
+            basic=Basic(Group.ADDRESSES, "Redirects", "Redirect one path or domain to another."),
         ),
     ] = {}
     redirects_file: Annotated[
@@ -348,7 +351,8 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
         Mapping[str, str],
         Key(
             rule_parsers.REWRITES,
-            "Paths that are replaced before the app gets them; the query is kept.",
+            "Paths that are rewritten before the request reaches the app. The query string is "
+            "kept.",
             types=SITES,
             needs=Needs.NOTHING,
             for_edges=True,
@@ -391,8 +395,8 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
         Mapping[str, PathRule],
         Key(
             rule_parsers.RULES,
-            "Overrides some of these settings for requests below a path; headers also for files "
-            "with an extension.",
+            "Per-path overrides of access rules, limits and headers. Headers can also be set by "
+            "file extension.",
             types=SITES,
             needs=Needs.NOTHING,
             for_edges=True,
@@ -421,7 +425,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
             basic=Basic(
                 Group.VISITORS,
                 "Password for visitors",
-                "Visitors need one of these logins to see the site.",
+                "Visitors must log in as one of these users to see the app.",
             ),
             secret=True,
         ),
@@ -430,7 +434,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
         tuple[str, ...],
         Key(
             rule_parsers.PATHS,
-            "Paths that basicAuth protects, with all below them; by default everything.",
+            "Path prefixes that basicAuth protects; by default the whole app.",
             types=SITES,
             needs=Needs.NOTHING,
             for_edges=True,
@@ -444,8 +448,8 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
         tuple[str, ...],
         Key(
             rule_parsers.NETWORKS,
-            "Addresses that have access, and no others. If deny matches too, the longer prefix "
-            "wins.",
+            "IP addresses that are allowed access; all others are denied. If deny also matches, "
+            "the longer prefix wins.",
             types=SITES,
             needs=Needs.NOTHING,
             for_edges=True,
@@ -461,7 +465,8 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
         tuple[str, ...],
         Key(
             rule_parsers.NETWORKS,
-            "Addresses that have no access; wins over allow for the same network.",
+            "IP addresses that are denied access. Takes precedence over allow for the same "
+            "network.",
             types=SITES,
             needs=Needs.NOTHING,
             for_edges=True,
@@ -476,8 +481,8 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
         str,
         Key(
             kinds.TEXT,
-            "File with CA certificates, relative to cwd: only clients with a certificate of these "
-            "CAs have access, over HTTPS.",
+            "File with CA certificates, relative to cwd. Clients must use HTTPS and present a "
+            "certificate issued by one of these CAs.",
             types=SITES,
             needs=Needs.NOTHING,
             for_edges=True,
@@ -506,7 +511,8 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
         int | None,
         Key(
             kinds.integer(1, RATE_MAX),
-            "Requests that a client can send at once; by default the number in rateLimit.",
+            "Number of requests that a client can send in a burst; by default the number in "
+            "rateLimit.",
             types=SITES,
             needs=Needs.NOTHING,
             for_edges=True,
@@ -520,7 +526,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
         tuple[str, ...],
         Key(
             rule_parsers.NETWORKS,
-            "Addresses to which rateLimit doesn't apply.",
+            "IP addresses that are exempt from rateLimit.",
             types=SITES,
             needs=Needs.NOTHING,
             for_edges=True,
@@ -534,7 +540,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
         int | None,
         Key(
             rule_parsers.BODY_SIZE,
-            "Maximum size of a request's body; larger ones get status 413.",
+            "Maximum size of a request body; larger requests get status 413.",
             types=SITES,
             needs=Needs.NOTHING,
             for_edges=True,
@@ -549,8 +555,8 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
         bool,
         Key(
             kinds.BOOLEAN,
-            "Whether the app gets a request only when its whole body has arrived, and with its "
-            "length.",
+            "Whether ood reads the whole request body before passing the request to the app, with "
+            "a Content-Length header.",
             types=SITES,
             needs=Needs.NOTHING,
             for_edges=True,
@@ -563,8 +569,8 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
         int | None,
         Key(
             kinds.DURATION,
-            "Time that the app has to begin its response; then the status is 504. By default "
-            "unlimited.",
+            "How long the app can take to begin its response before ood returns status 504; by "
+            "default unlimited.",
             types=SITES,
             needs=Needs.NOTHING,
             for_edges=True,
@@ -592,7 +598,7 @@ class SiteSettings(ProgramSettings, frozen=True, kw_only=True):
         tuple[str, ...],
         Key(
             rule_parsers.NETWORKS,
-            "Addresses that have access during maintenance.",
+            "IP addresses that bypass maintenance mode.",
             types=SITES,
             needs=Needs.NOTHING,
             for_edges=True,

@@ -39,7 +39,7 @@ class SnapshotSettings(PreviewSettings, frozen=True, kw_only=True):
         Key(
             kinds.choice(ALWAYS, MIGRATIONS, NEVER),
             "When updates and starts take a snapshot of the app's data: always, only before "
-            "migrations, or never. Commands that replace data take one regardless.",
+            "migrations, or never. Commands that replace data always take one.",
             needs=Needs.NOTHING,
             group=Group.SNAPSHOTS,
         ),
@@ -48,7 +48,7 @@ class SnapshotSettings(PreviewSettings, frozen=True, kw_only=True):
         int,
         Key(
             kinds.integer(1, SNAPSHOTS_KEPT_MAX),
-            "Number of snapshots from before updates to keep.",
+            "Number of pre-update snapshots to keep.",
             needs=Needs.NOTHING,
             group=Group.SNAPSHOTS,
         ),
@@ -57,8 +57,8 @@ class SnapshotSettings(PreviewSettings, frozen=True, kw_only=True):
         bool,
         Key(
             kinds.BOOLEAN,
-            "Whether an update stops before a migration if its snapshot fails. ood init sets it "
-            "for apps with a source. On a terminal, ood asks either way.",
+            "Whether an update is aborted if the snapshot before a migration fails. ood init "
+            "turns this on for apps with a source. In a terminal, ood asks either way.",
             needs=Needs.NOTHING,
             group=Group.SNAPSHOTS,
         ),
@@ -67,9 +67,10 @@ class SnapshotSettings(PreviewSettings, frozen=True, kw_only=True):
         bool | None,
         Key(
             kinds.BOOLEAN,
-            "Whether to take a snapshot before a command starts the app. ood sets it when it sees "
-            "a start delete rows. If that is intended, false turns off snapshot and warning.",
-            default_doc="`true` if its code seems to empty tables",
+            "Whether to take a snapshot before a command starts the app. ood turns this on if the "
+            "app deletes rows at startup. If that is intended, set it to false to turn off the "
+            "snapshot and the warning.",
+            default_doc="`true` if the app's code appears to empty tables",
             needs=Needs.NOTHING,
             group=Group.SNAPSHOTS,
         ),
@@ -78,8 +79,9 @@ class SnapshotSettings(PreviewSettings, frozen=True, kw_only=True):
         bool | None,
         Key(
             kinds.BOOLEAN,
-            "Whether an update waits for PostgreSQL's dump even if no migration is pending.",
-            default_doc="`false`; ood sets it when it sees a dump block one of the app's queries",
+            "Whether an update waits for the PostgreSQL dump to finish even if no migration is "
+            "pending.",
+            default_doc="`false`; turned on once a dump has blocked one of the app's queries",
             needs=Needs.NOTHING,
             group=Group.SNAPSHOTS,
         ),
@@ -88,8 +90,9 @@ class SnapshotSettings(PreviewSettings, frozen=True, kw_only=True):
         str,
         Key(
             kinds.choice(OFF, ON, UNISOLATED),
-            "Whether an update with a migration is tried on a temporary clone first, and stops if "
-            "that fails. With unisolated, the clone can connect wherever the app can.",
+            "Whether an update with a migration is first rehearsed on a temporary clone, and "
+            "aborted if that fails. With unisolated, the clone has the same network access as the "
+            "app.",
             needs=Needs.NOTHING,
             group=Group.SNAPSHOTS,
         ),
@@ -111,8 +114,8 @@ class SnapshotSettings(PreviewSettings, frozen=True, kw_only=True):
                 "paths relative to the app's directory or beginning with {data}, such as "
                 "uploads/thumbnails,{data}/cache",
             ),
-            "Files and directories that snapshots and backups leave out. Restoring one of those "
-            "leaves them as they are.",
+            "Files and directories to exclude from snapshots and backups. A restore leaves them "
+            "unchanged.",
             needs=Needs.NOTHING,
             group=Group.SNAPSHOTS,
         ),

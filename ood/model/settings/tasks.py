@@ -15,7 +15,8 @@ class TaskSettings(SiteSettings, frozen=True, kw_only=True):
         Mapping[str, CronJob],
         Key(
             CRON_JOBS,
-            "Shell commands that run as the app on a schedule, by name; ood cron add adds one.",
+            "Cron jobs, by name: shell commands that run on a schedule in the app's environment. "
+            "Add one with ood cron add.",
             types=LASTING,
             needs=Needs.NOTHING,
             for_developers=True,
@@ -27,7 +28,8 @@ class TaskSettings(SiteSettings, frozen=True, kw_only=True):
         Mapping[str, str],
         Key(
             BACKGROUND_WORKERS,
-            "Shell commands that are kept running as the app, by name; ood worker add adds one.",
+            "Background workers, by name: shell commands that are kept running in the app's "
+            "environment. Add one with ood worker add.",
             types=LASTING,
             needs=Needs.NOTHING,
             for_developers=True,
