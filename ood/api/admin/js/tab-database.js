@@ -58,7 +58,7 @@ function load(database) {
 
 function remove(database) {
   const { app, external } = database;
-  const name = databaseName(database), verb = external ? "Forget" : "Remove";
+  const name = databaseName(database), verb = external ? "Detach" : "Remove";
   const confirmation = field("name", `Type ${app} to confirm`, textInput());
   dialog({
     title: `${verb} ${name}?`, ok: verb, tone: "danger", fields: [confirmation],
@@ -66,7 +66,7 @@ function remove(database) {
       : `${app} loses this database with all its data. ood takes a snapshot first.`),
     h("p", "Environment variables with its credentials are removed. Those that came with the app's release remain, but stop working.")),
     allowed: () => confirmation.control.value === app,
-    submit: async () => void run(app, "Removing the database", `${name} was not removed`, async () => replaced(`${external ? "Forgot" : "Removed"} ${name}`, "Not in the snapshot",
+    submit: async () => void run(app, "Removing the database", `${name} was not removed`, async () => replaced(`${external ? "Detached" : "Removed"} ${name}`, "Not in the snapshot",
       await actions.unlessUnsafe(verb, (overwrite) => request("POST", path(database, "remove"), { overwrite })))),
   });
 }
@@ -92,7 +92,7 @@ function card(database) {
   const size = h("dd", "…"), variables = h("dd.code");
   const act = (label, action, more) => button(label, () => action(database), { "aria-label": `${label}: ${name}`, ...more });
   const buttons = [act("Download a dump", dump), !database.machine && act("Load a dump", load),
-    act(database.external ? "Forget" : "Remove", remove, { class: "btn danger" })].filter(Boolean);
+    act(database.external ? "Detach" : "Remove", remove, { class: "btn danger" })].filter(Boolean);
   const fact = (label, value) => h("div", h("dt", label), value);
   let current = null;
   return {
