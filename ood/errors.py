@@ -56,7 +56,7 @@ class OodError(Exception):
         super().__init__(self.message)
 
     def name_app(self, name: str) -> None:
-        """Put an app's name in place of APP, which code that doesn't know it has suggested."""
+        """Replace the placeholder APP in suggested commands with the app's name."""
         self.message, self.hint = (
             _APP.sub(lambda found: found[1] + quote(name), text)
             for text in (self.message, self.hint)
@@ -86,7 +86,7 @@ class ConflictError(OodError):
 
 
 class ChangedError(ConflictError):
-    """A change was made on condition that a value is still as its client read it."""
+    """A conditional update failed, because the value has changed since the client read it."""
 
     code = "changed"
 
@@ -151,7 +151,7 @@ class UnsafeError(ConflictError):
 
 
 class SnapshotFailedError(ConflictError):
-    """An update has stopped before its migration, which no snapshot could undo."""
+    """An update stopped before its migration, because the snapshot failed."""
 
     code = "snapshot_failed"
 
@@ -169,7 +169,7 @@ class MissingPackagesError(OodError):
     def __init__(self, what: str, packages: tuple[str, ...], hint: str = "") -> None:
         """:param hint: how to install it, if the system has no package."""
         super().__init__(
-            f"this machine doesn't have {what}",
+            f"this server doesn't have {what}",
             hint or f"install it: sudo apt install {quote(packages[0])}",
         )
         self.packages = packages

@@ -76,7 +76,7 @@ need_venv() {
     [ "$python" = "$(command -v python3)" ] ||
         package=$("$python" -c 'import sys; print("python3.%d-venv" % sys.version_info[1])')
     apt_install "$package" && return
-    die "this Python can't make virtual environments; run: sudo apt-get install $package"
+    die "this Python can't create virtual environments; run: sudo apt-get install $package"
 }
 
 # find_compiler: check for a C compiler and the headers of $python, and install them if possible.

@@ -21,7 +21,7 @@ async def report_effects(client: ApiClient, output: Output) -> bool:
         paths = [paths[0].partition("?")[0]]
     missed = []
     try:
-        with Progress(output.err, client.clock, "waiting for the other machines"):
+        with Progress(output.err, client.clock, "waiting for the other servers"):
             for path in paths:
                 answer = await client.ask("GET", path, timeout=ANSWER_SECONDS, prefix="")
                 missed += [entry for entry in answer["notInEffect"] if entry not in missed]

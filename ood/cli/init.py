@@ -69,40 +69,42 @@ DECIDING_SETTINGS = ("script", "cwd", *SOURCE_OPTIONS)
 @click.argument("app", type=NEW_APP)
 @click.argument("source", required=False)
 @source_options
-@click.option("--static", metavar="DIR", help="Serve the files of a directory.")
+@click.option("--static", metavar="DIR", help="Serve a directory as a static site.")
 @click.option(
     "--cwd",
     metavar="DIR",
-    help="Run it in this directory, without copying it (default: the current one).",
+    help="Run the app in place in this directory (default: the current one).",
 )
 @click.option("--args", metavar="ARGS", help="Arguments, split as in a shell.")
 @click.option("--interpreter", metavar="X", help="node, npm, none, or another program.")
 @click.option("--instances", metavar="N|max", help="Number of workers.")
-@click.option("--worker", is_flag=True, help="A standalone program without a port. See: ood worker")
-@click.option("--schedule", metavar="CRON", help="A standalone job. For an app's own: ood cron")
+@click.option("--worker", is_flag=True, help="A standalone background worker. See also: ood worker")
+@click.option("--schedule", metavar="CRON", help="A standalone cron job. See also: ood cron")
 @click.option(
-    "--timezone", metavar="ZONE", help="Time zone of the schedule (default: the machine's)."
+    "--timezone", metavar="ZONE", help="Time zone of the schedule (default: the server's)."
 )
 @click.option("--domain", "domains", metavar="NAME", multiple=True, help="An additional host name.")
 @click.option(
-    "--user", metavar="U", help="User to run it as (default for root and a SOURCE: a new one)."
+    "--user",
+    metavar="U",
+    help="User to run the app as (default: a new user, if ood runs as root and there is a SOURCE).",
 )
-@click.option("--port", metavar="N", help="Its own port on 127.0.0.1.")
+@click.option("--port", metavar="N", help="The app's own port on 127.0.0.1.")
 @click.option("--default", "default", is_flag=True, help="Receive requests for unknown hosts.")
-@click.option("--yes", is_flag=True, help="Accept the plan, and confirm that it may run as root.")
+@click.option("--yes", is_flag=True, help="Accept the plan, and allow running as root.")
 @click.option(
     "--upstream",
     "upstreams",
     metavar="ADDRESS",
     multiple=True,
-    help="Forward requests to this server.",
+    help="Proxy requests to this upstream server.",
 )
 def init_command(invocation: Invocation, /, app: str, **options: Any) -> None:
-    """Add an app: detect what to run, and assign a port.
+    """Create an app, detecting how to build and run it.
 
-    SOURCE is a directory, an archive, a git URL or npm:NAME. It is copied, installed and
-    built, and ood deploy and ood update fetch new versions from it. Without SOURCE, the app
-    runs in its own directory.
+    SOURCE is a directory, an archive, a git URL or npm:NAME. It is copied, installed and built; ood
+    update fetches new versions from it later. Without SOURCE, the app runs in place, in the current
+    directory or --cwd.
     """
     add(invocation, app, options)
 
@@ -157,12 +159,13 @@ def add(invocation: Invocation, app: str, options: Mapping[str, Any]) -> None:
     if not invocation.output.json:
         if directory == Path.home():
             invocation.output.say(
-                f"It runs in {directory}, and backups save all of that. For another directory:"
+                f"The app runs in {directory}, so backups include that whole directory. To change "
+                "it:"
             )
             invocation.output.advise(f"  ood config -a {quote(app)} -s cwd DIR")
         if portless:
             invocation.output.say(
-                "It doesn't open a port, so it was added as a worker. If it does:"
+                "No listening port was detected, so this is a background worker. If it serves HTTP:"
             )
             invocation.output.advise(f"  ood config -a {quote(app)} -s type node")
         if saves:
@@ -181,8 +184,8 @@ def _warn_of_site_file(output: Output, app: str, directory: Path) -> None:
     """Say that a directory's own settings, which may be guards, don't apply."""
     if os.path.lexists(directory / OWN_FILE):
         output.remark(
-            f"Warning: {OWN_FILE} is not used, nor any password in it, while the app runs in its "
-            f"own directory. To use it: ood deploy {quote(app)}"
+            f"Warning: {OWN_FILE} is ignored, including any password in it, while the app runs in "
+            f"its own directory. To use it: ood deploy {quote(app)}"
         )
 
 
@@ -301,12 +304,12 @@ def _show_next_steps(
 ) -> None:
     say, advise = invocation.output.say, invocation.output.advise
     if found is not None and found.uninstalled:
-        say("Its dependencies are not installed. To deploy a copy with them:")
+        say("The app's dependencies are not installed. To install them in a release:")
         advise(f"  ood deploy {quote(app)}")
     if scheduled:
         advise(
-            f"Its schedule is active (ood status {quote(app)}). "
-            f"To run it now: ood start {quote(app)}"
+            f"The schedule is active (ood status {quote(app)}). To run it now: ood start "
+            f"{quote(app)}"
         )
         return
     advise(f"Next: ood start {quote(app)}")
@@ -353,7 +356,7 @@ def _node(choice: Mapping[str, Any] | None) -> str:
     """Describe the selected Node and why it was chosen; empty if irrelevant."""
     if choice is None:
         return ""
-    which = "the machine's own" if choice["version"] == "system" else choice["version"]
+    which = "the system's" if choice["version"] == "system" else choice["version"]
     return f"{which} ({choice.get('lacking') or choice.get('because')})"
 
 

@@ -160,7 +160,7 @@ def _report_bug(output: Output, error: Exception) -> None:
 def _report_write_error(output: Output, error: OSError) -> int:
     """Report an output error, unless the reader has gone away, as with ``| head``."""
     if error.errno != errno.EPIPE:
-        output.err.write(f"ood: can't write the results: {error.strerror}\n")
+        output.err.write(f"ood: can't write the output: {error.strerror}\n")
     # otherwise the interpreter would report the unwritten buffer when it exits
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
     return FAILED

@@ -118,7 +118,7 @@ async def install(output: Output, package: Package, missing: OodError) -> None:
     try:
         await deferToThread(_install, package, _run, "sudo")
     except CancelledError:  # the reactor waits for its threads
-        output.remark(f"Waiting until {package.name} is installed: apt must not be cut off ...")
+        output.remark(f"Waiting until {package.name} is installed: apt must not be interrupted ...")
         raise
 
 

@@ -57,7 +57,7 @@ def common(function: F) -> F:
         metavar="DIR",
         expose_value=False,
         callback=_set_home,
-        help="Home of the service  [env: OOD_HOME]",
+        help="State directory.  [env: OOD_HOME]",
     )
     host = click.option(
         "--host",
@@ -65,7 +65,7 @@ def common(function: F) -> F:
         metavar="USER@SERVER",
         expose_value=False,
         callback=_set_host,
-        help="Control ood on another machine over SSH.",
+        help="Control ood on a remote server over SSH.",
     )
     as_json = click.option(
         "--json",
@@ -107,7 +107,7 @@ def common(function: F) -> F:
 @common
 @click.pass_context
 def ood(ctx: click.Context) -> None:
-    """Run Node.js sites and apps: install, watch and update them without interruption."""
+    """Deploy, run and monitor Node.js apps."""
     if ctx.invoked_subcommand is None:
         click.echo(ctx.get_help())
 

@@ -91,8 +91,8 @@ class CommandContext:
     def unstoppable(self, what: str, app: str) -> Iterator[None]:
         """Say, if the user interrupts the block, that the service goes on with a site's data."""
         self.invocation.if_interrupted = (
-            f"{what} continues in the background. To see whether it has replaced the data, and the "
-            f"snapshot to undo that: ood snapshots {quote(app)}"
+            f"{what} continues in the background. To see whether it has replaced the data, and "
+            f"which snapshot undoes that: ood snapshots {quote(app)}"
         )
         try:
             yield
@@ -146,7 +146,7 @@ class Invocation:
             hint = f"run it there: ssh {quote(self.host)} ood {command}"
             if self.is_by_url:
                 hint = f"run it on the server, without {URL_VARIABLE}"
-            raise LocalOnlyError(f"ood {command} only works on the local machine", hint)
+            raise LocalOnlyError(f"ood {command} only works on the server itself", hint)
 
     def run(self, work: Work) -> None:
         """Run a command to completion.

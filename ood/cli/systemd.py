@@ -18,7 +18,7 @@ UNIT_NAME = "ood.service"
 WRITTEN = '# Written by "ood install"; "ood install --uninstall" removes it.'
 PACKAGED = "# Belongs to the Debian package ood."
 HIDING_FILE = f"{UNIT_NAME}.d/ood-processes.conf"
-HIDING = f"{WRITTEN}\n# Sites see only their own processes.\n[Service]\nProtectProc=invisible\n"
+HIDING = f"{WRITTEN}\n# Apps see only their own processes.\n[Service]\nProtectProc=invisible\n"
 """Only a new installation gets this: a site that runs already may list the machine's processes."""
 OPEN_FILES_MAX = 1_048_576
 """Open files of ood and of each worker: a busy site has a socket for every visitor."""

@@ -82,7 +82,7 @@ class AccessTests(SynchronousTestCase):
         """The token is not sent to another user's program that took the port."""
         stranger = os.geteuid() + 12345
         self.listen(row("0100007F", DEFAULT_PORT, stranger))
-        self.assertIn("is held by a program of", self.refused())
+        self.assertIn("is in use by a program of", self.refused())
 
     def test_listener_of_another_user_is_detected(self) -> None:
         """``is_taken`` detects another user's listener, as needed when a command outlives a
@@ -102,7 +102,7 @@ class AccessTests(SynchronousTestCase):
         """Without a listener, the error names the home and the command to start the service."""
         self.listen(row("0100007F", DEFAULT_PORT, os.geteuid(), "01"))
         text = self.refused()
-        self.assertIn(f"not running for the home {self.home}", text)
+        self.assertIn(f"not running (state directory: {self.home}", text)
         self.assertIn(f"twistd -n ood --home {self.home}", text)
 
     def test_kernel_that_does_not_tell(self) -> None:
@@ -125,13 +125,13 @@ class AccessTests(SynchronousTestCase):
 
     def test_user_without_a_home_is_pointed_to_the_system_home(self) -> None:
         self.system_home.mkdir()
-        self.assertIn(f"there is one in {self.system_home}", self.refused(self.home / "missing"))
+        self.assertIn(f"there is one at {self.system_home}", self.refused(self.home / "missing"))
 
     def test_unrelated_directory_is_not_accepted_as_a_home(self) -> None:
         other = Path(self.mktemp()).absolute()
         other.mkdir()
         (other / "letters").mkdir()
-        self.assertIn("is not a home of ood", self.refused(other))
+        self.assertIn("is not an ood state directory", self.refused(other))
 
     def test_unreadable_token_suggests_sudo(self) -> None:
         """An unreadable token causes an error that says who can read it and suggests sudo."""

@@ -23,11 +23,11 @@ class SentenceTests(SynchronousTestCase):
                 False,
                 {"good": NIGHT, "checked": NIGHT},
             ),
-            ("on this machine only", False, {"good": NIGHT, "same_machine": True}),
+            ("only on this server", False, {"good": NIGHT, "same_machine": True}),
             ("There are no backups", False, {"state": "none"}),
             ("Backups: off", False, {"state": "off"}),
             (
-                "failed 10h 0m ago, the last good one is 4d 0h old: no room (buy a disk)",
+                "failed 10h 0m ago (the last good one is 4d 0h old): no room (buy a disk)",
                 True,
                 {
                     "state": "failed",
@@ -37,7 +37,7 @@ class SentenceTests(SynchronousTestCase):
                     "hint": "buy a disk",
                 },
             ),
-            ("late, there is none yet", True, {"state": "late"}),
+            ("overdue (there is none yet)", True, {"state": "late"}),
         ):
             status = BackupStatus(**{"state": "good", "place": "/disk", **values})
             plain = msgspec.to_builtins(status)

@@ -27,7 +27,7 @@ class SilentTests(TestCase):
         return ""
 
     async def check(self) -> None:
-        self.assertEqual(await self.ask(), "ood doesn't respond in time")
+        self.assertEqual(await self.ask(), "ood didn't respond in time")
 
     def test_silence_is_reported_as_a_timeout(self) -> Deferred[None]:
         """The error reports a timeout, not a lost connection."""

@@ -162,11 +162,16 @@ class InitTests(CliCase):
         home.mkdir()
         self.patch(os, "environ", {**os.environ, "HOME": str(home)})
         line = ("--script", "/bin/sh", "--interpreter", "none")
-        self.assertIn("backups save all", self.ood("init", "job", "--cwd", str(home), *line).out)
+        self.assertIn(
+            "backups include that whole directory",
+            self.ood("init", "job", "--cwd", str(home), *line).out,
+        )
         self.assertEqual(str(home), self.controller.document.apps["job"].cwd)
         changed = self.ood("config", "-a", "job", "-s", "cwd", str(home.parent))
         self.assertEqual(changed.status, 0, changed.err)
-        self.assertNotIn("backups save all", self.ood("init", "other", *line).out)
+        self.assertNotIn(
+            "backups include that whole directory", self.ood("init", "other", *line).out
+        )
 
     def test_every_option_reaches_the_configuration(self) -> None:
         line = (
@@ -364,7 +369,7 @@ class StatusTests(CliCase):
     def test_single_app_is_shown_in_detail(self) -> None:
         self.ood("start", "shop.example")
         out = self.ood("status", "shop.example").out
-        for text in ("/srv/shop", "http://127.0.0.1:3001/", "4001", "guard"):
+        for text in ("/srv/shop", "http://127.0.0.1:3001/", "4001", "preload"):
             self.assertIn(text, out)
 
     def test_apps_are_listed_in_the_order_of_the_arguments(self) -> None:

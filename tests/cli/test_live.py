@@ -163,7 +163,7 @@ class AsWantedTests(CliCase):
         status = plain(app("shop", worker(), worker(1, reason=HELD)))
         self.assertEqual(one_line_status(status), "shop is online, 1 worker.")
         self.assertEqual(
-            list(remarks(status)), ["worker 1 gets no requests: other workers serve them"]
+            list(remarks(status)), ["worker 1 is on standby: other workers serve the requests"]
         )
 
     def test_where_the_reason_is(self) -> None:

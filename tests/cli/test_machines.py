@@ -60,7 +60,7 @@ shop.example  online      2/2      2/2      2/2  9.0%  300.0 MB         0.0
         self.cluster.members[0].away("server3")
         for terminal in (False, True):
             result = self.ood("status", terminal=terminal)
-            self.assertEqual(result.out.splitlines()[0], "server3 doesn't answer (10.0.0.3)")
+            self.assertEqual(result.out.splitlines()[0], "server3 doesn't respond (10.0.0.3)")
             self.assertRegex(result.out, r"shop\.example +\S*online\S* +2/2 +2/2 +\?")
             self.assertEqual(result.status, 3)
         self.assertEqual(self.ood("status", "shop.example").status, 3)
@@ -68,14 +68,14 @@ shop.example  online      2/2      2/2      2/2  9.0%  300.0 MB         0.0
     def test_workers_are_listed_with_their_machines(self) -> None:
         out = self.ood("status", "shop.example").out
         self.assertIn("shop.example is online, 6 workers", out)
-        self.assertIn("machines    server1 2/2  server2 2/2  server3 2/2", out)
-        self.assertRegex(out, r"(?m)^machine +instance .*\nserver1 +0 +4001")
+        self.assertIn("servers     server1 2/2  server2 2/2  server3 2/2", out)
+        self.assertRegex(out, r"(?m)^server +instance .*\nserver1 +0 +4001")
 
     def test_status_warns_that_changes_are_refused_without_a_majority(self) -> None:
         self.cluster.shared.majority = False
         self.cluster.members[0].away("server1", "server2", "server3")
         lines = self.ood("status").out.splitlines()
-        self.assertEqual(lines[0], "server2 doesn't answer (10.0.0.2)")
+        self.assertEqual(lines[0], "server2 doesn't respond (10.0.0.2)")
         self.assertIn("changes are refused", lines[2])
         self.assertRegex(lines[4], r"^shop\.example +online +2/2 +\? +\?")
 
@@ -131,7 +131,7 @@ class PastTests(ClusterCase):
     def test_warning_says_that_an_unreachable_machine_is_missing(self) -> None:
         """A warning says that an unreachable machine's log lines or deaths are missing."""
         self.cluster.members[0].away("server3")
-        for arguments, what in ((("log",), "lines"), (("why",), "deaths")):
-            expected = f"server3 doesn't answer: its {what} are missing\n"
+        for arguments, what in ((("log",), "lines"), (("why",), "crashes")):
+            expected = f"server3 doesn't respond, so its {what} are not shown\n"
             for app in ((), ("shop.example",)):
                 self.assertEqual(self.ood(*arguments, *app).err, expected, (arguments, app))

@@ -17,7 +17,7 @@ class NotifyTests(CliCase):
 
     def test_targets_are_listed_with_webhook_urls_masked(self) -> None:
         """Targets are listed, with webhook URLs masked after the host."""
-        self.assertIn("No notifications", self.ood("notify").out)
+        self.assertIn("No notification channels", self.ood("notify").out)
         out = self.set_targets({"webhook": HOOK}, {"command": ["/bin/page"], "events": ["death"]})
         out += self.ood("notify").out + self.ood("config", "--get", "notify").out
         out += self.ood("config", "--get", "--json").out
@@ -35,7 +35,7 @@ class NotifyTests(CliCase):
     def test_result_of_each_target_is_reported(self) -> None:
         """``--test`` reports each target's result and fails if any target fails."""
         result = self.ood("notify", "--test")
-        self.assertEqual((result.status, "no notifications" in result.err), (1, True))
+        self.assertEqual((result.status, "no notification channels" in result.err), (1, True))
         self.set_targets({"webhook": HOOK})
         self.assertEqual(self.ood("notify", "--test").status, 0)
         self.set_targets({"webhook": HOOK}, {"command": ["/bin/fail"]})

@@ -125,7 +125,7 @@ class UnattendedTests(CliCase):
     def is_asked(self, *options: str) -> bool:
         result = self.ood("init", "blog", "/srv/blog", *options, terminal=True)
         self.assertIn("blog is ready", result.out, result.err)
-        return "Enter accepts" in result.err
+        return "Enter to accept" in result.err
 
     def test_script_continues_and_can_be_repeated(self) -> None:
         self.assertEqual([self.is_asked(), self.is_asked()], [True, False])

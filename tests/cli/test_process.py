@@ -44,7 +44,7 @@ class ProcessTests(ProcessCase):
     async def test_nowhere_to_write(self) -> None:
         """A closed or full stdout causes at most a one-line error, never a traceback."""
         self.assertEqual(await self.shell("ood status >&-"), "0\n")
-        full = "ood: can't write the results: No space left on device\n1\n"
+        full = "ood: can't write the output: No space left on device\n1\n"
         for line in ("ood status", "ood help", "ood --json status"):
             self.assertEqual(await self.shell(f"{line} >/dev/full"), full)
         self.assertEqual(await self.shell("ood nothing 2>&-"), "2\n")
@@ -88,7 +88,7 @@ class ProcessTests(ProcessCase):
         await self.service.stopService()
         status, _, err = await self.ood("status")
         self.assertEqual((status, err.count("\n")), (1, 1))
-        self.assertIn(f"not running for the home {self.home}", err)
+        self.assertIn(f"not running (state directory: {self.home}", err)
         self.assertIn(f"twistd -n ood --home {self.home}", err)
 
     async def test_settings_while_it_does_not_run(self) -> None:
@@ -176,7 +176,7 @@ class ProcessTests(ProcessCase):
             await command.until(step.encode())
             command.transport.signalProcess(signal.SIGINT)
             self.assertEqual(await command.ended, 130)
-            self.assertEqual(b"will be completed anyway" in command.out, said)
+            self.assertEqual(b"will finish anyway" in command.out, said)
 
     async def test_command_exits_silently_when_its_stdout_is_closed(self) -> None:
         """The command exits silently when its stdout is closed, as in ``ood log -f | head``."""

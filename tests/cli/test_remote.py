@@ -115,7 +115,7 @@ class RemoteTests(ProcessCase):
         """``ood web`` tunnels the remote API's port number, and fails if that is taken locally."""
         taken = await self.remote("web", "--no-open")  # the service has this port already
         self.assertEqual(taken[0], 1)
-        self.assertIn("no tunnel to other", taken[2])
+        self.assertIn("can't open a tunnel to other", taken[2])
 
     async def test_connection_and_login_failures_are_explained_in_one_line(self) -> None:
         for host, words in (
@@ -132,7 +132,7 @@ class RemoteTests(ProcessCase):
         (self.home / "run" / "api.json").unlink()
         status, _, err = await self.remote("status")
         self.assertEqual(status, 1)
-        self.assertIn(f"ood is not running on other (home {self.home})", err)
+        self.assertIn(f"ood is not running on other (state directory: {self.home})", err)
         (self.home / "api-token").unlink()
         status, _, err = await self.remote("status")
         self.assertEqual(status, 1)
@@ -147,7 +147,7 @@ class RemoteTests(ProcessCase):
             self.assertIn(f"ssh other ood {line.split()[0]}", err)
         status, _, err = await self.remote("deploy", "shop.example", ".")
         self.assertEqual(status, 1)
-        self.assertIn("is on this machine", err)
+        self.assertIn("is a local path", err)
 
 
 class ScriptTests(SynchronousTestCase):

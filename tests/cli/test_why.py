@@ -104,7 +104,7 @@ GET /1 was being served.
         self.controller.dead = DeathList(deaths=(DEATH,) * 5)
         out = self.ood("why", "shop.example").out
         self.assertEqual(out.count("process 4711"), 3)
-        self.assertIn("2 earlier deaths: ood why shop.example -n 5", out)
+        self.assertIn("2 earlier crashes: ood why shop.example -n 5", out)
         first = replace(DEATH, cause="native", explanation="how it began")
         self.controller.dead = DeathList(deaths=(*(DEATH,) * 9, first))
         self.assertIn("how it began", self.ood("why", "shop.example").out)
@@ -123,14 +123,14 @@ GET /1 was being served.
     def test_app_without_deaths_is_reported_as_such(self) -> None:
         """An app without deaths is reported as such, and an unknown app is an error."""
         self.assertEqual(
-            self.ood("why", "shop.example").out, "No worker of shop.example has died.\n"
+            self.ood("why", "shop.example").out, "No worker of shop.example has crashed.\n"
         )
         result = self.ood("why", "nobody")
         self.assertEqual((result.status, result.out), (1, ""))
         self.assertIn("there is no app nobody", result.err)
 
     def test_latest_deaths_of_all_apps_are_shown_without_an_app_name(self) -> None:
-        self.assertEqual(self.ood("why").out, "No worker has died.\n")
+        self.assertEqual(self.ood("why").out, "No worker has crashed.\n")
         self.controller.dead = DeathList(deaths=(DEATH,))
         self.ood("init", "blog", "--cwd", "/", "--script", "x")
         found = self.ood("why", "--json").value["deaths"]

@@ -98,7 +98,7 @@ class ExceptionTests(ConfinedTestCase):
         failed = self.service.run("restart", site.name)
         self.assertIn(f"not allowed to read {file}", failed.stderr)
         self.assertEqual(site.tries("pid"), worker)
-        self.assertIn("still has workers that are not confined", self.finding(site)["text"])
+        self.assertIn("still has workers that are not sandboxed", self.finding(site)["text"])
 
         site.set("allowWrite", file.parent)
         self.service.ood("restart", site.name)

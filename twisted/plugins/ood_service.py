@@ -10,6 +10,6 @@ from twisted.application.service import ServiceMaker
 oodService = ServiceMaker(  # type: ignore[no-untyped-call]
     "ood",
     "ood.service",
-    "Run Node.js sites: process manager, reverse proxy and API in one service.",
+    "Run Node.js apps: process manager, reverse proxy and API in one service.",
     "ood",
 )

@@ -18,8 +18,8 @@ from ood.cli.session import CommandContext
 
 token = group(
     "token",
-    "Manage API tokens, with which a CI job or a developer's laptop deploys some apps.\n\n"
-    "To use one, see: ood help ci",
+    "Manage API tokens for CI jobs and developers.\n\nA token is limited to the apps that you "
+    "specify. To use one, see: ood help ci",
     "ood token add github --app example.com --expires 90d",
     "ood token revoke github",
     default="list",
@@ -53,14 +53,20 @@ async def list_tokens(session: CommandContext) -> None:
 )
 @click.argument("name")
 @click.option(
-    "-a", "--app", "apps", type=APP, multiple=True, required=True, help="An app that it is for."
+    "-a",
+    "--app",
+    "apps",
+    type=APP,
+    multiple=True,
+    required=True,
+    help="Grant access to this app; may be repeated.",
 )
-@click.option("--read-only", is_flag=True, help="Make it a viewer, not a developer.")
+@click.option("--read-only", is_flag=True, help="Grant the viewer role instead of developer.")
 @click.option(
     "--expires",
     metavar="TIME",
     callback=seconds_up_to(TOKEN_SECONDS_MAX),
-    help="Its lifetime, such as 90d (default: unlimited).",
+    help="Lifetime, such as 90d (default: unlimited).",
 )
 async def add(
     session: CommandContext, name: str, apps: tuple[str, ...], read_only: bool, expires: int | None
@@ -73,12 +79,12 @@ async def add(
     if not session.output.json:
         session.output.flush()
         session.output.remark(f"The token {name} is a {access_of(made)}; expires: {_expiry(made)}.")
-        session.output.remark("Copy it now: it isn't shown again. To use it, see: ood help ci")
+        session.output.remark("Copy it now: it won't be shown again. To use it, see: ood help ci")
 
 
 @subcommand("revoke", "ood token revoke github")
 @click.argument("name")
 async def revoke(session: CommandContext, name: str) -> None:
-    """Revoke a token, and end its open requests."""
+    """Revoke a token and close its open requests."""
     await session.client.ask("DELETE", f"/tokens/{quote(name, safe='')}")
     session.output.result({"name": name, "revoked": True}, f"The token {name} is revoked.")

@@ -16,9 +16,9 @@ from ood.cli.session import CommandContext, Invocation
 
 user = group(
     "user",
-    "Manage user names and passwords for the web interface.\n\n"
-    "Read-only users see states, logs and events, but no settings, which may contain "
-    "passwords. You don't need a user if you can run this command: use ood web",
+    "Manage user names and passwords for the web interface.\n\nRead-only users see status, logs "
+    "and events, but not settings, which may contain passwords. You don't need a user if you can "
+    "run this command: use ood web",
     "ood user add ann",
     "ood user add bob --read-only",
     "ood user add dev --app example.com",
@@ -27,7 +27,7 @@ user = group(
 )
 subcommand = partial(command, parent=user)
 read_only_option = click.option(
-    "--read-only/--read-write", default=None, help="Only allow viewing, or everything."
+    "--read-only/--read-write", default=None, help="Grant read-only or full access."
 )
 apps_option = click.option(
     "-a",
@@ -35,7 +35,7 @@ apps_option = click.option(
     "apps",
     type=APP,
     multiple=True,
-    help="Limit to this app, as developer or viewer.",
+    help="Limit the user to this app; may be repeated.",
 )
 
 
@@ -73,7 +73,7 @@ def access_of(user: dict[str, Any]) -> str:
 @click.argument("name")
 @read_only_option
 @apps_option
-@click.option("--whole-server", is_flag=True, help="Remove the limit to some apps.")
+@click.option("--whole-server", is_flag=True, help="Grant access to all apps and to the server.")
 @click.option("--keep-password", is_flag=True, help="Change only the access, not the password.")
 def add(
     invocation: Invocation,
@@ -103,8 +103,8 @@ def add(
             )
             port = session.client.port
             session.output.remark(
-                f"It is http://{LOOPBACK}:{port:d}{UI_PATH} on this machine. To open it on another "
-                "one, run this there first, with any login for this machine:"
+                f"The address is http://{LOOPBACK}:{port:d}{UI_PATH} on this server. To open it "
+                "on your computer, first run this there, with any SSH account:"
             )
             session.output.remark(f"  ssh -N -L {port:d}:{LOOPBACK}:{port:d} USER@SERVER")
 
@@ -118,10 +118,10 @@ def add(
 async def invite(
     session: CommandContext, name: str, read_only: bool | None, apps: tuple[str, ...]
 ) -> None:
-    """Invite a user to the public domain, or reset their second factor.
+    """Invite a user to the public web interface, or reset their second factor.
 
-    With the link, they choose a password and set up an authenticator app. An existing user is
-    logged out, and keeps their access unless you change it. See: ood help public
+    Prints a link where the user chooses a password and sets up an authenticator app. An existing
+    user is logged out, and keeps their access unless you change it. See: ood help access
     """
     given = {"readOnly": read_only, "apps": apps or None}
     wanted = {key: value for key, value in given.items() if value is not None}
@@ -139,5 +139,5 @@ async def invite(
 async def remove(session: CommandContext, name: str) -> None:
     """Remove a user and log them out."""
     await session.client.ask("DELETE", _path(name))
-    text = f"{name} can no longer log in on this machine."
+    text = f"{name} can no longer log in on this server."
     session.output.result({"name": name, "removed": True}, text)

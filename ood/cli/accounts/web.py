@@ -32,7 +32,7 @@ RUNTIME = "XDG_RUNTIME_DIR"
 @command("web", "ood web", "ood web --no-open")
 @click.option("--no-open", is_flag=True, help="Only print the link.")
 async def web_command(session: CommandContext, no_open: bool) -> None:
-    """Open the web interface with a login link, which works once and expires soon."""
+    """Open the web interface with a short-lived, single-use login link."""
     login = await session.client.ask("POST", "/login-code")
     url = f"http://{LOOPBACK}:{session.client.port}{login['path']}"
     if session.output.json:

@@ -18,6 +18,6 @@ async def remark_on_last_site(session: CommandContext) -> None:
     name = sites[0]["name"]
     if {urlsplit(url).hostname for url in sites[0]["urls"]} <= {f"{name}.localhost", "127.0.0.1"}:
         session.output.remark(
-            f"{name} is now the only site, so anybody can reach it, under any host name. "
-            f"To keep others out: ood config -a {quote(name)} -s allow 127.0.0.1,::1"
+            f"{name} is now the only web app, so anybody can reach it under any host name. To "
+            f"restrict access: ood config -a {quote(name)} -s allow 127.0.0.1,::1"
         )

@@ -41,21 +41,25 @@ class SomeFailedError(OodError):
 @command("start", "ood start example.com", "ood start shop blog", "ood start all")
 @click.argument("apps", metavar="APP...", type=APP, nargs=-1, required=True)
 async def start_command(session: CommandContext, apps: Sequence[str]) -> None:
-    """Start apps, and wait until all their workers answer."""
+    """Start apps and wait until all their workers respond."""
     await _each(session, apps, _start)
 
 
 @command("stop", "ood stop example.com", "ood stop all")
 @click.argument("apps", metavar="APP...", type=APP, nargs=-1, required=True)
 async def stop_command(session: CommandContext, apps: Sequence[str]) -> None:
-    """Stop apps, after completing the requests in progress."""
+    """Stop apps after the requests in progress have finished."""
     await _each(session, apps, _stop)
 
 
 @command("restart", "ood restart example.com", "ood restart all")
 @click.argument("apps", metavar="APP...", type=APP, nargs=-1, required=True)
 async def restart_command(session: CommandContext, apps: Sequence[str]) -> None:
-    """Restart apps without interruption: each new worker answers before an old one stops."""
+    """Restart apps without downtime.
+
+    Each new worker must respond before an old one stops. A single-instance app is stopped first,
+    and requests wait until it is back.
+    """
     await _each(session, apps, _restart)
 
 
@@ -139,9 +143,10 @@ def _show(session: CommandContext, status: Status) -> None:
 @click.argument("app", type=APP)
 @click.argument("signal")
 async def signal_command(session: CommandContext, app: str, signal: str) -> None:
-    """Send a signal to the app's program, for example to reopen its log files.
+    """Send a signal to an app, for example to make it reopen its log files.
 
-    Every worker gets it, but not npm or a shell that started it. To stop an app, use ood stop.
+    The signal goes to every worker, but not to npm or a shell that started the worker. To stop an
+    app, use ood stop.
     """
     status = await session.client.ask("POST", app_path(app, "signal"), {"signal": signal})
     session.output.result(status, f"{app} got the signal.")
@@ -160,9 +165,10 @@ async def signal_command(session: CommandContext, app: str, signal: str) -> None
 @click.argument("app", type=APP)
 @click.argument("instances")
 async def scale_command(session: CommandContext, app: str, instances: str) -> None:
-    """Set the number of workers: N, +N, -N, or max for one per processor.
+    """Set the number of workers: N, +N, -N, or max for one per CPU.
 
-    With a range such as 1-4 it follows the load; with 0-4 the app sleeps while it has no visitors.
+    A range such as 1-4 turns on autoscaling. With 0-4, the app scales to zero: it sleeps while it
+    has no visitors.
     """
     with session.waiting(f"scaling {app} to {instances}"):
         body = {"instances": instances}
@@ -193,7 +199,7 @@ async def offer(session: CommandContext, app: str, advice: Mapping[str, Any]) ->
 def delete_command(
     invocation: Invocation, app: str, *, purge: bool, yes: bool, if_exists: bool
 ) -> None:
-    """Stop an app and remove it; its files, releases, data and logs are kept."""
+    """Stop and remove an app. Without --purge, its releases, data and logs are kept."""
     alias = click.get_current_context().info_name
     must_confirm = alias in CONFIRMED_ALIASES and not is_interactive(invocation.output)
     if must_confirm and not yes:
@@ -254,7 +260,8 @@ async def _delete(session: CommandContext, app: str, *, purge: bool, if_exists: 
     session.output.result({"deleted": app, "changed": changed}, done)
     if guards and changed and not purge:
         session.output.remark(
-            f"A new app of this name gets its data, but not its guards: {', '.join(guards)}."
+            "A new app with this name inherits the data, but not the access rules: "
+            f"{', '.join(guards)}."
         )
     if changed and was_site:
         await remark_on_last_site(session)

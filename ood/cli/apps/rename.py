@@ -18,9 +18,9 @@ from ood.cli.status.describe import one_line_status
 @click.argument("name")
 @click.option("--redirect", is_flag=True, help="Redirect the old domain to the new one.")
 async def rename_command(session: CommandContext, app: str, name: str, redirect: bool) -> None:
-    """Change an app's name, and keep its data, releases, logs and backups.
+    """Rename an app, keeping its data, releases, logs and backups.
 
-    The app restarts, and its visitors wait meanwhile. See: ood help domains
+    The app restarts, and requests wait until it is back. See: ood help domains
     """
     order = {"name": name, "redirect": redirect}
     with session.waiting(f"renaming {app}"):

@@ -57,9 +57,10 @@ class RunCommand(OodCommand):
 @click.argument("app", type=APP)
 @click.argument("arguments", metavar="-- COMMAND...", nargs=-1)
 def run_command(invocation: Invocation, app: str, arguments: tuple[str, ...]) -> None:
-    """Run a command as an app: with its user, release, Node, variables and limits.
+    """Run a one-off command in an app's environment.
 
-    The app needn't be started. The exit status is the command's.
+    The command gets the app's user, release, Node.js version, environment variables and limits. The
+    app doesn't have to be running. The exit status is that of the command.
     """
     if not arguments:
         raise click.UsageError("the command is missing")
@@ -70,7 +71,7 @@ def run_command(invocation: Invocation, app: str, arguments: tuple[str, ...]) ->
 @command("shell", "ood shell example.com", "ood shell example.com < script.sh")
 @click.argument("app", type=APP)
 def shell_command(invocation: Invocation, app: str) -> None:
-    """Open a shell as an app, like ood run."""
+    """Open a shell in an app's environment, like ood run."""
     _check_usable(invocation, ("shell", app))
     # The app can write to its home, so the shell reads no files there, and leaves no history.
     has_bash = shutil.which("bash", path=SYSTEM_PATH) is not None
@@ -80,12 +81,14 @@ def shell_command(invocation: Invocation, app: str) -> None:
 
 def _check_usable(invocation: Invocation, words: Sequence[str]) -> None:
     if invocation.output.json:
-        raise click.UsageError("--json doesn't apply: the output is the command's own")
+        raise click.UsageError(
+            "--json isn't supported here: the command's output is passed through"
+        )
     if invocation.is_by_url:
         invocation.require_local(words[0])
     if invocation.host is not None:
         command = join(("ssh", "-t", invocation.host, join(("ood", *words))))
-        reason = "commands of an app only run on the local machine"
+        reason = "an app's commands can only be run on the server itself"
         raise LocalOnlyError(reason, f"run it there: {command}")
 
 
@@ -118,7 +121,9 @@ def _run(
                 os.close(descriptor)
         relay([*streams, Stream(service.fileno(), -1, note)], outlasts_readers=True)
     if not answer:
-        raise UnavailableError("ood has stopped, and the command with it", "see: ood status")
+        raise UnavailableError(
+            "the command was terminated because ood has stopped", "see: ood status"
+        )
     end = msgspec.json.decode(answer, type=CommandEnd)  # noqa: TID251 - the service's answer
     if end.error and end.status:
         invocation.output.remark(f"{end.error}; {end.hint}")
@@ -145,7 +150,9 @@ def _connect(home: Path) -> socket.socket:
         if isinstance(error, ConnectionRefusedError):
             raise not_running(home) from None
         reason = f"can't connect to {home / COMMANDS_SOCKET}: {error.strerror}"
-        raise UnavailableError(reason, "if an older ood still runs: sudo ood install") from None
+        raise UnavailableError(
+            reason, "if an older version of ood is still running: sudo ood install"
+        ) from None
     return service
 
 

@@ -27,9 +27,8 @@ POLL_SECONDS = 0.2
 
 cron = group(
     "cron",
-    "List, add, run or remove an app's cron jobs.\n\n"
-    "They run like ood run: in the app's release, with its user, variables and data. "
-    "See: ood help jobs",
+    "List, add, run or remove an app's cron jobs.\n\nThey run like ood run: in the app's "
+    "release, with its user, environment variables and data. See: ood help cron",
     "ood cron example.com",
     "ood cron add example.com '0 4 * * *' -- npm run invoices",
     "ood cron run example.com invoices",
@@ -37,8 +36,8 @@ cron = group(
 )
 worker = group(
     "worker",
-    "List, add or remove an app's background workers.\n\n"
-    "They run like ood run, and are restarted when they exit. See: ood help jobs",
+    "List, add or remove an app's background workers.\n\nThey run like ood run, and are "
+    "restarted when they exit. See: ood help cron",
     "ood worker example.com",
     "ood worker add example.com mailer -- node mailer.js",
     "ood worker remove example.com mailer",
@@ -63,7 +62,9 @@ async def list_jobs(session: CommandContext, app: str) -> None:
 @click.argument("app", type=APP)
 @click.argument("schedule")
 @click.argument("words", metavar="-- COMMAND...", nargs=-1, required=True)
-@click.option("--name", metavar="NAME", help="Its name; replaces a job with this name.")
+@click.option(
+    "--name", metavar="NAME", help="Name of the job; replaces an existing job with this name."
+)
 @click.option("--timezone", metavar="ZONE", help="Time zone of the schedule, such as UTC.")
 async def add_job(
     session: CommandContext,
@@ -74,7 +75,10 @@ async def add_job(
     name: str | None,
     timezone: str | None,
 ) -> None:
-    """Run a command on a schedule. A single argument is a shell command."""
+    """Run a command on a schedule.
+
+    A command given as a single argument is run by the shell.
+    """
     job = {"schedule": SCHEDULE_NAMES.get(schedule, schedule), "command": _shell_command(words)}
     job |= {"timezone": timezone} if timezone else {}
     if not name:
@@ -90,7 +94,7 @@ async def add_job(
 @click.argument("app", type=APP)
 @click.argument("name")
 async def run_job(session: CommandContext, app: str, name: str) -> None:
-    """Run a cron job now, and show the result if it ends within 5 seconds."""
+    """Run a cron job now, and show the result if it finishes within 5 seconds."""
     await _check_exists(session, app, CRON, name)
     with session.waiting(f"running {name}"):
         status = await session.client.ask("POST", f"{app_path(app, CRON)}/{name}/run")
@@ -121,7 +125,10 @@ async def list_workers(session: CommandContext, app: str) -> None:
 @click.argument("name")
 @click.argument("words", metavar="-- COMMAND...", nargs=-1, required=True)
 async def add_worker(session: CommandContext, app: str, name: str, words: tuple[str, ...]) -> None:
-    """Keep a command running, or change a worker's. A single argument is a shell command."""
+    """Add a background worker, or change its command.
+
+    A command given as a single argument is run by the shell.
+    """
     await _set(session, app, WORKER, name, _shell_command(words))
     with session.waiting(f"starting {name}"):
         status = await _watch_start(session, app, name)

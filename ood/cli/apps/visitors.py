@@ -32,14 +32,15 @@ from ood.errors import ConflictError, NotFoundError
     "--hold",
     metavar="TIME",
     default="0",
-    help="Let requests wait for the end, up to this time: 30s.",
+    help="Hold requests until maintenance ends, for at most this long, such as 30s (default unit: "
+    "seconds).",
 )
 def maintenance_command(
     invocation: Invocation, app: str, state: str, message: str, hold: str
 ) -> None:
     """Answer all requests to an app with a maintenance page (status 503).
 
-    Clients in the app's maintenanceAllow still reach it. --hold without a unit means seconds.
+    Clients listed in the maintenanceAllow setting still reach the app.
     """
     if state == "off" and (message or hold != "0"):
         raise click.UsageError("--message and --hold require on")
@@ -59,11 +60,11 @@ async def maintain(session: CommandContext, app: str, *, on: bool, message: str,
         session.output.value(status)
     elif on:
         end = f"ood maintenance {quote(app)} off"
-        session.output.advise(f"{app} is in maintenance; to end it: {end}")
+        session.output.advise(f"{app} is in maintenance mode; to turn it off: {end}")
         if body["hold"] != "0s":
-            session.output.say(f"Requests wait for the end for up to {body['hold']}.")
+            session.output.say(f"Requests are held for up to {body['hold']}.")
     else:
-        session.output.say(f"{app} is no longer in maintenance.")
+        session.output.say(f"{app} is no longer in maintenance mode.")
 
 
 @command(
@@ -76,11 +77,10 @@ async def maintain(session: CommandContext, app: str, *, on: bool, message: str,
 @click.argument("user")
 @click.option("--remove", is_flag=True, help="Remove the user.")
 def password_command(invocation: Invocation, app: str, user: str, remove: bool) -> None:
-    """Set a user's password for a site (HTTP Basic authentication).
+    """Protect an app with a user name and password (HTTP Basic authentication).
 
-    The password is prompted for or read from stdin; only its hash is stored, in basicAuth.
-    As soon as there is a user, the site requires a password; basicAuthPaths limits this to
-    some paths.
+    The password is prompted for or read from stdin. Only its hash is stored, in the basicAuth
+    setting. To protect only some paths, set basicAuthPaths.
     """
     secret = None if remove else read_password(user)
     invocation.run(lambda session: set_password(session, app, user, secret))
@@ -122,8 +122,8 @@ async def set_password(session: CommandContext, app: str, user: str, secret: str
 
 cache = group(
     "cache",
-    "Empty apps' caches.\n\n"
-    "An app has one if you set it: ood config -a APP -s cache true. ood status APP shows its use.",
+    "Clear cached responses.\n\nCache statistics are in ood status APP. To turn caching on: ood "
+    "config -a APP -s cache true",
     "ood cache clear example.com",
     "ood cache clear example.com /news",
 )
@@ -134,9 +134,9 @@ subcommand = partial(command, parent=cache)
 @click.argument("app", type=APP)
 @click.argument("path", default="")
 async def clear_command(session: CommandContext, app: str, path: str) -> None:
-    """Clear an app's stored responses, or only those to PATH and all below it.
+    """Clear an app's cached responses, or only those for PATH and the paths below it.
 
-    Deployments and restarts empty the cache, too.
+    Deployments and restarts also clear the cache.
     """
     query = f"?{urlencode({'path': path})}" if path else ""
     status = await session.client.ask("DELETE", f"{app_path(app, 'cache')}{query}")

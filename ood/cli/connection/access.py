@@ -84,7 +84,8 @@ def find_access(home: Path, sockets: Path = KERNEL_SOCKETS) -> ApiAccess:
         raise not_running(home)
     if listener not in {owner, 0, ANY_USER}:
         raise NoAccessError(
-            f"port {port} is held by a program of {_user_name(listener)}, not by the ood of {home}",
+            f"port {port} is in use by a program of {_user_name(listener)}, not by the ood "
+            f"service for {home}",
             "stop that program, then start ood",
         )
     return ApiAccess(home, port, token)
@@ -108,7 +109,7 @@ def not_running(home: Path) -> NotRunningError:
     start = f"twistd -n ood --home {quote(str(home))}"
     if home == SYSTEM_HOME:
         start = f"sudo ood install, or in the foreground: {start}"
-    return NotRunningError(f"ood is not running for the home {home}", f"start it: {start}")
+    return NotRunningError(f"ood is not running (state directory: {home})", f"start it: {start}")
 
 
 ANY_USER = -1
@@ -147,17 +148,21 @@ def _read_token(home: Path) -> tuple[str, int]:
     except PermissionError:
         raise _forbidden(home, path) from None
     except OSError as error:
-        raise NoAccessError(f"can't read {path}: {error.strerror}", "is this ood's home?") from None
+        raise NoAccessError(
+            f"can't read {path}: {error.strerror}", "is this ood's state directory?"
+        ) from None
 
 
 def _no_token(home: Path) -> OodError:
     if not home.exists() and SYSTEM_HOME.exists():
         return NoAccessError(
-            f"there is no ood in the home {home}, but there is one in {SYSTEM_HOME}",
-            "to use that one: sudo ood, or specify a home with --home",
+            f"there is no ood state directory at {home}, but there is one at {SYSTEM_HOME}",
+            "to use that one: sudo ood, or specify a directory with --home",
         )
     if _is_unrelated_directory(home):
-        return NoAccessError(f"{home} is not a home of ood", "specify the right one with --home")
+        return NoAccessError(
+            f"{home} is not an ood state directory", "specify the right one with --home"
+        )
     return not_running(home)
 
 

@@ -39,7 +39,7 @@ class UrlClient(ApiClient):
         if url.startswith("http:") and urlsplit(url).hostname not in {LOOPBACK, "localhost", "::1"}:
             raise NoAccessError(f"{url} would get the token unencrypted", "use https://")
         if not token:
-            hint = "to get one, on the server: ood token add NAME --app APP"
+            hint = "create a token on the server: ood token add NAME --app APP"
             raise NoAccessError(f"{URL_VARIABLE} is set, but {TOKEN_VARIABLE} is empty", hint)
         untyped: Any = Agent
         http = HTTPClient(untyped(reactor, connectTimeout=CONNECT_SECONDS))

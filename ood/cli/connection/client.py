@@ -226,11 +226,11 @@ class ApiClient:
         return f"http://{LOOPBACK}:{self.port}"
 
     def _not_ood(self, _status: int, /) -> OodError:
-        return NoAccessError(f"what listens on port {self.port} is not ood", "check apiPort")
+        return NoAccessError(f"the program on port {self.port} is not ood", "check apiPort")
 
     def _wrong_token(self) -> OodError:
-        reason = f"the ood on port {self.port} doesn't belong to {self.home}"
-        return NoAccessError(reason, "specify its home with --home")
+        reason = f"the ood service on port {self.port} doesn't belong to {self.home}"
+        return NoAccessError(reason, "specify its state directory with --home")
 
     async def _translating_errors(self, sent: Awaitable[Any]) -> Any:
         """Wait for ``sent``; translate connection errors."""
@@ -241,7 +241,7 @@ class ApiClient:
         except (ConnectionClosed, ResponseFailed) as error:
             if any(isinstance(cause, CancelledError) for cause in causes(error)):
                 raise UnavailableError(
-                    "ood doesn't respond in time", "is it stopped, or is this machine overloaded?"
+                    "ood didn't respond in time", "is it stopped, or is the server overloaded?"
                 ) from error
             raise UnavailableError(
                 "ood closed the connection", "it may have just stopped; to check: ood status"

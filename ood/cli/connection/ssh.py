@@ -63,10 +63,10 @@ KNOWN_ERRORS = (
     ("Connection refused", "no SSH server responds", "check that sshd is running, and its port"),
     (
         "timed out",
-        "it doesn't respond",
-        "check that the machine is running, and that its firewall allows SSH",
+        "the connection timed out",
+        "check that the server is running, and that its firewall allows SSH",
     ),
-    ("No route to host", "there is no route to it", "check the machine and the network"),
+    ("No route to host", "there is no route to the host", "check the server and the network"),
     ("REMOTE HOST IDENTIFICATION", "its host key has changed", "see: ssh {host}"),
     ("Host key verification", "its host key is unknown", "log in once manually: ssh {host}"),
 )
@@ -124,7 +124,7 @@ class SshTunnel:
         """
         checked, self._checked = self._checked, False
         if not checked and self._read(self._home).port != self._port:
-            raise UnavailableError(f"ood on {self.host} has another port now", "try again")
+            raise UnavailableError(f"the API port of ood on {self.host} has changed", "try again")
 
     def command(self, *words: str) -> list[str]:
         """Return the command line that runs a program on the other machine."""
@@ -204,11 +204,11 @@ class SshTunnel:
         for part, meaning, hint in KNOWN_ERRORS:
             if part in stderr:
                 return SshError(
-                    f"can't log in on {self.host}: {meaning}", hint.format(host=self.host)
+                    f"can't log in to {self.host}: {meaning}", hint.format(host=self.host)
                 )
         last = stderr.splitlines()[-1] if stderr else "ssh exited without a message"
         return SshError(
-            f"can't log in on {self.host}: {last}", f"try it: ssh {shlex.quote(self.host)}"
+            f"can't log in to {self.host}: {last}", f"try it: ssh {shlex.quote(self.host)}"
         )
 
     def _run(self, *words: str) -> subprocess.CompletedProcess[str]:
@@ -238,8 +238,8 @@ class SshTunnel:
             stderr = (done.stderr.strip().splitlines() or ["it can't be read"])[-1]
             reason = stderr.rpartition(": ")[2]
             hint = (
-                "log in as the user who runs ood there, such as root, or specify its home with "
-                "--home"
+                "log in as the user who runs ood there, such as root, or specify its state "
+                "directory with --home"
             )
             text = f"{self.host}: {where}/{TOKEN_FILE}: {reason}"
             raise SshError(text, hint)
@@ -257,7 +257,9 @@ class SshTunnel:
 
     def _not_running(self, home: str) -> UnavailableError:
         hint = f"start it there: ssh {shlex.quote(self.host)} sudo systemctl start ood"
-        return UnavailableError(f"ood is not running on {self.host} (home {home})", hint)
+        return UnavailableError(
+            f"ood is not running on {self.host} (state directory: {home})", hint
+        )
 
     def _forward(self, what: str) -> None:
         done = self._run("-O", "forward", "-L", what, "--", self.host)
@@ -267,7 +269,7 @@ class SshTunnel:
         hint = (
             "check AllowTcpForwarding in sshd's configuration, and whether the port is in use here"
         )
-        raise SshError(f"no tunnel to {self.host}: {stderr.splitlines()[-1]}", hint)
+        raise SshError(f"can't open a tunnel to {self.host}: {stderr.splitlines()[-1]}", hint)
 
 
 def _socket_parent() -> str:
@@ -287,7 +289,7 @@ def tunnel(host: str, home: str) -> Iterator[tuple[SshTunnel, ApiAccess]]:
     ssh = shutil.which("ssh")
     if ssh is None:
         raise SshError(
-            "ssh is not installed on this machine", "install it (apt install openssh-client)"
+            "ssh is not installed on this computer", "install it (apt install openssh-client)"
         )
     with tempfile.TemporaryDirectory(prefix="ood-", dir=_socket_parent()) as directory:
         ssh_tunnel = SshTunnel(host, Path(directory), ssh)

@@ -172,8 +172,8 @@ ROOT = frozenset({"root", "0"})
 NEW = "new"
 """Value of ``user`` that requests a new account."""
 ROOT_WARNING = (
-    "As root, the app and all its dependencies can read and change everything on "
-    "this machine, and so can anyone who exploits a vulnerability in them."
+    "As root, the app and all its dependencies can read and change everything on this server, "
+    "and so can anyone who exploits a vulnerability in them."
 )
 
 

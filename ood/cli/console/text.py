@@ -131,9 +131,9 @@ def size(count: int) -> str:
     return f"{value:.1f} GB"
 
 
-def count(number: int, noun: str) -> str:
+def count(number: int, noun: str, plural: str = "") -> str:
     """Return ``number`` and ``noun``, in the plural if necessary."""
-    return f"{number} {noun}" if number == 1 else f"{number} {noun}s"
+    return f"{number} {noun}" if number == 1 else f"{number} {plural or noun + 's'}"
 
 
 def decimal_size(count: float) -> str:

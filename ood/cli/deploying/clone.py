@@ -25,7 +25,9 @@ from ood.cli.session import CommandContext
 @click.option("--ref", metavar="R", help="Deploy this branch, tag or commit in the clone.")
 @click.option("--refresh", is_flag=True, help="Copy the data into an existing clone again.")
 @click.option("--no-data", is_flag=True, help="Start with no files and empty databases.")
-@click.option("--no-secrets", is_flag=True, help="Leave out the variables that you have set.")
+@click.option(
+    "--no-secrets", is_flag=True, help="Don't copy the environment variables that you have set."
+)
 @click.option("--no-start", is_flag=True, help="Leave the clone stopped.")
 @unisolated_option
 @click.option(
@@ -38,10 +40,10 @@ from ood.cli.session import CommandContext
     help="A setting for the clone, such as env.NAME.",
 )
 async def clone_command(session: CommandContext, app: str, name: str, **options: Any) -> None:
-    """Make an isolated copy of an app, with its own user, files and databases.
+    """Create an isolated clone of an app, with its own user, files and databases.
 
-    It has a password, runs no cron jobs or background workers, gets no backups, and can't connect
-    to other servers. APP keeps serving. See: ood help staging
+    The clone is password-protected, runs no cron jobs or background workers, isn't backed up, and
+    can't connect to other servers. APP keeps running. See: ood help staging
     """
     order = {key: options[key] for key in ("ref", "refresh", "unisolated") if options[key]}
     order |= {key: not options[f"no_{key}"] for key in ("data", "secrets", "start")}

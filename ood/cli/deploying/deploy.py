@@ -39,7 +39,7 @@ from ood.model.plan import Entry, PlanChanges
 class DeployProgress(Steps):
     """Shows the steps of a deployment, whose result is the app's state.
 
-    :param path: that of the request.
+    :param path: the request's path.
     :param seen: entries of the plan that aren't printed again.
     :ivar order: the request's body.
     :ivar changed: whether anything has changed.
@@ -161,7 +161,7 @@ async def run_deployment(
                 raise steps.error
             body = {**body, "snapshot": SNAPSHOT_OPTIONAL}
         elif steps.error.code == UnisolatedError.code and clones:
-            if not confirm(f"{steps.error.message}. Go on anyway?"):
+            if not confirm(f"{steps.error.message}. Continue anyway?"):
                 raise steps.error
             body = {**body, "unisolated": True}
         else:
@@ -180,13 +180,15 @@ async def _attempt(session: CommandContext, path: str, steps: DeployProgress) ->
             await session.client.stream("POST", path, steps.order, steps.take)
     except CancelledError:
         if steps.step in UNCANCELLABLE_STEPS:
-            session.output.remark(f"It will be completed anyway; see: ood releases {quote(app)}")
+            session.output.remark(
+                f"The deployment will finish anyway; see: ood releases {quote(app)}"
+            )
         elif path.endswith("/deploy"):
             session.output.remark("Cancelled; the current release stays in use")
             if steps.migrated:
                 session.output.remark(
-                    "The release command may have changed its data. To look for a snapshot: "
-                    f"ood snapshots {quote(app)}"
+                    "The release command may have changed the app's data. To look for a "
+                    f"snapshot: ood snapshots {quote(app)}"
                 )
         raise
     if steps.error is None and steps.result is None:
@@ -198,12 +200,12 @@ async def _attempt(session: CommandContext, path: str, steps: DeployProgress) ->
 def _remote_source(source: str | None) -> str | None:
     """Return a source that the service's machine can reach.
 
-    :raises HereOnlyError: the source exists only on this machine.
+    :raises LocalOnlyError: the source exists only on this machine.
     """
     if source is None or ":" in source or source.startswith("/"):
         return source
-    hint = "use a git URL, or copy it there and use its full path"
-    raise LocalOnlyError(f"{source} is on this machine, but the service isn't", hint)
+    hint = "use a git URL, or copy it to the server and use its full path"
+    raise LocalOnlyError(f"{source} is a local path, but ood runs on a remote server", hint)
 
 
 def show_release(session: CommandContext, status: Mapping[str, Any]) -> None:
@@ -221,10 +223,10 @@ def show_release(session: CommandContext, status: Mapping[str, Any]) -> None:
 
 
 unisolated_option = click.option(
-    "--unisolated", is_flag=True, help="Accept a clone that can reach what the app can."
+    "--unisolated", is_flag=True, help="Allow a clone without network isolation."
 )
 _no_snapshot = click.option(
-    "--no-snapshot", is_flag=True, help="Take no snapshot of its data, even before a migration."
+    "--no-snapshot", is_flag=True, help="Don't take a snapshot, even before a migration."
 )
 
 
@@ -232,32 +234,40 @@ _no_snapshot = click.option(
     "deploy",
     "ood deploy example.com",
     "ood deploy example.com /home/dev/site",
-    "ood deploy example.com https://github.com/me/site.git --ref v2 --build",
+    "ood deploy example.com https://github.com/me/site.git --ref v2",
     "ood deploy example.com site-2.0.0.tgz",
     "ood deploy example.com --on-push",
 )
 @click.argument("app", type=APP)
 @click.argument("source", required=False)
 @click.option("--ref", metavar="R", help="Branch, tag or commit of a git repository.")
-@click.option("--build", is_flag=True, help="Run the package's build script.")
-@click.option("--directory", metavar="DIR", help="The app's directory in a SOURCE with several.")
+@click.option(
+    "--build",
+    is_flag=True,
+    help="Build even if SOURCE is already built; fail if there is no build command.",
+)
+@click.option("--directory", metavar="DIR", help="The app's subdirectory in a monorepo.")
 @click.option("--script", metavar="FILE", help="The file to run, if it has changed.")
-@click.option("--on-push", is_flag=True, help="Deploy each push to its repository from now on.")
+@click.option(
+    "--on-push", is_flag=True, help="Turn on deployment on git push, and print the webhook."
+)
 @_no_snapshot
 def deploy_command(invocation: Invocation, /, app: str, *, on_push: bool, **options: Any) -> None:
-    """Deploy a new release. If it doesn't start, the old one continues.
+    """Deploy a new release. If it fails to start, the current release stays in use.
 
-    SOURCE is a directory, an archive, a git URL or npm:NAME; by default, the one that the app
-    came from. It is copied, installed and built as the app's user.
+    SOURCE is a directory, an archive, a git URL or npm:NAME; the default is the app's current
+    source. It is copied, installed and built as the app's user. Unlike ood update, this command
+    creates a release even if nothing has changed.
 
-    With OOD_API_URL and OOD_API_TOKEN, it deploys on another machine, and uploads a directory or
-    an archive. See: ood help ci
+    You rarely need --build, because the build is detected and run automatically. The exception is
+    an app that was created without a SOURCE and whose files are already built.
+
+    With OOD_API_URL and OOD_API_TOKEN set, the command deploys to a remote server, and uploads
+    SOURCE if it is a directory or an archive. See: ood help ci
     """
     if on_push:
         if any(options.values()):
-            raise click.UsageError(
-                "--on-push can't be combined with a source: it deploys the app's own"
-            )
+            raise click.UsageError("--on-push can't be combined with a source or other options")
 
         invocation.run(lambda session: deploy_on_push(session, app))
         return
@@ -300,16 +310,26 @@ def show_webhook(session: CommandContext, hook: dict[str, str], events: str) -> 
     "ood update example.com --rehearse",
 )
 @click.argument("app", type=APP)
-@click.option("--security", is_flag=True, help="Keep the sources, and close holes in packages.")
-@click.option("--fresh", is_flag=True, help="Install and build anew, even if nothing has changed.")
-@click.option("--rehearse", is_flag=True, help="Only try the update, on a temporary clone.")
+@click.option(
+    "--security", is_flag=True, help="Patch vulnerable packages, and keep the deployed source code."
+)
+@click.option(
+    "--fresh", is_flag=True, help="Install and build from scratch, even if nothing has changed."
+)
+@click.option("--rehearse", is_flag=True, help="Test the update on a temporary clone instead.")
 @unisolated_option
 @_no_snapshot
 async def update_command(session: CommandContext, app: str, **options: bool) -> None:
-    """Deploy the latest version of the app's source, if it or a build setting has changed."""
+    """Deploy the latest version of an app's source, if anything has changed.
+
+    Creates a release only if the source code, a build setting or a build-time variable has changed.
+    To deploy a different source, branch or tag, use ood deploy.
+    """
     rehearses, unisolated = options.pop("rehearse"), options.pop("unisolated")
     if any(options.values()) if rehearses else unisolated:
-        raise click.UsageError("--rehearse takes only --unisolated, which needs it")
+        raise click.UsageError(
+            "--unisolated requires --rehearse, which can't be combined with other options"
+        )
     if rehearses:
         await _rehearse(session, app, unisolated=unisolated)
         return

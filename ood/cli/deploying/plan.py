@@ -148,7 +148,7 @@ def _show(
     for name, plan in plans.items():
         if name != app:
             output.say()
-            output.say(f"Its linked app {name}:")
+            output.say(f"Component {name}:")
         show_entries(output, plan.entries)
         if plan.suggestions:
             output.say()
@@ -167,5 +167,5 @@ def _show_overrides(output: Output, plan: Plan, setter: str) -> None:
     output.advise(f"To change an entry: {setter} -s KEY VALUE")
     output.sentence(f"{INDENT}KEY: {', '.join(keys)}")
     if optional := [entry.key for entry in plan.entries if entry.kind in SKIPPABLE]:
-        output.advise(f"To leave entries out: {setter} -s {SKIP} ENTRY,ENTRY")
+        output.advise(f"To skip entries: {setter} -s {SKIP} ENTRY,ENTRY")
         output.sentence(f"{INDENT}ENTRY: {', '.join(optional)}")

@@ -57,7 +57,7 @@ async def review(session: CommandContext, app: str, order: Order) -> Reviewed:
         return Reviewed(order)
     plans, asks = plans_in(run.result), is_attended()
     _show(output, app, plans)
-    prompt = "Enter accepts the plan; a number or a setting's name changes it"
+    prompt = "Press Enter to accept, or type a number or a setting to change"
     answer = ""
     if asks:
         answer = ask_line(f"{prompt} (continuing in {UNATTENDED_SECONDS} s)", UNATTENDED_SECONDS)
@@ -116,7 +116,7 @@ def _corrected(output: Output, order: Order, entries: Sequence[Entry], answer: s
 
 
 def _with_changed_entry(order: Order, entry: Entry) -> Order:
-    if entry.kind in SKIPPABLE and confirm(f"Leave out {entry.key}?"):
+    if entry.kind in SKIPPABLE and confirm(f"Skip {entry.key}?"):
         return _without(order, entry)
     if entry.setting == SKIP:
         return order

@@ -71,15 +71,22 @@ def _show_login(session: CommandContext, config: dict[str, Any]) -> None:
     parent=preview,
 )
 @click.argument("app", type=APP)
-@click.option("--branches", metavar="PATTERNS", help="Such as 'feature/*,fix/*' (default: all).")
+@click.option(
+    "--branches",
+    metavar="PATTERNS",
+    help="Branch patterns, such as 'feature/*,fix/*' (default: all).",
+)
 @click.option("--from", type=APP, help="The app to clone (default: APP).")
-@click.option("--data/--no-data", default=None, help="Copy its files and databases.")
-@click.option("--secrets/--no-secrets", default=None, help="Copy its environment variables.")
-@click.option("--domain", metavar="DOMAIN", help="Make previews subdomains of this.")
+@click.option("--data/--no-data", default=None, help="Copy the app's files and databases.")
+@click.option("--secrets/--no-secrets", default=None, help="Copy the app's environment variables.")
+@click.option("--domain", metavar="DOMAIN", help="Parent domain of the previews.")
 @click.option("--forge-token", is_flag=True, help="Ask for a token to post commit statuses.")
 @unisolated_option
 async def enable(session: CommandContext, app: str, *, forge_token: bool, **options: Any) -> None:
-    """Give pushed branches a preview, and show the webhook. Omitted options stay as they are."""
+    """Create a preview for each pushed branch, and print the webhook.
+
+    Options that you omit keep their current values.
+    """
     client, output = session.client, session.output
     hook = await client.ask("GET", app_path(app, "push-hook"))
     config = await client.ask("GET", app_path(app, "config"))
@@ -113,7 +120,7 @@ async def _change(session: CommandContext, app: str, changes: dict[str, Any]) ->
         return await session.client.ask("PATCH", app_path(app), changes)
     except OodError as error:
         may_ask = error.code == UnisolatedError.code and is_interactive(session.output)
-        if not (may_ask and confirm(f"{error.message}. Go on anyway?")):
+        if not (may_ask and confirm(f"{error.message}. Continue anyway?")):
             raise
     return await session.client.ask("PATCH", app_path(app), {**changes, "previewUnisolated": True})
 

@@ -16,19 +16,19 @@ ANSWERS = ("directory", "script")
 
 _OPTIONS = (
     click.option("--ref", metavar="R", help="Branch, tag or commit of a git repository."),
-    click.option(
-        "--directory", metavar="DIR", help="The app's directory in a SOURCE with several."
-    ),
+    click.option("--directory", metavar="DIR", help="The app's subdirectory in a monorepo."),
     click.option("--script", metavar="FILE", help="File to run (default: detected)."),
-    click.option("--node", metavar="V", help="Version of Node.js (default: as its files say)."),
-    click.option("--env", "env", metavar="K=V", multiple=True, help="An environment variable."),
-    click.option("--env-file", metavar="FILE", help="A file of NAME=VALUE lines; - is stdin."),
+    click.option("--node", metavar="V", help="Node.js version (default: detected)."),
+    click.option("--env", "env", metavar="K=V", multiple=True, help="Set an environment variable."),
+    click.option(
+        "--env-file", metavar="FILE", help="Read NAME=VALUE lines from a file; - is stdin."
+    ),
     click.option(
         "--database",
         metavar="ENGINE",
         multiple=True,
         callback=lambda _context, _option, engines: ",".join(engines) or None,
-        help="A new database: postgres, mariadb, mongodb, redis, several with commas; or none.",
+        help="Create databases: postgres, mariadb, mongodb or redis (comma-separated), or none.",
     ),
     click.option(
         "-s",
@@ -37,7 +37,7 @@ _OPTIONS = (
         type=KeyAndValue(),
         metavar="KEY VALUE",
         multiple=True,
-        help="Another setting, such as buildCommand.",
+        help="Set any other setting, such as buildCommand.",
     ),
 )
 

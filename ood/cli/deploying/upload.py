@@ -80,6 +80,6 @@ def _ignored(directory: str) -> set[str]:
     except FileNotFoundError:
         return set()
     if "safe.directory" in done.stderr:
-        reason = f"git won't list the ignored files in {directory}, which is another user's"
+        reason = f"git won't list the ignored files in {directory}, which belongs to another user"
         raise OodError(reason, "run this as that user, or deploy an archive")
     return {path.rstrip("/") for path in done.stdout.split("\0")}

@@ -24,11 +24,11 @@ def check_apps(facts: MachineFacts) -> Iterator[Finding]:
 
 def check_names(facts: MachineFacts) -> Iterator[Finding]:
     """Check that each public name resolves to this machine or to a cluster member."""
-    addresses, target = facts.addresses, "this machine"
+    addresses, target = facts.addresses, "this server"
     for one in facts.cluster.get("machines", ()):
         addresses, target = (
             addresses | {one["address"], *one.get("addresses", ())},
-            "a machine of the cluster",
+            "a cluster member",
         )
     proxies = facts.document.settings.trusted_proxies if facts.document else ()
     for name, found in facts.names.items():
@@ -45,7 +45,7 @@ def check_names(facts: MachineFacts) -> Iterator[Finding]:
         elif found & addresses:
             yield Finding(WARN, "dns", f"{name} also points to {shown}, which is not {target}", fix)
         else:
-            text = f"{name} points to {shown}, not to {target} (may be right behind NAT)"
+            text = f"{name} points to {shown}, not to {target} (this can be correct behind NAT)"
             yield Finding(WARN, "dns", text, fix)
 
 

@@ -25,19 +25,19 @@ def check_majority(facts: MachineFacts) -> Iterator[Finding]:
     total, needed = len(machines), len(machines) // 2 + 1
     unreachable = [one["name"] for one in machines if not one["answers"]]
     answering = total - len(unreachable)
-    summary = f"{answering} of {count(total, 'machine')} answer"
+    summary = f"{answering} of {count(total, 'server')} reachable"
     for one in machines:
         if one["name"] in unreachable and one["name"] not in facts.subjects("machine"):
-            text = f"{one['name']} ({one['address']}) doesn't answer"
+            text = f"{one['name']} ({one['address']}) doesn't respond"
             yield Finding(FAIL, "cluster", text, "start it, then run there: ood doctor")
     if not facts.cluster["majority"]:
-        text = f"no majority of the {count(total, 'machine')} answers: changes are refused"
-        yield Finding(FAIL, "cluster", text, f"start machines until {needed} answer")
+        text = f"the cluster of {count(total, 'server')} has no quorum: changes are refused"
+        yield Finding(FAIL, "cluster", text, f"start servers until {needed} are reachable")
     elif answering > needed:
-        yield Finding(OK, "cluster", f"{summary}; one may fail")
+        yield Finding(OK, "cluster", f"{summary}; the cluster can survive a failure")
     else:
         text = f"{summary}: if one more fails, changes are refused"
-        add = "add a machine; a witness is enough: ood help cluster join"
+        add = "add a server; a witness is enough: ood help cluster join"
         yield Finding(
             WARN, "cluster", text, f"start {', '.join(unreachable)}" if unreachable else add
         )
@@ -48,7 +48,7 @@ def check_data(facts: MachineFacts) -> Iterator[Finding]:
     servers = [one["name"] for one in facts.cluster.get("machines", ()) if not one["witness"]]
     for name, app in facts.configured.items():
         if app.is_program and app.shared and len(app.machines or servers) > 1:
-            text = f"{name} has separate files on each machine: {', '.join(app.shared)}"
+            text = f"{name} has separate files on each server: {', '.join(app.shared)}"
             fix = f"to run it on one: ood config -a {quote(name)} -s machines {quote(servers[0])}"
             yield Finding(WARN, "data", text, fix)
 
@@ -76,29 +76,33 @@ def check_floating(facts: MachineFacts) -> Iterator[Finding]:
             yield Finding(OK, "address", f"{address} is on {machines[0]}")
         elif machines:
             text = f"{address} is on {' and '.join(machines)}: visitors may reach either"
-            yield Finding(FAIL, "address", text, "can they reach each other? see: ood cluster")
+            yield Finding(
+                FAIL, "address", text, "check that they can reach each other: ood cluster"
+            )
         else:
-            yield Finding(FAIL, "address", f"{address} is on no machine", "ood cluster address")
+            yield Finding(
+                FAIL, "address", f"{address} is not assigned to any server", "ood cluster address"
+            )
 
 
 def _clock(one: Mapping[str, Any]) -> Iterator[Finding]:
     ahead = one["clockAheadMs"]
     if abs(ahead) > CLOCK_SKEW_MS_MAX:
         how = "ahead of" if ahead > 0 else "behind"
-        text = f"the clock of {one['name']} is {abs(ahead) / 1000:.1f} s {how} this machine's"
-        yield Finding(WARN, "clock", text, "on both machines: timedatectl set-ntp true")
+        text = f"the clock of {one['name']} is {abs(ahead) / 1000:.1f} s {how} this server's"
+        yield Finding(WARN, "clock", text, "on both servers: timedatectl set-ntp true")
 
 
 def _version(one: Mapping[str, Any], facts: MachineFacts) -> Iterator[Finding]:
     if facts.service_version and one["version"] != facts.service_version:
-        text = f"{one['name']} runs ood {one['version']}, this machine {facts.service_version}"
-        yield Finding(WARN, "version", text, "install the same version on all machines")
+        text = (
+            f"{one['name']} runs ood {one['version']}, but this server runs {facts.service_version}"
+        )
+        yield Finding(WARN, "version", text, "install the same version on all servers")
 
 
 def _certificate(one: Mapping[str, Any], days: int) -> Iterator[Finding]:
     if days < EXPIRY_WARNING_DAYS:
-        text = (
-            f"the certificate of {one['name']} for other machines expires in {count(days, 'day')}"
-        )
+        text = f"the cluster certificate of {one['name']} expires in {count(days, 'day')}"
         fix = f"on {one['name']}, restart ood; if that doesn't renew it: journalctl -u ood -n 50"
         yield Finding(WARN if days >= 1 else FAIL, "certificate", text, fix)

@@ -57,6 +57,19 @@ def examine(facts: MachineFacts) -> list[Finding]:
 
 
 COLOURS = {OK: "", WARN: "yellow", FAIL: "red"}
+LABELS = {
+    "address": "floating IP",
+    "confinement": "sandbox",
+    "hole": "security",
+    "machine": "server",
+    "processor": "cpu",
+    "rights": "permissions",
+    "spin": "event loop",
+    "unready": "not ready",
+    "unsaved": "config",
+    "unwatched": "monitoring",
+}
+"""Display names for checks and kinds of problems; JSON output has the keys."""
 ANSWER_SECONDS = 5.0
 """Timeout for the service's response; a healthy service takes a millisecond."""
 
@@ -78,7 +91,7 @@ def ask(invocation: Invocation) -> tuple[dict[str, Any], OodError | None]:
         answers["version"] = version["ood"]
         answers["settings"] = await client.ask("GET", "/settings", timeout=ANSWER_SECONDS)
         for what in ("problems", "apps", "certificates"):
-            with suppress(ApiError):  # an ood without a list or certificates says so
+            with suppress(ApiError):  # the service may lack this route
                 answers.update(await client.ask("GET", f"/{what}", timeout=ANSWER_SECONDS))
         with suppress(OodError):
             answers["backups"] = await client.ask("GET", "/backups", timeout=ANSWER_SECONDS)
@@ -121,8 +134,9 @@ def report(output: Output, facts: MachineFacts) -> None:
 
 
 def _write(output: Output, finding: Finding) -> None:
+    label = LABELS.get(finding.check, finding.check)
     output.painted(
-        adapt_sudo(f"{finding.level:<4}  {finding.check:<11}  {finding.text}"),
+        adapt_sudo(f"{finding.level:<4}  {label:<11}  {finding.text}"),
         COLOURS[finding.level],
     )
     if finding.fix and finding.level != OK:
@@ -131,7 +145,7 @@ def _write(output: Output, finding: Finding) -> None:
 
 @command("doctor", "ood doctor", "sudo ood doctor", "ood doctor --json")
 def doctor_command(invocation: Invocation) -> None:
-    """Check the service, its apps and this machine, and suggest fixes.
+    """Check the service, its apps and the server, and suggest fixes.
 
     Also works while the service is down. The exit status is 1 if a check fails.
     """

@@ -1,4 +1,4 @@
-"""Checks of what keeps a site that is broken into small."""
+"""Checks of the sandbox."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ PRIVATE_TMP_FIXES = {
 
 
 def check_confinement(facts: MachineFacts) -> Iterator[Finding]:
-    """Say what is in force, and offer it to the sites that could have all of it."""
+    """Report the active protections, and suggest the sandbox for apps that could use it."""
     status = facts.confinement
     if status is None:
         return
@@ -45,7 +45,10 @@ def check_confinement(facts: MachineFacts) -> Iterator[Finding]:
         yield from _machine(status, has_unit=has_unit)
         yield from _temporary(status, has_unit=has_unit)
         if facts.forwarder:
-            text = f"a site can leave its confinement by a .forward file: {facts.forwarder} runs it"
+            text = (
+                f"an app can escape its sandbox through a .forward file, which {facts.forwarder} "
+                "runs"
+            )
             fix = f"unless your users need such files: {NO_FORWARDING[facts.forwarder]}"
             yield Finding(WARN, CHECK, text, fix)
     is_whole = bool(status.landlock) and not status.ports_fault and not facts.forwarder
@@ -55,12 +58,15 @@ def check_confinement(facts: MachineFacts) -> Iterator[Finding]:
 
 def _files(status: ConfinementStatus) -> Finding:
     if not status.landlock:
-        text = "the kernel has no Landlock: confined sites can write and run what their user can"
+        text = (
+            "the kernel has no Landlock: sandboxed apps can write and run anything that their "
+            "user can"
+        )
         fix = "use Linux 5.13 or newer, with landlock in /sys/kernel/security/lsm"
         return Finding(WARN, CHECK, text, fix)
-    text = f"Landlock {status.landlock} keeps confined sites to their own files and programs"
+    text = f"Landlock {status.landlock} restricts sandboxed apps to their own files and programs"
     if status.landlock < TRUNCATE_SINCE:
-        text += "; before Linux 6.2 they can still empty a file that their user may write"
+        text += "; before Linux 6.2 they can still truncate any file that their user can write"
     if status.landlock < REFER_SINCE:
         text += "; before 5.19, moving a file copies it"
     return Finding(OK, CHECK, text)
@@ -68,23 +74,23 @@ def _files(status: ConfinementStatus) -> Finding:
 
 def _machine(status: ConfinementStatus, *, has_unit: bool) -> Iterator[Finding]:
     if status.ports_fault:
-        text = f"confined sites can reach other apps past their guards ({status.ports_fault})"
-        yield Finding(WARN, CHECK, text, "run ood as root, on a kernel with the module nf_tables")
+        text = f"sandboxed apps can bypass other apps' access rules ({status.ports_fault})"
+        yield Finding(WARN, CHECK, text, "run ood as root, on a kernel with the nf_tables module")
     else:
-        yield Finding(OK, CHECK, "other apps' own ports are closed to confined sites")
+        yield Finding(OK, CHECK, "sandboxed apps can't connect to other apps' ports")
     if status.shares_processors:
-        yield Finding(OK, CHECK, "sites get equal shares of busy processors")
+        yield Finding(OK, CHECK, "apps get equal CPU shares under load")
     else:
-        text = "processors are shared by process, not by site: that needs cgroup v2 and ood's unit"
+        text = "CPU is shared per process; sharing per app requires cgroup v2 and ood.service"
         yield Finding(OK, CHECK, text)
     if status.hides_processes:
-        yield Finding(OK, CHECK, "sites see only their own processes, except in systemctl status")
+        yield Finding(OK, CHECK, "apps see only their own processes, except in systemctl status")
     else:
         fix = (
-            f"unless a site has to list them: systemctl edit {UNIT_NAME}, add "
+            f"unless an app has to list them: systemctl edit {UNIT_NAME}, add "
             f"ProtectProc=invisible below [Service], then: systemctl restart {UNIT_NAME}"
         )
-        text = "sites see each other's processes and arguments"
+        text = "apps see each other's processes and arguments"
         yield Finding(WARN if has_unit else OK, CHECK, text, fix if has_unit else "")
 
 
@@ -100,7 +106,7 @@ def _temporary(status: ConfinementStatus, *, has_unit: bool) -> Iterator[Finding
         for app in status.apps:
             if app.state != OFF and app.host_temporary:
                 text = f"no private {' or '.join(app.host_temporary)} for {app.name}"
-                yield Finding(OK, CHECK, f"{text}: it needs a path there (ood help private-tmp)")
+                yield Finding(OK, CHECK, f"{text}: it needs a path there (ood help sandbox)")
 
 
 def _sharing(name: str, apps: Mapping[str, App]) -> list[str]:
@@ -117,28 +123,30 @@ def _app(app: AppConfinement, facts: MachineFacts, *, is_whole: bool) -> Finding
     """:param is_whole: whether the machine leaves no gap."""
     name = app.name
     if app.state == OFF:
-        text = f"{name} is not confined"
+        text = f"{name} is not sandboxed"
         if not (app.released and app.own_user):
-            return Finding(OK, CHECK, f"{text}: that takes releases and a user of its own")
+            return Finding(
+                OK, CHECK, f"{text}: that requires a deployed release and a dedicated user"
+            )
         fix = f"ood config -a {quote(name)} -s confine true && ood restart {quote(name)}"
         return Finding(WARN, CHECK, f"{text}: an intruder could install programs", fix)
     if app.state == PENDING:
-        fix = f"ood restart {quote(name)}; if that fails, its old workers stay"
-        return Finding(WARN, CHECK, f"{name} still has workers that are not confined", fix)
+        fix = f"ood restart {quote(name)}; if that fails, its old workers keep running"
+        return Finding(WARN, CHECK, f"{name} still has workers that are not sandboxed", fix)
     if not app.own_user:
-        text = f"{name} is only partly confined: it shares its user, and can reach other apps"
+        text = f"{name} is only partly sandboxed: it shares its user, and can reach other apps"
         fix = f"ood config -a {quote(name)} -s user new && ood restart {quote(name)}"
         return Finding(WARN, CHECK, text, fix)
     if others := _sharing(name, facts.configured):
-        text = f"{name} is only partly confined: it shares its user with {', '.join(others)}"
+        text = f"{name} is only partly sandboxed: it shares its user with {', '.join(others)}"
         fixes = (f"ood config -a {quote(other)} -s user new" for other in others)
         return Finding(WARN, CHECK, text, " && ".join(fixes))
     if not app.sealed:
-        text = f"{name} is only partly confined: it can change its code, and run what it adds"
+        text = f"{name} is only partly sandboxed: it can modify its own code"
         return Finding(WARN, CHECK, text, f"ood deploy {quote(name)}")
     if name in facts.configured and (user := facts.configured[name].user) in facts.ssh_users:
-        text = f"{name} is only partly confined: it can authorize a key to log in by SSH"
+        text = f"{name} is only partly sandboxed: it can add an SSH key for its user"
         return Finding(WARN, CHECK, text, f"usermod --expiredate 1 {user}")
-    how = "confined" if is_whole else "partly confined (see above)"
+    how = "confined" if is_whole else "partly sandboxed (see above)"
     exceptions = f", except for {'; '.join(app.exceptions)}" if app.exceptions else ""
     return Finding(OK, CHECK, f"{name} is {how}{exceptions}")

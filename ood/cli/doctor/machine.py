@@ -19,7 +19,7 @@ FREE_BYTES_WARN = 1 << 30
 OPEN_FILES_FAIL = 4096
 """Minimum limit on open files: each visitor needs one or two, so a busy site would refuse some."""
 OPEN_FILES_WARN = 65_536
-DOWNLOADED = "ood downloads Node.js for the apps"
+DOWNLOADED = "apps use a Node.js that ood downloads"
 KTLS_AT_BOOT = (
     "to load it at boot: sudo ood install, or: echo tls | tee /etc/modules-load.d/ood.conf"
 )
@@ -38,9 +38,9 @@ def check_node(facts: MachineFacts) -> Iterator[Finding]:
         needed = any(app.interpreter in {"node", "npm"} for app in facts.configured.values())
         yield Finding(FAIL if needed else WARN, "node", f"{path} doesn't report its version", fix)
     elif int(found[1]) < GUARDED_SINCE:
-        yield Finding(OK, "node", f"Node {version} in {path} is too old; {DOWNLOADED}")
+        yield Finding(OK, "node", f"Node.js {version} in {path} is too old; {DOWNLOADED}")
     else:
-        yield Finding(OK, "node", f"Node {version} in {path}")
+        yield Finding(OK, "node", f"Node.js {version} in {path}")
 
 
 def check_npm(facts: MachineFacts) -> Iterator[Finding]:
@@ -58,9 +58,9 @@ def _end_of_life(facts: MachineFacts) -> Iterator[Finding]:
         version = parse_version(app.node_version())
         fault = shortcoming(version, None, facts.now.date()) if version and app.running else ""
         if fault:
-            apps.setdefault(f"Node {app.node_version()} has had {fault}", []).append(name)
+            apps.setdefault(f"Node.js {app.node_version()} has had {fault}", []).append(name)
     for text, names in apps.items():
-        fix = f"see if it runs on a newer one: ood config -a {quote(names[0])} -s node lts"
+        fix = f"try a newer version: ood config -a {quote(names[0])} -s node lts"
         yield Finding(WARN, "node", f"{', '.join(names)}: {text}", fix)
 
 
@@ -71,7 +71,7 @@ def check_kernel(facts: MachineFacts) -> Iterator[Finding]:
     if facts.ktls and (facts.ktls_at_boot or facts.unit is None):
         yield Finding(OK, "kernel", "the kernel supports TLS (kTLS)")
     elif facts.ktls:
-        text = "the kernel supports TLS (kTLS), but its module tls is not loaded at boot"
+        text = "the kernel supports TLS (kTLS), but the tls module is not loaded at boot"
         yield Finding(WARN, "kernel", text, KTLS_AT_BOOT)
     else:
         level = WARN if facts.ports.get("httpsPort") and facts.statuses else OK
@@ -84,7 +84,7 @@ def check_kernel(facts: MachineFacts) -> Iterator[Finding]:
         text = "balancerEngine is ipvs, but IPVS is not available in the kernel"
         yield Finding(FAIL, "kernel", text, "modprobe ip_vs")
     elif services and engine == "auto":
-        text = "IPVS is not available in the kernel: ood relays the connections of ood lb"
+        text = "IPVS is not available in the kernel, so the load balancer relays connections itself"
         yield Finding(WARN, "kernel", text, "modprobe ip_vs")
 
 
@@ -122,7 +122,7 @@ def check_files(facts: MachineFacts) -> Iterator[Finding]:
 def check_clock(facts: MachineFacts) -> Iterator[Finding]:
     """Check that the clock is synchronized, as certificates require."""
     if facts.synchronised:
-        yield Finding(OK, "clock", "the clock is synchronised")
+        yield Finding(OK, "clock", "the clock is synchronized")
     elif facts.synchronised is False:
-        text = "the clock is not synchronised: certificates may seem expired or not yet valid"
+        text = "the clock is not synchronized: certificates may seem expired or not yet valid"
         yield Finding(WARN, "clock", text, "timedatectl set-ntp true")

@@ -22,9 +22,9 @@ EXPIRY_WARNING_DAYS = 14
 SYSTEMD_PID = 1
 """The process that keeps the sockets of a stopped service."""
 CONNECTIONS_SHARE = 0.9
-"""Share of its database connections from which a site is named: a few more would be refused."""
+"""Warn when an app uses this share of its database connection limit."""
 WARNING_KINDS = frozenset({"backup", "balancer", "certificate", "hole", "processor"})
-"""Problems with which sites still work."""
+"""Kinds of problems that don't stop apps from working."""
 
 
 def check_problems(facts: MachineFacts) -> Iterator[Finding]:
@@ -53,7 +53,9 @@ def check_service(facts: MachineFacts) -> Iterator[Finding]:
         text = f"ood {facts.service_version} is running, but {facts.version} is installed"
         yield Finding(WARN, "service", text, _restart(facts))
     else:
-        yield Finding(OK, "service", f"ood {facts.version} is running with the home {facts.home}")
+        yield Finding(
+            OK, "service", f"ood {facts.version} is running (state directory: {facts.home})"
+        )
 
 
 def _install(facts: MachineFacts) -> str:
@@ -129,7 +131,7 @@ def check_ports(facts: MachineFacts) -> Iterator[Finding]:
             text = f"port {port} ({key}) is in use by {holder}"
             yield Finding(FAIL, "ports", text, f"stop that program, or {free}")
         elif holder is not None:
-            who = "ood" if facts.service_version else "systemd, for ood,"
+            who = "ood" if facts.service_version else "systemd (for ood)"
             yield Finding(OK, "ports", f"{who} listens on port {port} ({key})")
         elif port < facts.first_free_port and not facts.root and not facts.service_version:
             text = f"{facts.user} is not allowed to listen on port {port} ({key})"
@@ -166,11 +168,11 @@ def _is_service(facts: MachineFacts, holder: ListeningPort) -> bool:
 def check_privileges(facts: MachineFacts) -> Iterator[Finding]:
     """Check that ood has the privileges it needs, and no more."""
     if facts.root:
-        yield Finding(OK, "user", "as root, ood can run each app as its own user")
+        yield Finding(OK, "user", "the service runs as root, so each app can have its own user")
         users = {one["name"]: one["user"] for one in facts.statuses}
         for name, app in facts.configured.items():
             if app.is_program and users.get(name, app.user) in {None, "root", "0"}:
-                text = f"{name} runs as root: a vulnerability in it would expose the whole machine"
+                text = f"{name} runs as root: a vulnerability in it would expose the whole server"
                 fix = f"ood config -a {quote(name)} --unset user"
                 yield Finding(WARN, "user", text, fix)
         return
@@ -253,7 +255,7 @@ def check_error_pages(facts: MachineFacts) -> Iterator[Finding]:
 
 
 def check_notify(facts: MachineFacts) -> Iterator[Finding]:
-    """Check that somebody is told of problems, and that the programs for this can be run."""
+    """Check that somebody is notified of problems, and that notification programs can be run."""
     if facts.document is not None and facts.document.apps:
         yield from _check_audience(facts.document)
     for program, obstacle in facts.notify_programs.items():
@@ -269,14 +271,16 @@ def _check_audience(document: Document) -> Iterator[Finding]:
     told = [target for target in document.settings.notify if target.hears_problems]
     fix = "ood notify add you@example.org"
     if not told:
-        yield Finding(WARN, "notify", "nobody would be told of a problem", fix)
+        yield Finding(WARN, "notify", "nobody is notified of problems", fix)
     elif all(target.apps for target in told):
         others = sorted(document.apps.keys() - {app for target in told for app in target.apps})
-        text = "nobody would be told of a problem of the machine"
-        yield Finding(WARN, "notify", f"{text}, or of {', '.join(others)}" if others else text, fix)
+        text = "nobody is notified of problems with the server"
+        yield Finding(
+            WARN, "notify", f"{text} or with {', '.join(others)}" if others else text, fix
+        )
     else:
         names = ", ".join(target.shown for target in told)
-        yield Finding(OK, "notify", f"problems are told to {names}")
+        yield Finding(OK, "notify", f"alerts are sent to {names}")
 
 
 def check_connections(facts: MachineFacts) -> Iterator[Finding]:
@@ -288,7 +292,7 @@ def check_connections(facts: MachineFacts) -> Iterator[Finding]:
                 WARN,
                 "database",
                 text,
-                "give it fewer workers or a smaller pool; see: ood help postgres",
+                "use fewer workers or a smaller connection pool; see: ood help postgres",
             )
 
 

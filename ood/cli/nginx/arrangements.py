@@ -47,7 +47,7 @@ def arrangements(settings: Settings, home: Path, taken: Container[int], dump: st
     if steps := _in_front(dump, command, settings.ports(root=True), (http, https)):
         yield "Or to run ood in front of nginx, whose sites are down until the last command:"
         yield from (f"  {step}" for step in steps)
-        yield "Afterwards, ood has to renew certificates in certbot's place, as in the guide."
+        yield "Afterwards, let ood renew the certificates instead of certbot; see the guide."
     else:
         yield f"Or to run ood in front, move {server} to {LOOPBACK}:{http} as in the guide, then:"
         yield f"  {command} install"

@@ -51,7 +51,7 @@ server {{
 @command("nginx", "ood nginx example.com | sudo tee /etc/nginx/conf.d/example.com.conf")
 @click.argument("app", type=APP)
 def nginx_command(invocation: Invocation, app: str) -> None:
-    """Print the server block with which nginx passes an app's visitors to ood.
+    """Print an nginx server block that proxies an app's requests to ood.
 
     For the whole setup, see: ood help behind-nginx
     """
@@ -66,7 +66,7 @@ async def _print_server_block(session: CommandContext, name: str) -> None:
             f"behind nginx, ood needs an httpPort, and {LOOPBACK} in trustedProxies", GUIDE
         )
     if config["clientCa"] or config["tls"] == "passthrough":
-        raise ConflictError(f"{name} needs its visitors' TLS connections, which nginx ends", GUIDE)
+        raise ConflictError(f"{name} needs direct TLS connections, but nginx terminates TLS", GUIDE)
     app = App(type=config["type"], domains=tuple(config["domains"]), redirects=config["redirects"])
     names = [host for host in app.hosts(name) if host != f"{name}.localhost"]
     if not names:

@@ -35,7 +35,7 @@ async def _add(session: CommandContext, one: Imported) -> None:
         faults = error.error.get("faults", ())
         if [fault.get("key") for fault in faults] != ["node"]:
             raise
-        one.notes.append(f"interpreter: Node {one.values.pop('node')} is not available")
+        one.notes.append(f"interpreter: Node.js {one.values.pop('node')} is not available")
         added = await session.client.ask("POST", "/apps", {"name": one.name, **one.values})
     one.changed = bool(added.get("changed", True))
     if one.changed and one.values.get("type") == JOB:  # it would start its schedule at once
@@ -75,7 +75,7 @@ def _next_steps(found: Sequence[Imported]) -> Iterator[str]:
     yield "To start one: ood start APP"
     kinds = [(one, one.values.get("type", NODE)) for one in found]
     if any(kind in SITES and "." not in one.name for one, kind in kinds):
-        yield "To give one its host name: ood config -a APP -s domains blog.example"
+        yield "To set an app's domain: ood config -a APP -s domains blog.example"
     as_root = [
         one.name for one, kind in kinds if kind in PROGRAMS and one.values.get("user") in ROOT
     ]

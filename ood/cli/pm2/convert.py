@@ -48,15 +48,15 @@ RENAMED: Mapping[str, str] = {
 
 UNNEEDED: Mapping[str, str] = {
     "exec_mode": "workers always share the port",
-    "merge_logs": "an app has one log, each line with its worker",
-    "combine_logs": "an app has one log, each line with its worker",
+    "merge_logs": "an app has one log, and each line identifies its worker",
+    "combine_logs": "an app has one log, and each line identifies its worker",
     "log_date_format": "each log line has an RFC 3339 time stamp",
     "time": "each log line has a time stamp",
     "instance_var": "",
     "pmx": "ood monitors apps without it",
     "automation": "ood monitors apps without it",
     "vizion": "ood doesn't read version control data",
-    "treekill": "the whole process group is always ended",
+    "treekill": "the whole process group is always stopped",
     "force": "one script may serve several apps",
     "windowsHide": "ood runs on Linux",
     "autostart": "ood start starts an app, and the service remembers it",
@@ -190,7 +190,7 @@ def _convert_job(result: Imported) -> None:
         values |= {"type": JOB, "schedule": values.pop("cronRestart")}
         for key in UNSUPPORTED_KEYS[JOB] & values.keys():
             del values[key]
-        result.notes.append("cron_restart: without autorestart, this is a scheduled job")
+        result.notes.append("cron_restart: without autorestart, this is a cron job")
 
 
 def _convert_program(result: Imported, entry: Mapping[str, Any], find: Find) -> None:

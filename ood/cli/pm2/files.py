@@ -178,7 +178,7 @@ def evaluation_environment(user: Identity | None) -> dict[str, str]:
 def _evaluate(program: str, path: Path, node: str | None, text: str) -> Any:
     """Evaluate a file in a separate Node process."""
     if node is None:
-        raise _refused(path, "can only be read with Node, which is not in PATH")
+        raise _refused(path, "can only be read with Node.js, which is not in PATH")
     try:
         user = user_of(path)
         done = run_program(
@@ -195,7 +195,7 @@ def _evaluate(program: str, path: Path, node: str | None, text: str) -> Any:
         raise _refused(path, f"did not finish within {EVALUATE_SECONDS_MAX} s") from None
     if done.returncode:
         lines = [line for line in done.stderr.splitlines() if _ERROR.match(line)]
-        raise _refused(path, f"Node says: {lines[0] if lines else 'it failed'}")
+        raise _refused(path, f"Node.js reported: {lines[0] if lines else 'it failed'}")
     try:
         return json.loads(done.stdout.rpartition("\n\x01")[2])  # noqa: TID251 - Node's answer
     except ValueError:

@@ -1,4 +1,4 @@
-"""``ood audit``: the known holes in apps' packages."""
+"""``ood audit``: known vulnerabilities in apps' packages."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ TITLE_CHARACTERS = 70
 def _statuses() -> dict[str, dict[str, str]]:
     return {
         "Exit status": {
-            "0": "all packages were checked, and no critical hole is open",
-            "3": "a critical hole is open, or a check has failed",
+            "0": "all packages were scanned, and no critical vulnerability is open",
+            "3": "a critical vulnerability is open, or a scan failed",
         }
     }
 
@@ -43,14 +43,14 @@ def _statuses() -> dict[str, dict[str, str]]:
     "--acknowledge",
     metavar="ADVISORY",
     multiple=True,
-    help="Accept a hole that doesn't concern the app; may be repeated.",
+    help="Ignore a vulnerability that doesn't affect the app; may be repeated.",
 )
 async def audit_command(
     session: CommandContext, app: str | None, acknowledge: tuple[str, ...]
 ) -> None:
-    """Check the packages of all apps, or of one, for known holes.
+    """Scan the packages of one app, or of all apps, for known vulnerabilities.
 
-    The names and versions of its packages are sent to each app's registry.
+    Package names and versions are sent to each app's npm registry.
     """
     if acknowledge:
         if app is None:
@@ -60,7 +60,7 @@ async def audit_command(
     names = [app] if app else await _programs(session)
     reports = []
     for name in names:
-        with session.waiting(f"checking {name}"):
+        with session.waiting(f"scanning {name}"):
             answer = await session.client.ask("POST", app_path(name, "audit"), {})
         reports.append(msgspec.convert(answer, AuditReport))
         if not session.output.json:
@@ -83,7 +83,9 @@ async def _acknowledge(session: CommandContext, app: str, typed: Sequence[str]) 
     known = {hole.advisory.lower(): hole.advisory for hole in report.holes}
     for name in typed:
         if name.lower() not in known:
-            raise NotFoundError(f"{app} has no hole {name}", f"to see them: ood audit {quote(app)}")
+            raise NotFoundError(
+                f"{app} has no vulnerability {name}", f"to list them: ood audit {quote(app)}"
+            )
     names = [known[name.lower()] for name in typed]
     before = (await session.client.ask("GET", app_path(app, "config"))).get("acknowledged", ())
     after = list(dict.fromkeys((*before, *names)))
@@ -92,8 +94,8 @@ async def _acknowledge(session: CommandContext, app: str, typed: Sequence[str]) 
         session.output.value({"acknowledged": after, "changed": answer["changed"]})
     else:
         session.output.sentence(
-            f"{app}: {', '.join(names)} is acknowledged. To hear of all holes again: "
-            f"ood config -a {quote(app)} --unset acknowledged"
+            f"{app}: acknowledged {', '.join(names)}. To report all vulnerabilities again: ood "
+            f"config -a {quote(app)} --unset acknowledged"
         )
 
 
@@ -105,19 +107,22 @@ def _show(output: Output, report: AuditReport) -> None:
     elif not report.packages:
         output.sentence(f"{app}: no packages are installed.")
     elif report.holes:
-        output.sentence(f"{app}: {count(len(found), 'open hole')} in {packages}.")
+        total = count(len(found), "open vulnerability", "open vulnerabilities")
+        output.sentence(f"{app}: {total} in {packages}.")
     else:
-        output.sentence(f"{app}: no known holes in {packages}.")
+        output.sentence(f"{app}: no known vulnerabilities in {packages}.")
     if report.skipped:
         scopes = ", ".join(report.skipped)
-        output.sentence(f"{app}: {scopes} not checked: their registry has no advisories.")
+        output.sentence(
+            f"{app}: {scopes} not scanned, because the registry provides no advisories."
+        )
     if rows := [_row(hole) for hole in report.holes if not hole.development]:
         output.table(COLUMNS, rows)
     for hole in found:
         if hole.is_urgent and hole.remedy:
             output.sentence(f"{hole.package}: {hole.remedy}. {hole.url}".rstrip())
     if tools := sorted({hole.package for hole in report.holes if hole.development}):
-        output.sentence(f"Not counted, as only development tools use them: {', '.join(tools)}.")
+        output.sentence(f"Not counted (development dependencies only): {', '.join(tools)}.")
     if report.fixes:
         names = ", ".join(dict.fromkeys(fix.package for fix in report.fixes))
         output.sentence(f"To update {names}: ood update {quote(app)} --security")

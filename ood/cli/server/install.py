@@ -206,7 +206,7 @@ def _system_program(name: str) -> str | None:
 def _check(machine: Machine, command: str, home: Path) -> None:
     if not machine.has_systemd():
         raise NoSystemdError(
-            "this machine has no systemd, so ood can't be installed as a service",
+            "this server has no systemd, so ood can't be installed as a service",
             f"have your init system or container run: {_find_twistd()} -n --pidfile= ood "
             f"--home {quote(str(home))}",
         )
@@ -302,7 +302,7 @@ def install(invocation: Invocation, machine: Machine) -> None:
             "kernelTls": kernel_tls,
             "lost": lost,
         },
-        f"ood is running and starts at boot.  Home: {home}  Unit: {unit}",
+        f"ood is running and starts at boot.  State directory: {home}  Unit: {unit}",
         *(f"{app} no longer responds.  To start it again: ood start {quote(app)}" for app in lost),
         *([] if known.apps else [*restore_advice(home), *NEXT]),
         *([BEHIND] if known.settings.is_behind_web_server and not before else []),
@@ -359,7 +359,7 @@ def _keep_node(unit: str, home: Path) -> None:
     try:
         keep_node(unit, home)
     except OSError as error:
-        click.echo(f"can't keep the Node that apps ran on: {error}", err=True)
+        click.echo(f"can't preserve the Node.js installation that the apps use: {error}", err=True)
 
 
 def _recording_only(machine: Machine, home: Path) -> Machine:
@@ -445,5 +445,5 @@ def _write(path: Path, text: str) -> bool:
     "--uninstall", "undo", is_flag=True, help="Stop and remove the service, but keep all data."
 )
 def install_command(invocation: Invocation, undo: bool) -> None:
-    """Install ood as a system service, start it now and at each boot."""
+    """Install ood as a systemd service, and start it now and at boot."""
     (uninstall if undo else install)(invocation, Machine())

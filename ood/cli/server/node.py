@@ -17,11 +17,11 @@ from ood.cli.session import CommandContext
     "ood config -a example.com -s node 22",
 )
 @click.argument("app", type=APP, required=False)
-@click.option("--update", is_flag=True, help="Update to the newest version with the same major.")
+@click.option("--update", is_flag=True, help="Update within the same major version.")
 async def node(session: CommandContext, app: str | None, update: bool) -> None:
-    """Show the version of Node of each app, or update it within its major version.
+    """Show each app's Node.js version, or update it within its major version.
 
-    Only versions that ood has downloaded are updated, not the machine's own Node.
+    Only versions that ood has downloaded are updated, not the system's Node.js.
     """
     await (_update if update else _show)(session, app)
 
@@ -37,16 +37,16 @@ async def _show(session: CommandContext, app: str | None) -> None:
     session.output.table(("node", "apps"), rows)
     for one in versions:
         if one["apps"] and one.get("shortcoming"):
-            session.output.sentence(f"Node {one['version']}: {one['shortcoming']}")
+            session.output.sentence(f"Node.js {one['version']}: {one['shortcoming']}")
 
 
 async def _update(session: CommandContext, app: str | None) -> None:
-    with session.waiting("updating Node"):
+    with session.waiting("updating Node.js"):
         answer = await session.client.ask("POST", "/node/update", {"app": app})
     if session.output.json:
         changed = any(one["after"] != one["before"] for one in answer["updates"])
         session.output.value({**answer, "changed": changed})
         return
     for one in answer["updates"]:
-        then = "as before" if one["after"] == one["before"] else f"was {one['before']}"
-        session.output.say(f"{one['app']}: Node {one['after']}, {then}")
+        then = "unchanged" if one["after"] == one["before"] else f"was {one['before']}"
+        session.output.say(f"{one['app']}: Node.js {one['after']}, {then}")

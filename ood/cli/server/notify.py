@@ -25,16 +25,16 @@ from ood.model.monitoring.notify import mask
 
 TARGETS = "/notify/targets"
 TO_ADD = "ood notify add you@example.org"
-NOBODY = "No notifications are configured, so nobody is told of problems."
+NOBODY = "No notification channels are configured, so nobody is notified of problems."
 UNDELIVERED = "undelivered"
 """Code of the API's error for a failed test."""
 _SERVER = re.compile(r"(?:\[([^]]+)\]|([^:]+))(?::([0-9]{1,5}))?")
 
-TEST = click.option("--test", is_flag=True, help="Send a test message to every target.")
+TEST = click.option("--test", is_flag=True, help="Send a test message to every channel.")
 
 notify = group(
     "notify",
-    "Choose who is told of problems: by e-mail, in a chat, or through a program.",
+    "Manage notification channels for alerts: email, chat, webhooks and programs.",
     "ood notify",
     "ood notify add ann@example.org",
     "ood notify --test",
@@ -48,7 +48,7 @@ subcommand = partial(command, parent=notify)
 @subcommand("list", "ood notify list", "ood notify list --test")
 @TEST
 async def list_targets(session: CommandContext, test: bool) -> None:
-    """List the targets, with the messages that wait for them; or test them."""
+    """List or test the notification channels."""
     if test:
         await _test(session)
         return
@@ -57,14 +57,16 @@ async def list_targets(session: CommandContext, test: bool) -> None:
         settings = await session.client.ask("GET", "/settings")
         session.output.value({"targets": settings["notify"], "status": targets})
     elif not targets:
-        session.output.advise(f"{NOBODY} To change that: {TO_ADD}")
+        session.output.advise(f"{NOBODY} To add one: {TO_ADD}")
     else:
-        session.output.table(("id", "target", "via", "events", "apps"), list(map(_row, targets)))
+        session.output.table(("id", "channel", "via", "events", "apps"), list(map(_row, targets)))
         for target in targets:
             if target["error"]:
-                waiting = f" Messages that wait: {target['waiting']}." if target["waiting"] else ""
+                waiting = f" Queued messages: {target['waiting']}." if target["waiting"] else ""
                 error = target["error"].rstrip(".")
-                session.output.sentence(f"{target['target']} failed last: {error}.{waiting}")
+                session.output.sentence(
+                    f"The last delivery to {target['target']} failed: {error}.{waiting}"
+                )
 
 
 def _row(target: Mapping[str, Any]) -> list[str]:
@@ -80,10 +82,10 @@ async def _test(session: CommandContext) -> None:
     session.output.result({"results": results}, *lines)
     failed = [result for result in results if result["error"]]
     if not results:
-        raise OodError("no notifications are configured", f"add one: {TO_ADD}")
+        raise OodError("no notification channels are configured", f"add one: {TO_ADD}")
     if failed:
         what = f"{len(failed)} of {len(results)} test messages failed"
-        raise OodError(what, "to correct a target, add it again: ood help notify add")
+        raise OodError(what, "to correct a channel, add it again: ood help notify add")
 
 
 @subcommand(
@@ -96,11 +98,12 @@ async def _test(session: CommandContext) -> None:
     "ood notify add --program '/usr/local/bin/page --urgent' --events problem",
 )
 @click.argument("target")
-@click.option("--smtp", metavar="HOST[:PORT]", help="Send through this mail server; port 587.")
+@click.option("--smtp", metavar="HOST[:PORT]", help="SMTP server (default port: 587).")
 @click.option(
     "--tls",
     type=click.Choice(TLS_MODES),
-    help="By default tls on port 465, else starttls; none is for a relay without a login.",
+    help="Encryption (default: tls on port 465, otherwise starttls). Use none for a relay without "
+    "authentication.",
 )
 @click.option(
     "--ca-file",
@@ -108,20 +111,22 @@ async def _test(session: CommandContext) -> None:
     metavar="FILE",
     help="Trust this private CA, in PEM format, for the mail server.",
 )
-@click.option("--user", metavar="NAME", help="Log in at the mail server.")
-@click.option("--password-file", metavar="FILE", help="Read the password there; - is stdin.")
-@click.option("--from", "sender", metavar="ADDRESS", help="The sender of the e-mails.")
-@click.option("--heartbeat", is_flag=True, help="TARGET is a URL to call while ood is well.")
+@click.option("--user", metavar="NAME", help="User name for the mail server.")
+@click.option("--password-file", metavar="FILE", help="Read the password from a file; - is stdin.")
+@click.option("--from", "sender", metavar="ADDRESS", help="Sender address.")
+@click.option("--heartbeat", is_flag=True, help="TARGET is a URL to ping while ood is healthy.")
 @click.option("--program", is_flag=True, help="TARGET is a program, with its arguments.")
-@click.option("--app", "apps", type=APP, multiple=True, help="Tell only about this app.")
-@click.option("--events", metavar="KIND,...", help="Tell of these events; see the manual.")
+@click.option("--app", "apps", type=APP, multiple=True, help="Notify only about this app.")
+@click.option("--events", metavar="KIND,...", help="Events to send; see: ood help notifications")
 def add(invocation: Invocation, target: str, **options: Any) -> None:
-    """Send a test message to TARGET, and add it if that works.
+    """Add a notification channel, after sending it a test message.
 
-    TARGET is an e-mail address, a chat's webhook, or a URL for Apprise (Telegram, ntfy, Teams and
-    others). Other users can see a URL in the command line for a moment; - reads it from
-    stdin. E-mail goes the way of the other addresses, or through the machine's sendmail; if that
-    fails, ood asks for an SMTP server.
+    TARGET is an email address, a chat webhook, or an Apprise URL (Telegram, ntfy, Teams and
+    others). Other users of the server can briefly see a URL on the command line; use - to read it
+    from stdin.
+
+    Without --smtp, email is sent through the mail server of an existing channel, or through the
+    local sendmail. If that fails, you are prompted for an SMTP server.
     """
     if "://" in target:
         _hide(target)
@@ -154,18 +159,22 @@ def _address(text: str, options: Mapping[str, Any]) -> dict[str, Any]:
         except ValueError:
             raise click.UsageError("a quote in the program's arguments isn't closed") from None
     if re.match(r"https?://(hc-ping\.com/|[^/]+/(api/push|ping)/)", text):
-        raise click.UsageError("this URL expects signs of life, not messages: add --heartbeat")
+        raise click.UsageError("this URL expects heartbeats, not messages: add --heartbeat")
     if "://" in text:
         return {"webhook" if re.match("https?:", text, re.IGNORECASE) else "apprise": text}
     if "@" not in text:
-        raise click.UsageError("TARGET is an e-mail address, a URL, or a program with --program")
+        raise click.UsageError(
+            "TARGET must be an email address, a URL, or a program with --program"
+        )
     return {"email": text.removeprefix("mailto:")}
 
 
 def _server(text: str) -> dict[str, Any]:
     found = _SERVER.fullmatch(text.strip())
     if found is None:
-        raise click.UsageError("a mail server is HOST or HOST:PORT, such as smtp.example.org:587")
+        raise click.UsageError(
+            "specify the mail server as HOST or HOST:PORT, such as smtp.example.org:587"
+        )
     return {"host": found[1] or found[2], **({"port": int(found[3])} if found[3] else {})}
 
 
@@ -177,7 +186,7 @@ def _given_server(output: Output, options: Mapping[str, Any]) -> dict[str, Any]:
     if options["password_file"]:
         server["password"] = read_line(options["password_file"])
     elif options["user"] and is_interactive(output):
-        server["password"] = ask_secret(f"Password of {options['user']}: ")
+        server["password"] = ask_secret(f"Password for {options['user']}: ")
     elif options["user"]:
         raise click.UsageError("without a terminal, --user needs --password-file")
     return server
@@ -211,7 +220,7 @@ async def _add(session: CommandContext, values: Mapping[str, Any]) -> None:
             values = _ask_server(values)
         else:
             again = f"ood notify add {shlex.quote(values['email'])}"
-            hint = f"name a mail server: {again} --smtp HOST --user NAME --password-file FILE"
+            hint = f"specify a mail server: {again} --smtp HOST --user NAME --password-file FILE"
             raise OodError(error.message, hint) from None
         added = await _post(session, values)
     if output.json:
@@ -227,14 +236,14 @@ async def _post(session: CommandContext, values: Mapping[str, Any]) -> Any:
 
 def _outcome(added: Mapping[str, Any]) -> str:
     if added["kind"] == "heartbeat":
-        return "It has answered; ood calls it twice a minute while it is well."
+        return "The URL responded, and will be pinged twice a minute while ood is healthy."
     if added["kind"] != "email":
-        return "It has taken a test message."
+        return "The test message was accepted."
     is_local = added["via"] == "sendmail"
-    server = "this machine's mail server" if is_local else added["via"]
+    server = "the local mail server" if is_local else added["via"]
     handed = (
-        f"A test message was handed to {server}. That doesn't prove that it arrives: look for it, "
-        "also among spam."
+        f"A test message was handed to {server}. Check that it arrives, and look in the spam "
+        "folder too."
     )
     other_way = " If it is missing, add the address again with --smtp and your provider's server."
     return handed + other_way if is_local else handed
@@ -243,7 +252,7 @@ def _outcome(added: Mapping[str, Any]) -> str:
 @subcommand("remove", "ood notify remove ann@example.org", "ood notify remove 3fa2c1")
 @click.argument("target")
 async def remove(session: CommandContext, target: str) -> None:
-    """Remove a target, named by its address, URL, program or ID."""
+    """Remove a notification channel by its address, URL, program or ID."""
     targets = (await session.client.ask("GET", TARGETS))["targets"]
     shown = target
     with suppress(ValueError):
@@ -257,12 +266,12 @@ async def remove(session: CommandContext, target: str) -> None:
         if shown in {other["id"], other["target"], other["target"].partition(" ")[0]}
     }
     if not found:
-        raise NotFoundError(f"{shown} is not a target", "see: ood notify")
+        raise NotFoundError(f"{shown} is not a notification channel", "see: ood notify")
     if len(found) > 1:
         hint = f"remove one by its ID ({', '.join(found)}); see: ood notify"
-        raise ConflictError(f"{len(found)} targets have this address", hint)
+        raise ConflictError(f"{len(found)} channels have this address", hint)
     ((id_, name),) = found.items()
     await session.client.ask("DELETE", f"{TARGETS}/{id_}")
     is_last = all(other["id"] == id_ or other["kind"] == "heartbeat" for other in targets)
-    line = f"Removed {name}.{' Nobody is told of problems now.' if is_last else ''}"
+    line = f"Removed {name}.{' Nobody is notified of problems now.' if is_last else ''}"
     session.output.result({"removed": id_}, line)

@@ -12,7 +12,7 @@ from ood.common.system import USER_PREFIX
 
 DIRECTORY = Path("/etc/polkit-1")
 _ACTION = "org.freedesktop.login1.set-self-linger"
-_NOTE = 'Written by "ood install": sites get no service manager of their own.'
+_NOTE = 'Written by "ood install": apps get no service manager of their own.'
 
 FILES = {
     "rules.d/60-ood.rules": f"""\

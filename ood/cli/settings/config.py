@@ -46,7 +46,7 @@ def _keys() -> dict[str, dict[str, str]]:
 
     return {
         title: {key: one.doc for key, one in table.items() if not one.internal}
-        for title, table in (("Settings", SETTINGS_KEYS), ("Keys of an app", APP_KEYS))
+        for title, table in (("Settings", SETTINGS_KEYS), ("App settings", APP_KEYS))
     }
 
 
@@ -77,7 +77,7 @@ class ConfigCommand(OodCommand):
     cls=ConfigCommand,
     notes=_keys,
 )
-@click.option("-a", "--app", metavar="APP", type=APP, help="An app's configuration.")
+@click.option("-a", "--app", metavar="APP", type=APP, help="Use this app's settings.")
 @click.option(
     "-g",
     "--get",
@@ -86,7 +86,7 @@ class ConfigCommand(OodCommand):
     metavar="[KEY]",
     is_flag=False,
     flag_value="",
-    help="Show one key or all.",
+    help="Show one setting, or all.",
 )
 @click.option(
     "-s",
@@ -95,14 +95,14 @@ class ConfigCommand(OodCommand):
     type=KeyAndValue(),
     metavar="KEY VALUE",
     multiple=True,
-    help="Set a key.",
+    help="Change a setting.",
 )
 @click.option(
     "--unset",
     type=KEY,
     metavar="KEY",
     multiple=True,
-    help="Restore a key's default, or remove a variable.",
+    help="Reset a setting to its default, or remove an environment variable.",
 )
 @click.option(
     "--env-file",
@@ -121,7 +121,7 @@ class ConfigCommand(OodCommand):
 @click.option(
     "--overwrite",
     is_flag=True,
-    help="Change an app's machines even if it then runs without the files that it has written.",
+    help="Change the machines setting even if the app then runs without its persistent files.",
 )
 def config_command(
     invocation: Invocation,
@@ -135,9 +135,9 @@ def config_command(
     reload: bool,
     overwrite: bool,
 ) -> None:
-    """Show or change the settings, or an app's configuration.
+    """Show or change the server's settings, or an app's with --app.
 
-    Several changes are made together: all, or none if one of them is invalid.
+    Several changes are applied together. If one is invalid, nothing is changed.
     """
     if app == "":  # an unset variable in a script must not select the service's settings
         raise click.UsageError("--app is empty")
@@ -149,7 +149,7 @@ def config_command(
     secret = {f"env.{name}": value for name, value in variables.items()}
     wanted: dict[str, str | None] = {**dict(changes), **dict.fromkeys(unset), **secret}
     if overwrite and (app is None or "machines" not in wanted):
-        raise click.UsageError("--overwrite applies only to a change of an app's machines")
+        raise click.UsageError("--overwrite applies only when you change an app's machines setting")
     if reload:
         if wanted or not (get is app is export is None):
             raise click.UsageError(
@@ -314,7 +314,7 @@ def _rebuild_line(app: str, values: Mapping[str, Any], changes: Collection[str])
     )
     if not built_in or not values["changed"]:
         return ""
-    text, quoted = f"a build puts {built_in} into its pages; to build it again", quote(app)
+    text, quoted = f"{built_in} must be set at build time; to rebuild the app", quote(app)
     if values["source"]:
         return f"{text}: ood update {quoted}"
     if values["release"] or values["type"] == STATIC:
@@ -403,7 +403,7 @@ def _lookup(values: Mapping[str, Any], key: str, default: object = _REQUIRED) ->
 
     near = difflib.get_close_matches(key, values, n=1)
     hint = f"did you mean {near[0]}?" if near else f"keys: {', '.join(values)}"
-    raise NotFoundError(f"there is no key {key}", hint)
+    raise NotFoundError(f"there is no setting {key}", hint)
 
 
 def note_readiness(session: CommandContext, status: Mapping[str, Any]) -> None:

@@ -30,9 +30,10 @@ from ood.text.dotenv import format_dotenv
 def env_command(
     invocation: Invocation, app: str, words: tuple[str, ...], unset: tuple[str, ...]
 ) -> None:
-    """List an app's variables, show one, or set some.
+    """List, show or set an app's environment variables.
 
-    Other users of this machine can see arguments. For secrets: ood config -a APP --env-file FILE
+    Other users of the server can see command-line arguments. For secrets, use: ood config -a APP
+    --env-file FILE
     """
     if not unset and len(words) <= 1 and not any("=" in word for word in words):
         invocation.run(lambda session: _show(session, app, *words))

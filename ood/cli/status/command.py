@@ -118,7 +118,7 @@ def _statuses() -> dict[str, dict[str, str]]:
 @click.argument("apps", metavar="[APP]...", type=APP, nargs=-1)
 @click.option("-w", "--watch", is_flag=True, help="Keep updating; quit with q.")
 async def status_command(session: CommandContext, apps: tuple[str, ...], watch: bool) -> None:
-    """Show the status of all apps or of some, or one app in detail."""
+    """Show the status of apps. With a single APP, show its details."""
     names = tuple(dict.fromkeys(apps))
     if not watch:
         await _show_status(session, names)
@@ -175,7 +175,7 @@ def _show_apps(output: Output, answer: Status, problems: Sequence[Problem]) -> N
 def _has_unlisted_trouble(
     answer: Status, apps: Sequence[Status], problems: Sequence[Problem]
 ) -> bool:
-    """Whether something is wrong that is too young for the list, or the service has no list."""
+    """Whether there is trouble that the service doesn't list as a problem, or not yet."""
     subjects = {problem["subject"] for problem in problems}
     unreachable = any(
         machine.get("state") == UNKNOWN or not machine.get("answers", True)
@@ -202,7 +202,7 @@ def _show_backups(output: Output, backups: Mapping[str, Any], problems: Sequence
     if (output.terminal or backups["wanted"]) and not has_backup_problem(problems):
         output.sentence(backup_sentence(backups, wall_time()))
     if backups["running"] and (output.terminal or backups["wanted"]):
-        output.sentence(f"Backups are at work now: {backups['running']}")
+        output.sentence(f"Backup task in progress: {backups['running']}")
     for line in gap_lines(backups.get("gaps", ())):
         (output.sentence if output.terminal else output.remark)(line)
 
@@ -224,17 +224,17 @@ def backup_sentence(status: Mapping[str, Any], now: datetime) -> str:
     if state == "off":
         return "Backups: off"
     if state == "none":
-        return "There are no backups. To make one every night: sudo ood backup"
+        return "There are no backups. To turn on nightly backups: sudo ood backup"
     if state == "failed":
         hint = f" ({status['hint']})" if status["hint"] else ""
         tried = f" {age(status['tried'], now)} ago" if status["tried"] else ""
-        return f"Backups have failed{tried}, {last}: {status['error']}{hint}"
+        return f"Backup failed{tried} ({last}): {status['error']}{hint}"
     if state == "late":
-        return f"Backups are late, {last}. To make one: sudo ood backup"
-    where = ", on this machine only; for another place: sudo ood backup --to PLACE"
+        return f"Backups are overdue ({last}). To create one: sudo ood backup"
+    where = "; stored only on this server. For off-site backups: sudo ood backup --to REPOSITORY"
     text = f"Backups: {last}"
     if state == "waiting" and status["next"]:
-        text = f"Backups: the first one begins at {moment(status['next'])}"
+        text = f"Backups: the first one starts at {moment(status['next'])}"
     elif status["checked"]:
         text += f", and passed a test restore {age(status['checked'], now)} ago"
     return text + (where if status["sameMachine"] else "")

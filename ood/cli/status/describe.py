@@ -52,7 +52,7 @@ def facts(app: Status) -> list[tuple[str, str]]:
         ("port", str(app["port"] or "")),
         ("addresses", "  ".join(app["urls"])),
         (
-            "machines",
+            "servers",
             "  ".join(f"{one['name']} {on_machine(one)}" for one in app.get("machines", ())),
         ),
         ("proxied for", ", ".join(app["proxiedBecause"])),
@@ -111,7 +111,7 @@ def one_line_status(app: Status) -> str:
         return f"{name}: {job_sentence(app)}."
     where = f": {app['urls'][0]}" if app["urls"] else "."
     if app["state"] == "asleep":
-        return f"{name} is asleep until somebody visits it{where}"
+        return f"{name} is asleep until the next request{where}"
     if app["type"] == "static":
         return f"{name} is {app['state']}{where}"
     noun = "upstream" if app["upstreams"] else "worker"
@@ -120,14 +120,14 @@ def one_line_status(app: Status) -> str:
     online = sum(part["state"] == "online" and part["reason"] != HELD for part in parts)
     workers = count(online, noun) if online == wanted else f"{online} of {count(wanted, noun)}"
     if app["state"] == "online" and any(text.startswith(NOT_READY) for text in app["trouble"]):
-        return f"{name} runs, {workers}{where}"
+        return f"{name} is running, {workers}{where}"
     return f"{name} is {app['state']}, {workers}{where}"
 
 
 def is_healthy(app: Status, problems: Sequence[Problem] = ()) -> bool:
     """Whether a started app has all its workers online and is fully reachable.
 
-    :param problems: what they say is left out of account.
+    :param problems: trouble that these already report is ignored.
     """
     if not app["running"]:
         return True
@@ -150,14 +150,14 @@ def unlisted(apps: Iterable[Status], problems: Sequence[Problem]) -> list[Status
 
 
 def remarks(app: Status, problems: Sequence[Problem] = ()) -> Iterable[str]:
-    """Yield what there is to know and do about an app, except what ``problems`` already say."""
+    """Yield an app's warnings and advice, except those that ``problems`` already report."""
     own = [problem for problem in problems if app["name"] in (problem["apps"] or [app["name"]])]
     return (text for text in _remarks(app, own) if not is_listed(text, own))
 
 
 def _remarks(app: Status, problems: Sequence[Problem]) -> Iterable[str]:
     if app["maintenance"]:
-        yield f"in maintenance; to end it: ood maintenance {shlex.quote(app['name'])} off"
+        yield f"in maintenance mode; to turn it off: ood maintenance {shlex.quote(app['name'])} off"
     yield from app["trouble"]
     yield from (app.get("certificate") or {}).get("trouble", ())
     others = (one for one in app.get("advice", ()) if one["key"] != OPEN_PORTS)
@@ -166,12 +166,12 @@ def _remarks(app: Status, problems: Sequence[Problem]) -> Iterable[str]:
         yield restart_line(app["name"])
     for worker in app["workers"]:
         if worker["reason"] == HELD:
-            yield f"{_named(worker)} gets no requests: other workers serve them"
+            yield f"{_named(worker)} is on standby: other workers serve the requests"
         elif worker["reason"] and worker["reason"] != OLDER_SETTINGS:  # this was just shown
             yield f"{_named(worker)} is {worker['state']}: {worker['reason']}"
     for worker in app["workers"]:
         if worker["state"] == "online" and _in_crash_loop(worker):
-            yield f"{_named(worker)} has died {worker['restarts']} times: {_why(app)}"
+            yield f"{_named(worker)} has crashed {worker['restarts']} times: {_why(app)}"
     explained = any(problem["command"] == _why(app) for problem in problems)
     if app["running"] and _fails_to_start(app) and not explained:
         yield f"to see why: {_why(app)}"

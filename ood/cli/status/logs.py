@@ -246,17 +246,20 @@ def compiled(text: str, *, ignore_case: bool) -> re.Pattern[str]:
 @click.option(
     "--stream",
     type=click.Choice(LOG_STREAMS),
-    help="Only this stream; ood: messages about the app.",
+    help='Only this stream; "ood" has ood\'s own messages about the app.',
 )
 @click.option("--out", "stream", flag_value="out", help="Only the app's stdout.")
 @click.option("--err", "stream", flag_value="err", help="Only the app's stderr.")
 @click.option(
-    "--access", "stream", flag_value="access", help="Show the access log (key accessLog)."
+    "--access",
+    "stream",
+    flag_value="access",
+    help="Show the access log (see the accessLog setting).",
 )
 def log_command(
     invocation: Invocation, /, app: str | None, follow: bool, lines: int | None, **options: Any
 ) -> None:
-    """Show the latest log lines of an app, or of all apps by time."""
+    """Show the latest log lines of one app, or of all apps in chronological order."""
     wanted = LogOptions(app, lines, follow, log_filter(options))
     invocation.run(lambda session: log(session, wanted))
 

@@ -29,7 +29,7 @@ from ood.errors import OodError
 
 COLUMNS = (
     "name",
-    "machine",
+    "server",
     "instance",
     "pid",
     "state",

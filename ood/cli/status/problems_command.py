@@ -1,4 +1,4 @@
-"""``ood problems``: what is wrong now, and silencing it."""
+"""``ood problems``: lists and silences problems."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ ENDED_SHOWN = 5
 
 problems = group(
     "problems",
-    "Show what is wrong now and what was wrong lately, or silence a problem for a time.",
+    "List current and recently resolved problems, or silence a problem.",
     "ood problems",
     "ood problems silence 3fa9c1d2 --for 2h",
     default="list",
@@ -30,7 +30,7 @@ subcommand = partial(command, parent=problems)
 
 @subcommand("list", "ood problems list", "ood problems list --json")
 async def list_problems(session: CommandContext) -> None:
-    """Show the problems. The exit status is 3 if there is one that isn't silenced."""
+    """List problems. The exit status is 3 if there is one that isn't silenced."""
     answer, output = await session.client.ask("GET", "/problems"), session.output
     if output.json:
         output.value(answer)
@@ -41,7 +41,7 @@ async def list_problems(session: CommandContext) -> None:
         if answer["ended"]:
             output.say()
         for problem in answer["ended"][:ENDED_SHOWN]:
-            output.sentence(f"Over since {moment(problem['ended'])}: {cause_of(problem)}")
+            output.sentence(f"Resolved: {cause_of(problem)} (ended {moment(problem['ended'])})")
     if any_unsilenced(answer["problems"]):
         raise DegradedError
 
@@ -63,7 +63,10 @@ def _path(problem: str) -> str:
     help="How long, such as 2h (default: 1d).",
 )
 async def silence(session: CommandContext, problem: str, seconds: int) -> None:
-    """Send no notifications about a problem for a time, and leave it out of exit statuses."""
+    """Silence a problem temporarily.
+
+    A silenced problem sends no notifications and doesn't affect exit statuses.
+    """
     answer = await session.client.ask("PUT", _path(problem), {"seconds": seconds})
     text = f"Silenced until {moment(answer['silencedUntil'])}: {cause_of(answer)}"
     session.output.result(answer, text)
@@ -72,6 +75,6 @@ async def silence(session: CommandContext, problem: str, seconds: int) -> None:
 @subcommand("unsilence", "ood problems unsilence 3fa9c1d2")
 @click.argument("problem", metavar="ID")
 async def unsilence(session: CommandContext, problem: str) -> None:
-    """End a problem's silence."""
+    """Resume notifications about a problem."""
     answer = await session.client.ask("DELETE", _path(problem))
     session.output.result(answer, f"No longer silenced: {cause_of(answer)}")

@@ -20,7 +20,7 @@ BACKUP_NOTES = {
     "failed": "; the last attempt failed",
     "late": "; the next one is overdue",
     "off": "; backups are off",
-    "none": "; to make one every night: sudo ood backup",
+    "none": "; to turn on nightly backups: sudo ood backup",
 }
 
 
@@ -49,7 +49,7 @@ def storage_facts(storage: Status, now: datetime) -> Iterator[tuple[str, str]]:
 def _total(storage: Status, now: datetime) -> str:
     measured, measuring = storage["measured"], storage["measuring"]
     if not measured:
-        return "being measured; ask again in a moment" if measuring else "not measured yet"
+        return "being measured; try again in a moment" if measuring else "not measured yet"
     total = f"{decimal_size(sum(use['bytes'] for use in storage['uses'])):>8}"
     if measuring or (now - local_time(measured)).total_seconds() > RECENT_SECONDS:
         total += f"  as of {age(measured, now)} ago{', being measured again' * measuring}"

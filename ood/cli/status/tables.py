@@ -33,7 +33,7 @@ COLUMNS = (
 )
 """Columns of ``ood status``."""
 WORKER_COLUMNS = (
-    "machine",
+    "server",
     "instance",
     "pid",
     "state",
@@ -53,8 +53,10 @@ WORKER_COLUMNS = (
 """Columns of ``ood status APP``."""
 UPSTREAM_COLUMNS = ("upstream", "state", "weight", "in flight", "requests", "failures")
 """Columns of ``ood status APP`` for an app of type proxy."""
-NUMBERS = {*WORKER_COLUMNS, *UPSTREAM_COLUMNS} - {"machine", "state", "via", "upstream"}
+NUMBERS = {*WORKER_COLUMNS, *UPSTREAM_COLUMNS} - {"server", "state", "via", "upstream"}
 """Right-aligned columns."""
+VIA_LABELS = {"guard": "preload"}
+"""Display names for the API's values of ``via``."""
 
 
 def app_rows(app: Status, *, repeat: bool) -> Iterable[list[str]]:
@@ -86,7 +88,7 @@ def worker_rows(app: Status) -> tuple[list[str], list[list[str]]]:
 def cells(worker: Status) -> dict[str, str]:
     errors = worker.get("errorsPerSecond")
     return {
-        "machine": worker.get("machine", ""),
+        "server": worker.get("machine", ""),
         "instance": str(worker["instance"]),
         "pid": str(worker["pid"] or ""),
         "state": worker["state"],
@@ -98,7 +100,7 @@ def cells(worker: Status) -> dict[str, str]:
         "errors/s": "" if errors is None else f"{errors:.1f}",
         **{name: milliseconds(worker.get(key)) for name, key in DURATIONS.items()},
         "requests": str(worker["requests"]),
-        "via": worker["via"],
+        "via": VIA_LABELS.get(worker["via"], worker["via"]),
     }
 
 
@@ -149,11 +151,11 @@ def machine_problems(cluster: Status) -> Iterable[str]:
     for one in cluster.get("machines", ()):
         if not one["answers"]:
             what = " (witness)" if one["witness"] else ""
-            yield f"{one['name']}{what} doesn't answer ({one['address']})"
+            yield f"{one['name']}{what} doesn't respond ({one['address']})"
         for text in one.get("troubles", ()):
             yield f"{one['name']}: {text}"
     if not cluster.get("majority", True):
-        yield "no majority of the machines answers: sites run, jobs wait, changes are refused"
+        yield "The cluster has no quorum: apps keep running, but jobs wait and changes are refused."
 
 
 def warn_of_unreachable(output: Output, answer: Status, what: str) -> None:
@@ -164,7 +166,7 @@ def warn_of_unreachable(output: Output, answer: Status, what: str) -> None:
         if one.get("state") == UNKNOWN or not (one.get("answers", True) or one["witness"])
     ]
     for name in silent:
-        output.remark(f"{name} doesn't answer: its {what} are missing")
+        output.remark(f"{name} doesn't respond, so its {what} are not shown")
 
 
 def apps_over_machines(

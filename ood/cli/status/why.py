@@ -41,14 +41,14 @@ DEATHS_MAX = 20
     "--number",
     type=click.IntRange(1, DEATHS_MAX),
     metavar="N",
-    help=f"Number of deaths (default: {DEATHS_DEFAULT}; with --json, all).",
+    help=f"Number of crashes (default: {DEATHS_DEFAULT}; with --json, all).",
 )
 async def why_command(session: CommandContext, app: str | None, number: int | None) -> None:
-    """Show why an app's workers died, and what to do about it; without APP, the latest of all.
+    """Explain why an app crashed or isn't working, and what to do about it.
 
-    Also shows its problems, why it can't use its database, the last error in its log, signs of a
-    break-in, what confinement has refused it, how ood has changed the number of workers, and
-    which environment variables it has set.
+    Also shows the app's problems, database errors, last logged error, intrusion alerts, sandbox
+    denials and autoscaling events, and the environment variables that ood has set. Without APP,
+    shows the latest crashes of all apps.
     """
     limit = number or (DEATHS_MAX if session.output.json else DEATHS_DEFAULT)
     await (_latest(session, limit) if app is None else _of_one(session, app, limit))
@@ -58,7 +58,7 @@ async def _of_one(session: CommandContext, app: str, number: int) -> None:
     found = await session.client.ask("GET", app_path(app, "deaths"))
     deaths = _most_informative(found["deaths"], number)
     output = session.output
-    warn_of_unreachable(output, found, "deaths")
+    warn_of_unreachable(output, found, "crashes")
     status = await session.client.ask("GET", app_path(app))
     signs, problems = _signs_in(status), concerning(await ask_problems(session), [status["name"]])
     variables = await _variables_of_ood(session, app) if status["release"] else []
@@ -109,7 +109,7 @@ def _show_deaths(
     output: Output, app: str, deaths: Sequence[Death], found: Mapping[str, Any]
 ) -> None:
     if not deaths:
-        output.say(f"No worker of {app} has died.")
+        output.say(f"No worker of {app} has crashed.")
         return
     for death in deaths:
         _show(output, app, death)
@@ -119,7 +119,7 @@ def _show_deaths(
     others = len(found["deaths"]) - len(deaths)
     if others:
         command = f"ood why {quote(app)} -n {len(found['deaths'])}"
-        output.advise(f"{count(others, 'earlier death')}: {command}")
+        output.advise(f"{count(others, 'earlier crash', 'earlier crashes')}: {command}")
 
 
 def _show_problems(output: Output, problems: Sequence[Problem]) -> None:
@@ -139,14 +139,14 @@ def _signs_in(status: Mapping[str, Any]) -> list[Mapping[str, Any]]:
 
 
 def _show_signs(output: Output, app: str, signs: Sequence[Mapping[str, Any]]) -> None:
-    """Show the signs of a break-in, and what to do about them."""
+    """Show intrusion alerts, and what to do about them."""
     if not signs:
         return
     for sign in signs:
         output.painted(f"{sign['since']}  {app}: {sign['cause']}", "red")
     for line in (
-        'If you know no reason for this, follow "If a site was broken into" in: ood help security',
-        f"If the programs are the site's own: ood dismiss {quote(app)} --expected",
+        "If you can't explain this, see: ood help incident-response",
+        f"If the programs belong to the app: ood dismiss {quote(app)} --expected",
     ):
         output.sentence(f"  {line}", hang=4)
     output.say()
@@ -165,7 +165,7 @@ def _show_resizings(output: Output, app: str, resizings: Sequence[Mapping[str, A
 
 
 def _show_refusals(output: Output, app: str, refusals: Sequence[Mapping[str, Any]]) -> None:
-    """Show what confinement has refused an app."""
+    """Show the operations that the sandbox has denied."""
     for refusal in refusals:
         where = f" on {refusal['machine']}" if "machine" in refusal else ""
         output.painted(f"{refusal['time']}  {app}{where}: {refusal['explanation']}", "yellow")
@@ -190,7 +190,7 @@ async def _latest(session: CommandContext, number: int) -> None:
     """Show the last deaths of all apps, newest first."""
     found = []
     apps = await session.client.ask("GET", "/apps")
-    warn_of_unreachable(session.output, apps, "deaths")
+    warn_of_unreachable(session.output, apps, "crashes")
     problems = await ask_problems(session)
     if not session.output.json:
         _show_problems(session.output, problems)
@@ -205,7 +205,7 @@ async def _latest(session: CommandContext, number: int) -> None:
         deaths = [{"app": name, **death} for _, name, death in found]
         session.output.value({"deaths": deaths, "problems": problems})
     elif not found:
-        session.output.say("No worker has died.")
+        session.output.say("No worker has crashed.")
     else:
         for _, name, death in found:
             _show(session.output, name, death)

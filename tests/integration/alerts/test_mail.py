@@ -76,7 +76,7 @@ class AddingTests(MailCase):
         self.assertIn("refused the login of ann: 535", wrong.stderr)
         self.assertEqual((refused.returncode, wrong.returncode, self.targets()), (1, 1, []))
 
-        self.assertIn("doesn't prove that it arrives", self.add(PASSWORD).stdout)
+        self.assertIn("Check that it arrives", self.add(PASSWORD).stdout)
         self.service.ood("notify", "add", "bob@example.org")  # goes the same way
         shown = self.service.ood("config", "--get", "--json") + self.service.ood("notify")
         masked = self.service.json("notify")["targets"]

@@ -142,7 +142,7 @@ class NotifyTests(SynchronousTestCase):
         self.set_targets()
         done = self.service.run("notify", "--test")
         self.assertEqual(done.returncode, 1)
-        self.assertIn("no notifications", done.stderr)
+        self.assertIn("no notification channels", done.stderr)
         self.assertNotIn("verysecret", self.service.log() + done.stderr)
 
     def test_missing_program_is_reported_by_name(self) -> None:

@@ -145,5 +145,7 @@ class ProblemTests(SynchronousTestCase):
             )
             self.addCleanup(backup.wait)
             self.addCleanup(backup.kill)
-            wait_until(lambda: "at work now" in service.run("status").stdout, "status shows it")
+            wait_until(
+                lambda: "Backup task in progress" in service.run("status").stdout, "status shows it"
+            )
         self.mail.wait_for("Backups have failed", place)

@@ -51,13 +51,13 @@ class PlanCommandTests(SynchronousTestCase):
         with Terminal(
             "init", "blog", self.source, environment=self.service.environment
         ) as terminal:
-            terminal.until("Enter accepts")
+            terminal.until("Enter to accept")
             answer(number("build"), "buildCommand")
-            answer(OWN_BUILD, "Enter accepts")
+            answer(OWN_BUILD, "Enter to accept")
             answer(number("secret"), "Leave out secret:SESSION_SECRET")
-            answer("y", "Enter accepts")
+            answer("y", "Enter to accept")
             answer("instances", "Enter keeps it")
-            answer("many", "(?s)Not changed.*Enter accepts")
+            answer("many", "(?s)Not changed.*Enter to accept")
             answer("", "blog is ready")
             self.assertEqual(terminal.ended(), 0)
             self.assertNotIn("your setting buildCommand", terminal.seen)

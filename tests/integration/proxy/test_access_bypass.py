@@ -286,7 +286,7 @@ class RuleTests(WaysTestCase):
         self.set("files", {"basicAuthPaths": "/api/admin"})
         self.assertEqual(401, self.status("files.localhost", "/api/admin"))
         self.assertEqual(404, self.status("files.localhost", "/api/other"))
-        self.assertIn("not its guards: basicAuth", self.service.run("delete", "files").stderr)
+        self.assertIn("not the access rules: basicAuth", self.service.run("delete", "files").stderr)
 
     def test_app_that_a_new_route_or_a_deletion_publishes_is_named(self) -> None:
         for name in ("shop.example", "other.example", "panel"):
@@ -296,7 +296,7 @@ class RuleTests(WaysTestCase):
         self.set("shop.example", {"routes./a": "panel strip", "rules./a": "allow=192.0.2.1"})
         done = self.service.run("config", "-a", "shop.example", "-s", "routes./b", "panel strip")
         self.assertIn("leads to panel without the guards of shop.example/a", done.stderr)
-        self.assertNotIn("only site", self.service.run("delete", "other.example").stderr)
+        self.assertNotIn("only web app", self.service.run("delete", "other.example").stderr)
         self.assertIn(
             "panel is now the only site", self.service.run("delete", "shop.example").stderr
         )

@@ -218,7 +218,7 @@ class FindingTests(AuditTestCase):
         secret.chmod(0o600)
         self.service.add(self.name, self.source, "--user", "nobody")
         self.service.ood("config", "-a", self.name, "-s", "env.npm_config_userconfig", str(secret))
-        self.assertIn("no known holes in 5 packages", self.service.ood("audit"))
+        self.assertIn("no known vulnerabilities in 5 packages", self.service.ood("audit"))
         self.assertEqual(self.registry.logins, set())
         secret.chmod(0o644)
         self.service.ood("audit")

@@ -62,5 +62,5 @@ class MixedClusterTests(MachinesCase):
         old.join(current)
         wait_until(lambda: current.sees(*self.names), "both machines answer")
         version = current.ood("--version").strip()
-        self.assertIn(f"server2 runs ood {OLD}, this machine {version}", warnings(current))
+        self.assertIn(f"server2 runs ood {OLD}, but this server runs {version}", warnings(current))
         self.assertIn("different versions of ood", current.run("cluster").stdout)
