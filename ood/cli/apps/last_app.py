@@ -1,4 +1,4 @@
-"""A server's only site answers to any host name, so deleting the others can publish it."""
+"""A server's only web app answers to any host name, so deleting the others can publish it."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from ood.model.apps.types import SITES
 
 
 async def remark_on_last_site(session: CommandContext) -> None:
-    """Say so if the only site that is left has no public name."""
+    """Warn if the only remaining web app has no public name."""
     apps = (await session.client.ask("GET", "/apps"))["apps"]
     sites = [app for app in apps if app["type"] in SITES and not app.get("cloneOf")]
     if len(sites) != 1:

@@ -200,6 +200,12 @@ class CommandTests(CliCase):
         warned = MachineFacts(**{**vars(HEALTHY), "synchronised": False})
         self.assertIn("No failures, 1 warning.", self.report(warned))
 
+    def test_checks_are_shown_by_their_display_names(self) -> None:
+        facts = MachineFacts(
+            **{**vars(HEALTHY), "floating": [{"address": "192.0.2.9", "machines": ["server1"]}]}
+        )
+        self.assertIn("ok    floating IP  192.0.2.9 is on server1\n", self.report(facts))
+
     def test_error_counts_failures_and_warnings(self) -> None:
         """Failures raise an error that counts failures and warnings."""
         facts = MachineFacts(**{**vars(HEALTHY), "open_files": 10, "synchronised": False})

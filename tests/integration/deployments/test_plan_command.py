@@ -54,7 +54,7 @@ class PlanCommandTests(SynchronousTestCase):
             terminal.until("Enter to accept")
             answer(number("build"), "buildCommand")
             answer(OWN_BUILD, "Enter to accept")
-            answer(number("secret"), "Leave out secret:SESSION_SECRET")
+            answer(number("secret"), "Skip secret:SESSION_SECRET")
             answer("y", "Enter to accept")
             answer("instances", "Enter keeps it")
             answer("many", "(?s)Not changed.*Enter to accept")

@@ -298,7 +298,7 @@ class RuleTests(WaysTestCase):
         self.assertIn("leads to panel without the guards of shop.example/a", done.stderr)
         self.assertNotIn("only web app", self.service.run("delete", "other.example").stderr)
         self.assertIn(
-            "panel is now the only site", self.service.run("delete", "shop.example").stderr
+            "panel is now the only web app", self.service.run("delete", "shop.example").stderr
         )
 
 
