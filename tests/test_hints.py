@@ -10,7 +10,7 @@ from pathlib import Path
 from twisted.trial.unittest import SynchronousTestCase
 
 import ood
-from ood.cli.commands import SECTIONS
+from ood.cli.sections import SECTIONS
 from ood.errors import Choice, QuestionError
 
 SOURCES = Path(ood.__file__).parent

@@ -22,7 +22,7 @@ from packaging.utils import canonicalize_name
 from twisted.trial.unittest import SynchronousTestCase
 
 import ood
-from ood.cli.commands import SECTIONS
+from ood.cli.sections import SECTIONS
 from ood.proxy.ipc import messages
 from ood.version import SERIES, STAMP
 

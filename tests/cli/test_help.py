@@ -8,7 +8,8 @@ from collections.abc import Iterator
 
 import click
 
-from ood.cli.commands import ALIASES, ALTERNATIVES, SECTIONS, all_commands
+from ood.cli.commands import ALIASES, ALTERNATIVES, all_commands
+from ood.cli.sections import SECTIONS
 from tests.cli.support import CliCase
 
 COMMON = {"--home", "--host", "--json"}

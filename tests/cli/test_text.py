@@ -60,6 +60,10 @@ class SudoTests(SynchronousTestCase):
             self.assertEqual(with_sudo(text, self.ENV, 0), wanted)
             self.assertEqual(with_sudo(wanted, {}, 0), text)
 
+    def test_sentence_about_ood_gets_no_sudo(self) -> None:
+        text = "ood is not running; ood restarts it. See: {}ood --home /srv/ood status"
+        self.assertEqual(with_sudo(text.format(""), self.ENV, 0), text.format("sudo "))
+
     def test_commands_for_root(self) -> None:
         """For non-root users, system commands get a sudo prefix and ood commands don't."""
         for text, wanted in (

@@ -10,6 +10,7 @@ from shlex import quote
 from textwrap import wrap
 from typing import Any
 
+from ood.cli.sections import SECTIONS
 from ood.text.encoding import without_colours
 
 _CONTROL = re.compile(
@@ -23,7 +24,9 @@ _COMMAND = re.compile(
 )
 _BEGIN = r"(?:^ *|(?<=[:;,→|] )|(?<= or )|(?<=&& )|(?<=\())"
 """Text before a command in advice."""
-_OOD_COMMAND = re.compile(_BEGIN + r"(?=ood [a-z-]+(?:[ ;,)]|$))")
+_NAMES = "|".join(name for section in SECTIONS.values() for name in section)
+_OOD_COMMAND = re.compile(_BEGIN + f"(?=ood (?:{_NAMES}|-[a-z-]+)(?:[ ;,)]|$))")
+"""One of ood's commands, as opposed to a sentence about ood."""
 _FOR_ROOT = re.compile(
     _BEGIN + "(?=(?:apt install|chown|journalctl|modprobe|sysctl|tee|timedatectl set-ntp"
     "|systemctl (?:enable|restart|start)) )"

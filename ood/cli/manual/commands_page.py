@@ -7,7 +7,8 @@ from collections.abc import Iterable, Iterator
 
 import click
 
-from ood.cli.commands import ALIASES, SECTIONS, all_commands
+from ood.cli.commands import ALIASES, all_commands
+from ood.cli.sections import SECTIONS
 
 VERBATIM = "\b\n"
 """Begins a paragraph that click doesn't wrap."""

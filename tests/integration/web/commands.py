@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING, Any
 import click
 import msgspec
 
-from ood.cli.commands import SECTIONS, all_commands
+from ood.cli.commands import all_commands
+from ood.cli.sections import SECTIONS
 from ood.errors import UnsafeError
 from ood.model.data.backups import Restored
 from tests.support.webpage import WebPageCase

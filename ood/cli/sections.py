@@ -1,0 +1,77 @@
+"""All commands of ``ood``, with their modules and one-line descriptions.
+
+A command's module is imported only when it is used.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+SECTIONS: Mapping[str, Mapping[str, tuple[str, str]]] = {
+    "Apps": {
+        "init": ("init", "Create an app"),
+        "start": ("apps.lifecycle", "Start apps"),
+        "stop": ("apps.lifecycle", "Stop apps"),
+        "restart": ("apps.lifecycle", "Restart apps without downtime"),
+        "signal": ("apps.lifecycle", "Send a signal to an app"),
+        "scale": ("apps.lifecycle", "Change the number of workers"),
+        "status": ("status.command", "Show the status of all apps, or of one"),
+        "config": ("settings.config", "Show or change settings"),
+        "env": ("settings.env", "Show or change an app's environment variables"),
+        "run": ("apps.run", "Run a one-off command in an app's environment"),
+        "shell": ("apps.run", "Open a shell in an app's environment"),
+        "cron": ("apps.tasks", "Manage an app's cron jobs"),
+        "worker": ("apps.tasks", "Manage an app's background workers"),
+        "clone": ("deploying.clone", "Clone an app with its data, for example for staging"),
+        "preview": ("deploying.preview", "Manage preview deployments of branches"),
+        "rename": ("apps.rename", "Change an app's name or domain"),
+        "delete": ("apps.lifecycle", "Stop and remove an app"),
+        "import": ("pm2.command", "Import apps from PM2"),
+    },
+    "Releases": {
+        "plan": ("deploying.plan", "Show what a deployment will do"),
+        "deploy": ("deploying.deploy", "Deploy a new release from any source"),
+        "update": ("deploying.deploy", "Deploy an app's source if it has changed"),
+        "rollback": ("data.rollback", "Roll back to an earlier release or snapshot"),
+        "releases": ("deploying.deploy", "List an app's releases"),
+    },
+    "Data": {
+        "database": ("data.database", "Manage databases"),
+        "snapshots": ("data.snapshots", "List, take or remove snapshots of an app's data"),
+        "backup": ("data.backup", "Create and manage backups"),
+        "restore": ("data.backup", "Restore from a backup, on this server or a new one"),
+        "move": ("move.command", "Move an app to another server"),
+    },
+    "Monitoring": {
+        "problems": ("status.problems_command", "List or silence current problems"),
+        "log": ("status.logs", "Show logs"),
+        "why": ("status.why", "Explain why an app crashed or isn't running"),
+        "dismiss": ("security.incidents", "Dismiss intrusion alerts"),
+        "monit": ("status.monit", "Monitor workers and logs live"),
+        "audit": ("security.audit", "Scan packages for known vulnerabilities"),
+        "doctor": ("doctor.command", "Check the server's setup and suggest fixes"),
+        "web": ("accounts.web", "Open the web interface"),
+    },
+    "Traffic and security": {
+        "maintenance": ("apps.visitors", "Show a maintenance page instead of an app"),
+        "password": ("apps.visitors", "Protect an app with a password"),
+        "rotate-secrets": ("security.incidents", "Rotate an app's generated secrets"),
+        "cert": ("certs.commands", "Manage HTTPS certificates"),
+        "cache": ("apps.visitors", "Clear cached responses"),
+    },
+    "Service": {
+        "install": ("server.install", "Install ood as a system service"),
+        "nginx": ("nginx.command", "Print an app's server block for nginx"),
+        "user": ("accounts.user", "Manage users of the web interface"),
+        "token": ("accounts.token", "Manage API tokens for CI and developers"),
+        "node": ("server.node", "Show or update Node.js versions"),
+        "notify": ("server.notify", "Manage notification channels for alerts"),
+        "cluster": ("cluster.commands", "Run apps on several servers"),
+        "lb": ("lb.commands", "Manage the TCP and UDP load balancer"),
+    },
+    "Help": {
+        "completion": ("manual.commands", "Print a shell completion script"),
+        "help": ("manual.commands", "Show help, or a page of the manual"),
+    },
+}
+"""Commands by the headings of ``ood help``: name, module below ``ood.cli``, description."""
