@@ -26,8 +26,8 @@ REFUSED = (
         "line 1, column 8: this character is not UTF-8, unlike the rest",
     ),
     ("é".encode() + "日".encode()[:2], "line 1, column 2: the text is cut off within"),
-    (b"\xef\xbb\xbfM\xfcller", "line 1, column 2: it begins as UTF-8"),
-    (b"\xff\xfea\0b", "it begins as UTF-16-LE"),
+    (b"\xef\xbb\xbfM\xfcller", "line 1, column 2: the text begins as UTF-8"),
+    (b"\xff\xfea\0b", "the text begins as UTF-16-LE"),
 )
 
 READ = (

@@ -410,7 +410,7 @@ async def _show_result(
             f"and once no more visitors arrive here, run: ood delete {quote(app)} --purge"
         )
     output.advise(
-        f"To move the app back, losing any data written on the new server: {copy['undo']}"
+        f"To run the app here again, losing data written on the new server: {copy['undo']}"
     )
 
 
