@@ -177,9 +177,9 @@ class GapTests(SiteDataCase):
         self.patch(gaps_module, "SYSTEM_DIRECTORIES", ("/usr/bin",))
         env = {"UPLOADS": str(uploads), "OWN": "{data}", "SHELL": "/usr/bin/env", "NO": "/no/such"}
         (gap,) = self.gaps(env=env)
-        self.assertIn(f"UPLOADS names {uploads}", gap)
+        self.assertIn(f"UPLOADS points to {uploads}", gap)
         (gap,) = self.gaps(allow_write=(str(uploads), "{data}/x", "/usr/bin"))
-        self.assertIn(f"allowWrite names {uploads}", gap)
+        self.assertIn(f"allowWrite points to {uploads}", gap)
 
     def test_file_of_variables_above_its_directory_is_named_however_it_is_loaded(self) -> None:
         self.patch(gaps_module, "SYSTEM_DIRECTORIES", ())
@@ -205,7 +205,7 @@ class GapTests(SiteDataCase):
     def test_directory_of_root_at_the_top_is_named_unless_every_system_has_it(self) -> None:
         self.patch(gaps_module, "SYSTEM_DIRECTORIES", ())  # /tmp stands for /data
         (gap,) = self.gaps(env={"DATA_DIR": "/tmp", "START_PAGE": "/home"})
-        self.assertIn("DATA_DIR names /tmp,", gap)
+        self.assertIn("DATA_DIR points to /tmp,", gap)
 
     def test_disk_among_its_files_is_named_while_it_is_not_mounted(self) -> None:
         data = self.machine.apps / "shop/data"
@@ -226,7 +226,7 @@ class GapTests(SiteDataCase):
         own = {"release": None, "cwd": f"{self.top}/app"}
         for value in ("../uploads", "./../uploads/", "file:../uploads?mode=rw"):
             (gap,) = self.gaps(env={"STORE": value}, **own)
-            self.assertIn(f"STORE names {self.top}/uploads,", gap)
+            self.assertIn(f"STORE points to {self.top}/uploads,", gap)
         self.assertEqual(self.gaps(env={"A": "../app", "B": "../", "C": "../none"}, **own), [])
 
     def test_paths_among_other_text_and_in_a_file_that_the_script_loads_are_named(self) -> None:
@@ -235,7 +235,7 @@ class GapTests(SiteDataCase):
         disk = self.top / "disk"
         for value in (f"/nowhere,{disk}", f'{{"up": "{disk}"}}', f"Data Source={disk};Mode=rw"):
             (gap,) = self.gaps(env={"STORE": value})
-            self.assertIn(f"STORE names {disk},", gap)
+            self.assertIn(f"STORE points to {disk},", gap)
         self.write("start.js", 'process.loadEnvFile("./config/config.env")')
         self.write("config/config.env", f"UPLOADS={disk}")
         (gap,) = self.gaps(script="start.js")

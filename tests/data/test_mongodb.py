@@ -122,7 +122,7 @@ class ServerTests(TestCase):
         fill(self.connect(self.login))
         dump, other = await self.dump(self.login), await self.create("ood-check-0123abcd")
         (remark,) = await self.engine.load(other, dump)
-        self.assertIn("shop_example is now ood_check_0123abcd", remark)
+        self.assertIn("shop_example was loaded as ood_check_0123abcd", remark)
         await self.engine.compare(other, dump)
         client = self.connect(other)
         copy = client.get_default_database()

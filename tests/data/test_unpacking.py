@@ -136,14 +136,14 @@ class UnpackingTests(TestCase):
     async def test_what_powershell_has_spoilt_is_refused(self):
         await self.assert_refused("garbled", as_powershell(SQL, "cp850"))
         await self.assert_refused("binary dump as text", as_powershell(b"PGDMP\1\xe4", "cp437"))
-        await self.assert_refused("made in latin1", as_powershell(MYSQL, "cp850"), "mariadb")
+        await self.assert_refused("dumped in latin1", as_powershell(MYSQL, "cp850"), "mariadb")
         await self.assert_refused("cut off", as_powershell(SQL)[:-1])
 
     async def test_dump_that_an_editor_has_recoded_is_refused(self):
         recoded = MYSQL.decode("latin-1").encode("utf-8-sig")
-        await self.assert_refused("made in latin1", recoded, "mariadb")
+        await self.assert_refused("dumped in latin1", recoded, "mariadb")
         recoded = codecs.BOM_UTF8 + b"SET client_encoding = 'LATIN1';\n" + SQL
-        await self.assert_refused("made in LATIN1", recoded)
+        await self.assert_refused("dumped in LATIN1", recoded)
 
     async def test_other_files_are_refused_by_what_they_are(self):
         for cause, content, engine in (

@@ -136,7 +136,7 @@ class MoveTests(MoveCase):
         self.old.ood("init", "pages", "--static", str(self.old.directory / "source"))
         self.old.ood("config", "-a", "pages", "-s", "partOf", HOST)
         said = self.old.ood("move", HOST, f"other:{self.new.home}")
-        self.assertIn("Its part pages is still on this machine", said)
+        self.assertIn("Its component pages is still on this server", said)
         refused = self.old.run("delete", HOST, "--purge")
         self.assertIn("its component pages", refused.stderr)
         self.old.ood("config", "-a", "pages", "--unset", "partOf")
